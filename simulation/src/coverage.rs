@@ -50,6 +50,7 @@ pub const MARKS: &[&str] = &[
     "a damaged chunk is found",
     "a dead segment is removed",
     "a fence keeps a late write out",
+    "a fragment goes that an owner has, too",
     "a fragment is rebuilt from others",
     "a fragment that is held twice gives way",
     "a guest's row is kept for another owner",

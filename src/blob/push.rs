@@ -41,10 +41,11 @@ impl Blobs {
         if wanted.state == ExtentState::Gone {
             return Ok(());
         }
-        if wanted.coded.is_some() {
+        if let Some(coded) = &wanted.coded {
             // Which fragment it is to have only the owner finds out.
-            let is_there = self.is_held_by(owner, extent).await?;
-            return if is_there { Ok(()) } else { Err("it has not got its fragment yet".into()) };
+            let is_done = self.is_held_by(owner, extent).await?
+                || self.is_fragment_spare(extent, coded.code).await?;
+            return if is_done { Ok(()) } else { Err("it has not got its fragment yet".into()) };
         }
         let here = self.segments.find(extent, SHARE).map_err(|error| error.to_string())?;
         if here.is_none() || self.is_held_by(owner, extent).await? {

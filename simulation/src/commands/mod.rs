@@ -48,12 +48,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The scenario of that name, or all that need no name.
+/// The scenario of that name, or all of them.
 fn scenarios(name: Option<&str>) -> anyhow::Result<Vec<Scenario>> {
-    let Some(name) = name else {
-        let all = scenario::ALL.iter().copied();
-        return Ok(all.filter(|it| it.name != scenario::ONLY_IF_NAMED).collect());
-    };
+    let Some(name) = name else { return Ok(scenario::ALL.to_vec()) };
     let found = scenario::find(name);
     Ok(vec![found.with_context(|| format!("no scenario '{name}'; try --list"))?])
 }

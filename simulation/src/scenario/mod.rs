@@ -159,10 +159,6 @@ pub const ALL: &[Scenario] = &[
     },
 ];
 
-/// The scenario that runs only if it is named: a member that leaves waits for ever where a gateway died before as many
-/// fragments were stored as the data has.
-pub const ONLY_IF_NAMED: &str = "moved-fragments";
-
 /// The scenario of this name.
 #[must_use]
 pub fn find(name: &str) -> Option<Scenario> {

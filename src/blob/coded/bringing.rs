@@ -13,7 +13,7 @@ use crate::codec::{decode_format, encode_format};
 use crate::env::probe;
 use crate::membership::Liveness;
 use crate::replication::{Keepers, ReplicationError, Want};
-use crate::types::{ExtentId, NodeId};
+use crate::types::{Code, ExtentId, NodeId};
 
 use super::gathering::{Gathering, windows};
 use super::stripes::{Coded, Stripes};
@@ -199,6 +199,26 @@ impl Blobs {
             // The next scrub finds it again.
             tracing::info!(%extent, %error, "a fragment that is held twice stays");
         }
+    }
+
+    /// Whether the owners of an extent lose nothing if this node goes: it has no fragment, or an owner has a good copy
+    /// of the same one. Not all owners can get a fragment where a writer died before enough were sealed.
+    pub(in crate::blob) async fn is_fragment_spare(
+        &self,
+        extent: ExtentId,
+        code: Code,
+    ) -> Result<bool, String> {
+        let here = self.sealed_record(extent).map_err(|error| error.to_string())?;
+        let Some(here) = here else { return Ok(true) };
+        let plan = self.plan(&here.routing, code.fragments()).map_err(|error| error.to_string())?;
+        for &owner in plan.owners.iter().filter(|owner| **owner != self.me()) {
+            let is_same = self.ask_which(owner, extent, None).await == Ok(Some(here.fragment));
+            if is_same && self.is_held_by(owner, extent).await == Ok(true) {
+                probe::sometimes("a fragment goes that an owner has, too");
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Looks whether another owner has the fragment that is here.

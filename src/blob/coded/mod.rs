@@ -19,6 +19,8 @@
 //! - *An owner of data is away, or slow, or its chunk is damaged.* Others are asked, and what is missing is decoded.
 //! - *A newcomer has no fragment.* It takes the one that no owner has: from the node that leaves if that is there, else
 //!   decoded from k others ([`bringing`]).
+//! - *A writer died before k fragments were sealed.* Nothing can be decoded, and no head names the extent. A node that
+//!   leaves waits only until an owner has its fragment, and the collector frees them all.
 //! - *Two newcomers choose at once.* Each takes the one of its own place, or of its rank among those that have none. If
 //!   both have the same one all the same, the later in the list gives way.
 
