@@ -174,7 +174,7 @@ impl LostWrites {
         if let Some(repeated) = incoming.version.repeats {
             self.forget(&place.key(repeated), batch)?;
         }
-        let Some(before) = change.before.map(decode_format::<ObjectRow>).transpose()? else {
+        let Some(Ok(before)) = change.before.map(decode_format::<ObjectRow>) else {
             return Ok(());
         };
         let sloppy =

@@ -7,5 +7,6 @@ mod changes;
 mod lab;
 mod races;
 mod registers;
+mod rot;
 mod rules;
 mod uploads;

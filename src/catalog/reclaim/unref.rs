@@ -199,7 +199,8 @@ fn decoded<T: Format>(
     change: &Change<'_>,
     names: impl Fn(&T) -> Names,
 ) -> Result<(Option<T>, T, Names), ReplicationError> {
-    let before = change.before.map(decode_format::<T>).transpose()?;
+    // What a record named that rotted here is noted by the other owners.
+    let before = change.before.and_then(|before| decode_format::<T>(before).ok());
     let after = decode_format::<T>(change.after)?;
     let incoming = if change.incoming == change.after {
         Names::new()

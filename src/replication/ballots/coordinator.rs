@@ -158,10 +158,9 @@ impl Coordinator {
     async fn era_here(&self, row: &RowKey) -> Result<u32, ReplicationError> {
         let stored = row.stored(row.partition(&*self.layout()?));
         let held = self.replica.rows.fetch(row.table.family(), &stored).await?;
-        let facts = held.map(|held| {
-            self.replica.schema(row.table)?.facts(record_in(&held)).map_err(ReplicationError::from)
-        });
-        Ok(facts.transpose()?.map_or(0, |facts| facts.ballot.era))
+        let schema = self.replica.schema(row.table)?;
+        let version = held.and_then(|held| schema.version_of(record_in(&held)));
+        Ok(version.map_or(0, |version| version.ballot().era))
     }
 
     /// Scans one page.

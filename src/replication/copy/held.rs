@@ -62,7 +62,7 @@ impl Replica {
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
-    /// As [`Replica::fetch`], for somebody who relies on it: a key's values that cannot be read are no answer,
+    /// As [`Replica::fetch`], for somebody who relies on it: values and versions that cannot be read are no answer,
     /// and are noted to be mended. Records of other tables are read by those who ask.
     ///
     /// # Errors
@@ -74,7 +74,8 @@ impl Replica {
         want: Want,
     ) -> Result<HeldRow, ReplicationError> {
         let held = self.fetch(row, partition, want).await?;
-        if (row.table, want) == (TableId::Kv, Want::Record)
+        if row.table.has_bytes_within()
+            && want == Want::Record
             && let Some(record) = &held.record
             && let Err(error) = self.schema(row.table)?.facts(record)
         {

@@ -98,13 +98,16 @@ fn joined<R: Record>(
     Ok((merged, bytes))
 }
 
+/// The version of a record of which the rest may be damaged.
+pub(in crate::replication) fn version_of<R: Record>(record: &[u8]) -> Option<Version> {
+    decode_message(Field::of::<R>(record, VERSION)?.value).ok()
+}
+
 /// Whether `held` comes after all writes that a record was made of which cannot be read any more, as
 /// far as the version still tells that this had. Only for records that keep all that they have seen.
 pub(in crate::replication) fn has_seen_all<R: Record>(held: &[u8], damaged: &[u8]) -> bool {
     let Ok(held) = decode_format::<R>(held) else { return false };
-    let version = Field::of::<R>(damaged, VERSION);
-    let version = version.and_then(|version| decode_message::<Version>(version.value).ok());
-    let Some(Version { seen, dot, .. }) = version else { return false };
+    let Some(Version { seen, dot, .. }) = version_of::<R>(damaged) else { return false };
     // A version that has not seen its own write is no version.
     let is_sound = dot.counter > 0 && seen.contains(dot);
     is_sound && seen.iter().all(|(actor, counter)| held.version().seen.counter(actor) >= counter)

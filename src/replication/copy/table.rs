@@ -13,7 +13,7 @@ use crate::ring::{Layout, Partition};
 use crate::store::Family;
 
 use super::error::ReplicationError;
-use super::merging::{AsCame, encoded, has_seen_all, merge_copies, written};
+use super::merging::{AsCame, encoded, has_seen_all, merge_copies, version_of, written};
 use super::version::Version;
 
 /// A replicated table. The numbers are part of the wire format.
@@ -123,6 +123,12 @@ impl TableId {
             | Self::Layouts => true,
             Self::Uploads | Self::Kv | Self::Extents => false,
         }
+    }
+
+    /// Whether clients' bytes lie in its records, which then cannot be read if these rotted.
+    #[must_use]
+    pub const fn has_bytes_within(self) -> bool {
+        matches!(self, Self::Kv | Self::Registers | Self::Versions)
     }
 
     /// Whether every member keeps all of it, in partition 0 under an empty routing key.
@@ -297,6 +303,9 @@ pub(crate) trait Schema: Send + Sync {
     /// What scans show of `record`; `None` if that is less than all of it, and it cannot be read.
     fn listed(&self, record: &[u8]) -> Option<Bytes>;
 
+    /// The version of a record of which the rest may be damaged.
+    fn version_of(&self, record: &[u8]) -> Option<Version>;
+
     /// `record` as the write of that version.
     fn versioned(&self, record: &[u8], version: Version) -> Result<Bytes, FormatError>;
 
@@ -452,6 +461,10 @@ impl<R: Record> Schema for SchemaOf<R> {
             return Some(Bytes::copy_from_slice(record));
         }
         decode_format::<R>(record).ok().and_then(|record| encoded(&record.abridged()).ok())
+    }
+
+    fn version_of(&self, record: &[u8]) -> Option<Version> {
+        version_of::<R>(record)
     }
 
     fn versioned(&self, record: &[u8], version: Version) -> Result<Bytes, FormatError> {

@@ -14,8 +14,8 @@
 //! - *A round wrote it just now.* It may be on its way to the others: nothing goes before it must have
 //!   come.
 //! - *There is no other owner* (one copy). The row stays, and reading it says what is wrong.
-//! - *The record itself cannot be read.* Another owner's takes its place if that has all that was in it. It
-//!   stays otherwise: nobody can say what would be lost with it.
+//! - *The record itself cannot be read.* Another owner's takes its place if that has all that was in it, or is of
+//!   the same round or a later one. It stays otherwise: nobody can say what would be lost with it.
 
 use std::time::Duration;
 
@@ -58,9 +58,11 @@ const TRY_AGAIN: Duration = Duration::from_secs(5);
 const DECISIONS_TRAVEL_MAX: Duration = Duration::from_secs(60);
 
 /// Rows with clients' bytes that are looked through: their table, where the bytes lie, and how they are read to be checked.
-const WITH_BYTES: [(TableId, Family, Want); 2] = [
+const WITH_BYTES: [(TableId, Family, Want); 4] = [
     (TableId::Objects, Family::Inline, Want::RecordAndBytes),
+    (TableId::Versions, Family::Versions, Want::Record),
     (TableId::Kv, Family::Kv, Want::Record),
+    (TableId::Registers, Family::Registers, Want::Record),
 ];
 
 /// The first look through all rows begins after this part of the interval: many nodes never live through a whole one.
@@ -209,7 +211,7 @@ impl Coordinator {
         self.replica.write(write).await.map(drop)
     }
 
-    /// Looks through this node's small objects and its values that stand side by side, for the first
+    /// Looks through this node's small objects, their versions and its values, for the first
     /// time a sixteenth of `interval` after its start, then once in each.
     fn row_scrubber(&self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration)> = |(coordinator, interval)| {

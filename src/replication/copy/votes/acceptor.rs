@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
-use crate::codec::{Format, decode_format, encode_format};
+use crate::codec::{Format, FormatError, decode_format, encode_format};
 use crate::consensus::rules::Binding;
 use crate::consensus::{
     Accepted, Acceptor, Answer, Asked, Ballot, Declined, Effect, ElectorateNumber, Ground, Past,
@@ -258,7 +258,8 @@ impl Replica {
         before: Option<Ballot>,
     ) -> Result<(Batch, Option<Bytes>), ReplicationError> {
         let write = booth.write();
-        let merged = if before == Some(facts.ballot) {
+        let is_readable = |held| booth.schema.facts(held).is_ok();
+        let merged = if before == Some(facts.ballot) && booth.held().is_none_or(is_readable) {
             booth.schema.merge(booth.held(), write.record)?.merged
         } else {
             let bytes = facts.inline.map_or(BytesBeside::Gone, BytesBeside::Incoming);
@@ -307,19 +308,43 @@ impl Replica {
 
     fn held(&self, booth: &Booth<'_>, record: &[u8]) -> Result<Accepted<Value>, ReplicationError> {
         let voting = booth.voting;
-        let record = Bytes::copy_from_slice(record);
-        let mut inline = Bytes::new();
+        let mut held = match accepted(booth.schema, Bytes::copy_from_slice(record), Bytes::new()) {
+            Ok(held) => held,
+            Err(error) => return self.rotten(booth, record, error),
+        };
         if matches!(voting.ask, VoteAsk::Prepare { .. })
-            && let Some(facts) = booth.schema.facts(&record)?.inline
+            && let Some(facts) = booth.schema.facts(record)?.inline
+            && let Some(value) = &mut held.cell.content
         {
-            inline = self.rows.newest(Family::Inline, booth.key)?.unwrap_or_default();
-            if let Err(error) = check_inline(Some(facts), &inline) {
+            value.inline = self.rows.newest(Family::Inline, booth.key)?.unwrap_or_default();
+            if let Err(error) = check_inline(Some(facts), &value.inline) {
                 // A record that is damaged has no vote, and is mended (rule 9).
                 self.damaged.note(voting.row, voting.partition);
                 return Err(error);
             }
         }
-        Ok(accepted(booth.schema, record, inline)?)
+        Ok(held)
+    }
+
+    /// The acceptance of a record that cannot be read. No round may build on it, so it promises nothing. To accept
+    /// the same value again, or a later one, its version is all that counts: so the record is mended.
+    fn rotten(
+        &self,
+        booth: &Booth<'_>,
+        record: &[u8],
+        error: FormatError,
+    ) -> Result<Accepted<Value>, ReplicationError> {
+        if !matches!(error, FormatError::Damaged { .. }) {
+            return Err(error.into());
+        }
+        self.damaged.note(booth.voting.row, booth.voting.partition);
+        let version = booth.schema.version_of(record);
+        let (VoteAsk::Accept { record: offered, .. }, Some(version)) = (booth.voting.ask, version)
+        else {
+            return Err(error.into());
+        };
+        // Answers to an `Accept` show no contents, and an acceptor's memory of what it replaces has none.
+        Ok(accepted(booth.schema, booth.schema.versioned(offered, version)?, Bytes::new())?)
     }
 
     /// Takes in what rounds decided elsewhere: as an acceptance, which breaks no promise (rule 10).
