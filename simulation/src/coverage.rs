@@ -53,6 +53,7 @@ pub const MARKS: &[&str] = &[
     "a fragment goes that an owner has, too",
     "a fragment is rebuilt from others",
     "a fragment that is held twice gives way",
+    "a full copy is read whole",
     "a guest's row is kept for another owner",
     "a hint is delivered",
     "a lifecycle rule ends something",

@@ -228,7 +228,7 @@ impl Directory {
                 self.decide_keep_root(access_key_id, secret).await?;
             }
             DirectoryRequest::Digest { table } => {
-                let digest = self.full_table(table, |held| held.digest()).await?;
+                let digest = self.sum_of(table).await?.digest;
                 return Ok(DirectoryReply::Digest { digest: digest.to_le_bytes().to_vec() });
             }
             DirectoryRequest::Rows { table, after } => {

@@ -20,7 +20,7 @@ use crate::types::{BucketId, NodeId};
 use super::buckets::LOOK_AGAIN;
 use super::changes::DirectoryRequest;
 use super::error::DirectoryError;
-use super::full_copy::Reach;
+use super::full_copy::{FullCopy, Reach};
 use super::records::{BucketName, BucketRecord};
 use super::rows::{BucketRow, BucketState};
 use super::service::Directory;
@@ -82,9 +82,10 @@ impl Directory {
         }
         // From here on something is done: if it breaks off, `finish_deletions` ends it.
         let empty = self.is_empty(&row).await;
-        let state =
-            if matches!(empty, Ok(true)) { BucketState::Deleted } else { BucketState::Active };
-        let ended = BucketRow { state, ..fenced.clone() };
+        let ended = match empty {
+            Ok(true) => fenced.gone(),
+            _ => BucketRow { state: BucketState::Active, ..fenced.clone() },
+        };
         match self.replace(Some(&fenced), &ended, Reach::Decided).await {
             Ok(_) => {}
             Err(DirectoryError::Superseded) => {

@@ -4,12 +4,13 @@
 //! Members compare their copies in pairs, one pair every two seconds. They give each other their votes too, so
 //! that no decided change is lost with the one member that knew of it, but act only on what is decided.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
@@ -19,7 +20,7 @@ use crate::replication::{
     FullCopyRows, Outcome, Purpose, ReplicationError, Resolution, RowKey, TableId, Undecided, Want,
 };
 use crate::ring::Partition;
-use crate::store::StoreError;
+use crate::store::{Edition, StoreError};
 use crate::types::NodeId;
 
 use super::changes::{DirectoryReply, DirectoryRequest, ask};
@@ -48,7 +49,7 @@ pub(super) struct FullTable(FullCopyRows);
 
 impl FullTable {
     /// A short name for all of it.
-    pub(super) fn digest(&self) -> u128 {
+    fn digest(&self) -> u128 {
         let rows = self.0.rows.iter().map(|(sort, record)| [&sort[..], &[0], &record[..]].concat());
         let noted = self.0.undecided.iter();
         let noted = noted.map(|(sort, known)| [&sort[..], &[1], &known[..]].concat());
@@ -83,6 +84,17 @@ impl FullTable {
     }
 }
 
+/// What members compare of a table, so that it is read whole only after it has changed.
+#[derive(Clone, Debug)]
+pub(super) struct TableSum {
+    pub(super) digest: u128,
+    /// The sort keys of rows that are not known to be decided.
+    undecided: Vec<Bytes>,
+}
+
+/// The sum of each table, and the state that it is of.
+pub(super) type TableSums = Mutex<BTreeMap<TableId, (Edition, TableSum)>>;
+
 /// Where the exchange stands.
 #[derive(Default)]
 struct Progress {
@@ -107,9 +119,26 @@ impl Directory {
         view: impl FnOnce(FullTable) -> T + Send + 'static,
     ) -> Result<T, ReplicationError> {
         let replica = Arc::clone(self.coordinator.replica());
+        probe::sometimes("a full copy is read whole");
         let work = move || replica.full_copy(table).map(|rows| view(FullTable(rows)));
         let viewed = blocking(&self.coordinator.site().tasks, work).await;
         viewed.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+    }
+
+    /// The sum of a table as it is now.
+    pub(super) async fn sum_of(&self, table: TableId) -> Result<TableSum, ReplicationError> {
+        let edition = self.coordinator.replica().rows().edition(table.family());
+        let known = self.sums.lock().get(&table).cloned();
+        if let Some((_, sum)) = known.filter(|(of, _)| Some(*of) == edition) {
+            return Ok(sum);
+        }
+        let sum = self.full_table(table, |own| TableSum {
+            digest: own.digest(),
+            undecided: own.0.undecided.into_keys().collect(),
+        });
+        let sum = sum.await?;
+        self.sums.lock().extend(edition.map(|edition| (table, (edition, sum.clone()))));
+        Ok(sum)
     }
 
     /// Compares the full copies with one peer after another, and merges what differs.
@@ -194,7 +223,7 @@ impl Directory {
 
     /// Whether `peer` holds the same of a table.
     async fn agrees(&self, peer: NodeId, table: TableId) -> Result<bool, DirectoryError> {
-        let own = self.full_table(table, |own| own.digest()).await?;
+        let own = self.sum_of(table).await?.digest;
         let reply = ask(&self.coordinator, peer, &DirectoryRequest::Digest { table }).await?;
         let DirectoryReply::Digest { digest } = reply else { return Err(no_answer(peer)) };
         let digest = digest.try_into().map_err(|_| no_answer(peer))?;
@@ -261,8 +290,8 @@ impl Directory {
     ) -> BTreeSet<(TableId, Bytes)> {
         let mut left = BTreeSet::new();
         for table in TABLES {
-            match self.full_table(table, |own| own.0.undecided).await {
-                Ok(undecided) => left.extend(undecided.into_keys().map(|sort| (table, sort))),
+            match self.sum_of(table).await {
+                Ok(sum) => left.extend(sum.undecided.into_iter().map(|sort| (table, sort))),
                 Err(error) => tracing::warn!(?table, %error, "votes cannot be read"),
             }
         }

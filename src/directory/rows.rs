@@ -12,7 +12,6 @@ use crate::types::BucketId;
 
 use super::full_copy::FullCopy;
 use super::lock_rule::LockRule;
-use super::named_keys::is_key;
 use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
 use super::settings::{BucketSettings, Quota};
 
@@ -116,7 +115,9 @@ impl FullCopy for BucketRow {
     }
 
     fn gone(&self) -> Self {
-        Self { state: BucketState::Deleted, ..self.clone() }
+        // Owners of its fragments must be known for as long as any are left.
+        let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
+        Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
     }
 }
 
@@ -205,9 +206,8 @@ impl FullCopy for CredentialRow {
     }
 
     fn gone(&self) -> Self {
-        let gone = Self { deleted: true, ..self.clone() };
-        // Nobody shall ever read again what was wrapped under a key that is gone.
-        if is_key(&self.access_key_id) { Self { sealed_secret: Vec::new(), ..gone } } else { gone }
+        // Nobody shall ever open the secret again, or what was wrapped under it.
+        Self { deleted: true, sealed_secret: Vec::new(), quota: Quota::default(), ..self.clone() }
     }
 }
 

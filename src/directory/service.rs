@@ -8,6 +8,7 @@ use crate::replication::{Coordinator, Repair, ReplicationError, Tables, Turns};
 use crate::types::BucketId;
 
 use super::deletion::Contents;
+use super::exchange::TableSums;
 use super::freshness::Freshness;
 use super::local_copy::LocalCopy;
 use super::records::{BucketRecord, Credential, OwnerId};
@@ -21,6 +22,7 @@ pub struct Directory {
     pub(super) copy: Arc<LocalCopy>,
     pub(super) freshness: Arc<Freshness>,
     pub(super) changes: Arc<Turns>,
+    pub(super) sums: Arc<TableSums>,
     pub(super) contents: Arc<dyn Contents>,
     /// Compares copies, and asks the directory in its turn how many there are to be: the one circle among the parts
     /// of a node. So it comes with [`Directory::rely_on`].
@@ -48,8 +50,8 @@ impl Directory {
     ) -> Result<Self, ReplicationError> {
         let meta = Arc::clone(coordinator.replica().rows().meta());
         let freshness = Freshness::open(meta, stale_max)?;
-        let (changes, repair) = <_>::default();
-        Ok(Self { coordinator, copy, freshness, changes, contents, repair })
+        let (changes, sums, repair) = <_>::default();
+        Ok(Self { coordinator, copy, freshness, changes, sums, contents, repair })
     }
 
     /// Asks `repair` from now on whether the copies were compared. The first call counts.

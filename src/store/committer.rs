@@ -63,6 +63,7 @@ impl Wait {
 /// The newest value of a row, and how far it is on its way to the disk.
 pub(super) struct Seen {
     pub(super) value: Option<Bytes>,
+    family: Family,
     pending: Option<u64>,
     failures: u64,
 }
@@ -84,6 +85,8 @@ struct Waiting {
 struct State {
     queue: VecDeque<Waiting>,
     overlay: BTreeMap<Family, BTreeMap<Bytes, Pending>>,
+    /// The last batch that wrote to each family, or was decided on a row of it.
+    touched: BTreeMap<Family, u64>,
     watchers: Vec<(u64, Reply)>,
     enqueued: u64,
     durable: u64,
@@ -116,6 +119,7 @@ impl State {
             };
             let rows = self.overlay.entry(*family).or_default();
             rows.insert(key.clone(), Pending { number, value });
+            self.touched.insert(*family, number);
         }
     }
 
@@ -179,6 +183,13 @@ impl Committer {
         self.limits.queue_count_max.saturating_sub(self.room.available_permits())
     }
 
+    /// The last batch that touched a family, unless that is not durable yet.
+    pub(super) fn last_touch(&self, family: Family) -> Option<u64> {
+        let state = self.state.lock();
+        let touched = state.touched.get(&family).copied().unwrap_or_default();
+        (touched <= state.durable).then_some(touched)
+    }
+
     /// Holds off other updates of this key, and of the few others on its stripe.
     pub(super) fn lock_key(&self, key: &[u8]) -> MutexGuard<'_, ()> {
         let stripe = usize::try_from(Crc32c::of(key).0).unwrap_or_default() % STRIPES;
@@ -199,12 +210,17 @@ impl Committer {
             state.check_running()?;
             if let Some(row) = state.overlay.get(&family).and_then(|rows| rows.get(key)) {
                 let value = row.value.clone();
-                return Ok(Seen { value, pending: Some(row.number), failures: state.failures });
+                return Ok(Seen {
+                    value,
+                    family,
+                    pending: Some(row.number),
+                    failures: state.failures,
+                });
             }
             state.failures
         };
         // A row leaves the overlay only once the tables show it, so looking here second is safe.
-        Ok(Seen { value: self.meta.get(family, key)?, pending: None, failures })
+        Ok(Seen { value: self.meta.get(family, key)?, family, pending: None, failures })
     }
 
     /// Queues a batch that was decided on `seen`.
@@ -223,6 +239,7 @@ impl Committer {
         state.enqueued += 1;
         let number = state.enqueued;
         state.show(number, &batch);
+        state.touched.extend(seen.map(|seen| (seen.family, number)));
         state.queue.push_back(Waiting { number, batch, reply, _room: room });
         COMMIT_QUEUE.inc();
         if !std::mem::replace(&mut state.running, true) {

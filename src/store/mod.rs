@@ -38,7 +38,7 @@ pub use meta::{
     Visit, decode_sum, encode_sum, next_prefix,
 };
 pub use rocks::{MetaOptions, RocksMeta};
-pub use rows::{Decided, Rows};
+pub use rows::{Decided, Edition, Rows};
 pub use segment::{
     CheckedChunk, CompactionLimits, CompactionReport, CompactionStep, DamagedSpan, FreshExtent,
     HeldExtent, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog, SegmentOptions, TornTail,

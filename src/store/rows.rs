@@ -25,6 +25,10 @@ struct Inner {
 /// A row that is written for nothing but its place in the queue.
 const BARRIER_KEY: &[u8] = b"barrier";
 
+/// Names a state of one family, and of all that was decided on its rows, for as long as the node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Edition(u64);
+
 /// What an update decided.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decided<T> {
@@ -135,6 +139,13 @@ impl Rows {
         };
         wait.done().await?;
         Ok(outcome)
+    }
+
+    /// The state of a family; `None` while a change of it is on its way to the disk. What is read after this call
+    /// holds for as long as it answers the same.
+    #[must_use]
+    pub fn edition(&self, family: Family) -> Option<Edition> {
+        self.inner.committer.last_touch(family).map(Edition)
     }
 
     /// How many commits have failed. Whatever was decided on their rows is gone, too.

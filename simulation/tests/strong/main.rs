@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
 
 mod changes;
+mod directory;
 mod lab;
 mod races;
 mod registers;
