@@ -32,7 +32,7 @@ use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, tim
 use crate::replication::{BytesHere, ReplicationError, Want};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit};
-use crate::types::ExtentId;
+use crate::types::{ByteCount, ExtentId};
 
 use super::extent::{chunks_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
@@ -76,9 +76,6 @@ const BACKOFF_MAX: Duration = Duration::from_secs(600);
 /// The longest that one extent may take.
 const FETCH_MAX: Duration = Duration::from_secs(300);
 
-/// Bytes that are fetched in a second at most, all fetches together.
-const BYTES_PER_SECOND: u64 = 128 << 20;
-
 /// When an extent is to be tried next.
 #[derive(Clone, Copy)]
 struct Later {
@@ -114,6 +111,13 @@ impl Blobs {
     pub fn fetches(&self) -> Fetches {
         let missing = u64::try_from(MISSING.get()).unwrap_or(0);
         Fetches { missing, bytes: FETCHED_BYTES.get() }
+    }
+
+    /// How long this node takes at least to fetch so many bytes.
+    #[must_use]
+    pub fn time_to_fetch(&self, bytes: ByteCount) -> Duration {
+        let rate = self.settings.fetch_rate.0.max(1);
+        Duration::from_millis(bytes.0.saturating_mul(1000) / rate)
     }
 
     /// Fetches what is queued.
@@ -245,7 +249,7 @@ impl Blobs {
     /// Fetches one extent, then pauses so that clients do not feel it.
     async fn fetch_paced(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
         let clock = &*self.coordinator.site().clock;
-        let deadline = deadline_in(clock, FETCH_MAX);
+        let (begun, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_MAX));
         let fetched = timeout_at(clock, deadline, self.fetch(wanted)).await;
         let fetched = match fetched {
             Some(Ok(fetched)) => fetched,
@@ -262,7 +266,9 @@ impl Blobs {
             }
         };
         if let Fetched::Settled(bytes) = fetched {
-            clock.sleep(self.pause_after(bytes * AT_ONCE as u64, BYTES_PER_SECOND)).await;
+            let least = self.time_to_fetch(ByteCount(bytes * AT_ONCE as u64));
+            let early = least.saturating_sub(clock.monotonic().since(begun));
+            clock.sleep(early + self.pause_after(0, 1)).await;
         }
         Ok(fetched)
     }

@@ -16,7 +16,7 @@ use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, ObjectName, 
 use super::extent_row::ExtentRow;
 use super::lane::{LaneError, reply_of};
 use super::pace::room_for;
-use super::upkeep::Upkeep;
+use super::upkeep::{Upkeep, UpkeepSettings};
 use super::wanted::ExtentCompanion;
 use super::wire::{BlobReply, BlobRequest, PieceHeader};
 use super::writer::BlobWriter;
@@ -85,6 +85,7 @@ pub struct Blobs {
     pub(super) segments: SegmentLog,
     pub(super) companion: Arc<ExtentCompanion>,
     pub(super) upkeep: Arc<Upkeep>,
+    pub(super) settings: UpkeepSettings,
     /// Places for attached bodies whose last owners are still waited for.
     pub(super) late: Arc<Semaphore>,
 }
@@ -97,9 +98,10 @@ impl Blobs {
         coordinator: Coordinator,
         segments: SegmentLog,
         companion: Arc<ExtentCompanion>,
+        settings: UpkeepSettings,
     ) -> Self {
         let late = Arc::new(Semaphore::new(LATE_BODIES_MAX));
-        Self { coordinator, segments, companion, upkeep: Arc::default(), late }
+        Self { coordinator, segments, companion, upkeep: Arc::default(), settings, late }
     }
 
     /// The way to the owners of rows.

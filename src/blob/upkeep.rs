@@ -12,7 +12,7 @@ use crate::codec::decode_format;
 use crate::env::{Clock, Worker};
 use crate::replication::{ReplicationError, Want};
 use crate::store::Family;
-use crate::types::ExtentId;
+use crate::types::{ByteCount, ExtentId};
 
 use super::extent::{ExtentRecord, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
@@ -27,11 +27,16 @@ pub struct UpkeepSettings {
     /// The time in which everything that is held is read and checked once; zero: never.
     /// Default 14 days.
     pub scrub_interval: Duration,
+    /// Bytes that are fetched in a second at most, all fetches together. Default 256 MiB.
+    pub fetch_rate: ByteCount,
 }
 
 impl Default for UpkeepSettings {
     fn default() -> Self {
-        Self { scrub_interval: Duration::from_secs(14 * 24 * 3600) }
+        Self {
+            scrub_interval: Duration::from_secs(14 * 24 * 3600),
+            fetch_rate: ByteCount::mib(256),
+        }
     }
 }
 
@@ -73,7 +78,8 @@ impl Upkeep {
 impl Blobs {
     /// What goes on beside requests.
     #[must_use]
-    pub fn workers(&self, settings: UpkeepSettings) -> Vec<Worker> {
+    pub fn workers(&self) -> Vec<Worker> {
+        let settings = self.settings;
         let mut workers = vec![self.registrar(), self.fetcher(), self.compactor()];
         if !settings.scrub_interval.is_zero() {
             workers.push(self.scrubber(settings.scrub_interval));

@@ -9,7 +9,7 @@ use crate::types::{ByteCount, Zone};
 use super::Output;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
-use super::table::{Table, moment};
+use super::table::{Table, age, moment};
 use super::transfers::Waiting;
 
 #[derive(Subcommand, Debug)]
@@ -256,6 +256,12 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
             plan.minimum
         ),
     });
+    if let Some(seconds) = plan.least_seconds.filter(|seconds| *seconds > 0) {
+        text.push_str(&format!(
+            "That takes {} or more, as repair.fetch_rate is set\n",
+            age(seconds)
+        ));
+    }
     let warnings = plan.warnings.iter().map(|warning| format!("Warning: {warning}\n"));
     text.extend(warnings);
     text.extend(plan.dangers.iter().map(|danger| format!("DANGER: {danger}\n")));
@@ -371,6 +377,7 @@ mod tests {
             moved: 192,
             minimum: 190,
             bytes: Some(ByteCount::gib(3)),
+            least_seconds: Some(12),
             warnings: vec!["n3 is down".to_owned()],
             dangers: vec!["two zones are left".to_owned()],
         };
@@ -384,6 +391,7 @@ mod tests {
         assert!(cells("n1").starts_with("256 192"), "{screen}");
         assert_eq!((cells("n2"), cells("n4")), ("256 - leaves".into(), "- 192 joins".into()));
         assert!(screen.contains("192 copies of partitions move, about 3 GiB; 190 are"), "{screen}");
+        assert!(screen.contains(&format!("That takes {} or more", super::age(12))), "{screen}");
         assert!(screen.contains("Warning: n3 is down\nDANGER: two zones"), "{screen}");
         assert!(next_of(&plan).contains("--force"));
         let empty = PlanReport { staged: Vec::new(), ..plan };

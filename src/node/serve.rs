@@ -322,7 +322,10 @@ fn settings(config: &Config, secret: &ClusterSecret) -> NodeSettings {
         auth_stale_max: config.cluster.auth_stale_max,
         patience: Patience { answer: config.limits.request_deadline / 3, ..Patience::default() },
         segment_size: config.store.segment_size,
-        upkeep: UpkeepSettings { scrub_interval: config.store.scrub_interval },
+        upkeep: UpkeepSettings {
+            scrub_interval: config.store.scrub_interval,
+            fetch_rate: config.repair.fetch_rate,
+        },
         collection: CollectionSettings {
             read_grace: config.store.read_grace,
             read_grace_min: config.limits.request_deadline * 2,

@@ -203,7 +203,8 @@ impl Node {
             peers: peers as Arc<dyn PeerView>,
             patience: settings.patience,
         });
-        let blobs = Blobs::new(coordinator.clone(), copies.segments, copies.extents);
+        let blobs =
+            Blobs::new(coordinator.clone(), copies.segments, copies.extents, settings.upkeep);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));
         let stale_max = settings.auth_stale_max;
         let directory = Directory::new(coordinator.clone(), copies.directory, contents, stale_max)?;

@@ -62,7 +62,7 @@ impl Node {
 
     /// Starts everything that goes on beside requests for as long as there is this node.
     pub(super) fn start_workers(self: &Arc<Self>) {
-        self.workers.start(self.blobs.workers(self.settings.upkeep));
+        self.workers.start(self.blobs.workers());
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
         self.workers.start(self.directory.workers());
         self.workers.start(self.catalog.workers(self.settings.collection));

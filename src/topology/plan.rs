@@ -303,12 +303,15 @@ impl Topology {
         let mut members: Vec<MemberPlan> = members.collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let gains = members.iter().map(|member| member.after.saturating_sub(member.before));
+        let most = self.bytes_of(layout, gains.max().unwrap_or(0) as usize);
         Ok(PlanReport {
             staged: self.staged(layout),
             members,
             moved: count(movement.moved),
             minimum: count(movement.minimum),
             bytes: self.bytes_of(layout, movement.moved),
+            least_seconds: most.map(|bytes| self.blobs.time_to_fetch(bytes).as_secs()),
             warnings: self.warnings(layout, &plan),
             dangers: self.dangers(layout, &plan),
         })

@@ -87,6 +87,9 @@ pub struct PlanReport {
     pub minimum: u32,
     /// Bytes that move, as far as nodes tell what they hold.
     pub bytes: Option<ByteCount>,
+    /// How long the node that gets most of them takes at least, if it may fetch as fast as the one that was asked.
+    #[serde(default)]
+    pub least_seconds: Option<u64>,
     /// What is worth knowing.
     pub warnings: Vec<String>,
     /// What is not done unless it is said to be meant.

@@ -2,9 +2,12 @@
 
 import json
 import threading
+import time
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cluster import until
+from content import MIB, data
 from load import Load
 
 RACED_KEYS = 20
@@ -138,3 +141,20 @@ def test_a_killed_node_is_replaced_under_load(new_cluster):
     third.start(wait=None)
     assert load.audit([first.s3(), second.s3(), fourth.s3()]) == []
     assert not third.healthy("ready")
+
+
+def test_a_newcomer_fetches_no_faster_than_it_may(new_cluster):
+    cluster = new_cluster(1, more_config='[repair]\nfetch_rate = "2MiB"')
+    founder = cluster.nodes[0]
+    client = founder.s3()
+    client.create_bucket(Bucket="paced")
+    for number in range(40):
+        client.put_object(Bucket="paced", Key=str(number), Body=data(str(number), MIB // 2))
+    (newcomer,) = cluster.more()
+
+    began = time.monotonic()
+    founder.cli("node", "add", "n2", "--yes", "--force")
+    until(lambda: newcomer.metric("quorate_fetched_bytes_total") >= 20 * MIB, 90, newcomer.tail)
+
+    # The last four fetches pause after their bytes have come.
+    assert time.monotonic() - began >= 18 / 2

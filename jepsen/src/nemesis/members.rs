@@ -282,6 +282,7 @@ mod tests {
             moved: 0,
             minimum: 0,
             bytes: None,
+            least_seconds: None,
             warnings: warnings.iter().map(|line| (*line).to_owned()).collect(),
             dangers: Vec::new(),
         };

@@ -92,7 +92,7 @@ impl Default for ClusterOptions {
             segment_size: ByteCount::mib(1),
             repair: RepairSettings::default(),
             hints: HintLimits::default(),
-            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60) },
+            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
             collection: CollectionSettings {
                 read_grace: Patience::default().answer * 6,
                 read_grace_min: Patience::default().answer * 6,

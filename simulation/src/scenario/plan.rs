@@ -163,7 +163,7 @@ impl Plan {
                 age_max: Duration::from_secs(self.hint_seconds),
                 ..HintLimits::default()
             },
-            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60) },
+            upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
             collection: CollectionSettings {
                 // Twice the longest that a request takes, as it is configured.
                 read_grace: answer * 6,

@@ -206,6 +206,10 @@ impl Config {
         if self.repair.interval < Duration::from_secs(1) {
             faults.add("repair.interval", "must be 1s at least");
         }
+        if self.repair.fetch_rate < ByteCount::mib(1) {
+            let reason = "must be 1MiB at least; 'quorate repair pause' stops repair";
+            faults.add("repair.fetch_rate", reason);
+        }
         if self.repair.purge_lag < limits.request_deadline.saturating_mul(2) {
             let reason = "must be twice limits.request_deadline at least";
             faults.add("repair.purge_lag", reason);

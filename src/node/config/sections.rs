@@ -293,11 +293,17 @@ pub struct Repair {
     /// How old a tombstone must be before it is purged.
     #[serde(deserialize_with = "duration::deserialize")]
     pub purge_lag: Duration,
+    /// How many bytes of bodies this node fetches in a second at most, when it is repaired or gets seats.
+    pub fetch_rate: ByteCount,
 }
 
 impl Default for Repair {
     fn default() -> Self {
-        Self { interval: Duration::from_secs(600), purge_lag: Duration::from_secs(3600) }
+        Self {
+            interval: Duration::from_secs(600),
+            purge_lag: Duration::from_secs(3600),
+            fetch_rate: ByteCount::mib(256),
+        }
     }
 }
 
