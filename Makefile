@@ -33,7 +33,7 @@ CLUSTER := config/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
-	bench benchmarks benchmark-outage benchmark-repair benchmark-scale e2e install-test simulation mutations fuzz fuzz-guided \
+	bench benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
 help: ## List every target
@@ -97,13 +97,16 @@ node-kill: ## Kill one node of the local cluster, as a crash would (I=2)
 node-start: ## Start one node of the local cluster again (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-outage benchmark-repair benchmark-scale: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 bench: ## Measure the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
 benchmarks: release ## Measure what docs/benchmarks.md says, on a fresh local cluster
 	config/benchmarks.sh
+
+benchmark-kept: release ## Measure copies against an erasure code and encryption, on a local cluster of six
+	config/kept-benchmark.sh
 
 benchmark-outage: release ## Measure what an outage costs, on a local cluster of five (FOR=10s)
 	config/outage-benchmark.sh
@@ -116,6 +119,10 @@ benchmark-scale: release ## Measure whether requests stay as cheap as a bucket g
 
 e2e: build ## Run the clients' tests against clusters of their own (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
+
+upgrade-test: build ## Replace nodes of the oldest commit that can be upgraded by this one, under load
+	@eval "$$(config/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/e2e/former.sh $(CARGO_TARGET_DIR)/former
+	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate tests/e2e/run.sh test_upgrade.py
 
 install-test: deps ## Install the committed state with cargo, and have it store an object (PROGRAM=FILE: that program)
 	@eval "$$(config/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)

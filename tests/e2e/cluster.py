@@ -69,6 +69,7 @@ class Node:
         self.peer_port = free_port(socket.SOCK_DGRAM)
         self.config = self.folder / "quorate.toml"
         self.log = self.folder / "log"
+        self.binary = cluster.binary
         self.process = None
 
     @property
@@ -134,7 +135,7 @@ token = "{self.cluster.token}"
         limited = ["prlimit", f"--nofile={files}:{files}"] if files else []
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [*limited, BINARY, "server", "--config", str(self.config), *["--rebuild"] * rebuild],
+                [*limited, self.binary, "server", "--config", str(self.config), *["--rebuild"] * rebuild],
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 stdin=subprocess.DEVNULL,
@@ -205,7 +206,7 @@ token = "{self.cluster.token}"
 
     def cli(self, *arguments, check=True):
         run = subprocess.run(
-            [BINARY, *arguments],
+            [self.binary, *arguments],
             env=clean_environment(
                 QUORATE_ADMIN_URL=self.admin_url, QUORATE_ADMIN_TOKEN=self.cluster.token
             ),
@@ -231,7 +232,8 @@ token = "{self.cluster.token}"
 class Cluster:
     """Nodes that form one cluster, in a temporary folder."""
 
-    def __init__(self, count, data_dirs=None, more_config="", s3_config=""):
+    def __init__(self, count, data_dirs=None, more_config="", s3_config="", binary=BINARY):
+        self.binary = binary
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="quorate-e2e-"))
         self.secret = secrets.token_hex(32)
         self.token = secrets.token_hex(32)

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Builds the oldest commit whose folders and peers this one must understand, as DIR/release/quorate.
+set -euo pipefail
+
+COMMIT=7b597d4
+target=${1:?usage: former.sh DIR}
+
+[[ ! -x $target/release/quorate ]] || exit 0
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+git cat-file -e "$COMMIT" 2>/dev/null || {
+    echo "this clone lacks commit $COMMIT: git fetch --unshallow" >&2
+    exit 1
+}
+source=$(mktemp -d)
+trap 'rm -rf "$source"' EXIT
+git archive "$COMMIT" | tar -x -C "$source"
+cp config/quick.toml "$source/config/"
+cd "$source"
+${CARGO:-cargo} build --release --locked --workspace --bin quorate --target-dir "$target"
