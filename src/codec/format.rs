@@ -64,6 +64,12 @@ pub enum FormatError {
         /// What the encoder said.
         reason: String,
     },
+    /// It can be read, and bytes within it do not match their checksum.
+    #[error("the bytes within a stored {name} do not match their checksum")]
+    Rotten {
+        /// The kind of value.
+        name: &'static str,
+    },
     /// The payload is damaged.
     #[error("a stored {name} is damaged: {source}")]
     Damaged {

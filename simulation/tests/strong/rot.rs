@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::catalog::{KvBase, WriteCondition};
+use quorate::catalog::{KvBase, ListVersions, WriteCondition};
 use quorate::directory::settings::{BucketSettings, KvMode};
 use quorate::directory::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate::replication::Level;
 use quorate::store::Family;
 
-use crate::lab::{Lab, id, key, with_lab};
+use crate::lab::{Lab, id, key, with_lab, with_lab_of};
 
 /// What clients write, and what rots.
 const TEXT: &str = "a text that is found in its row";
@@ -49,6 +49,18 @@ async fn with_a_value(lab: &Lab) -> Arc<BucketRecord> {
     put(lab, &bucket, TEXT).await;
     lab.pause(2).await;
     bucket
+}
+
+/// The same nodes with a key of two versions, the older of which is the text.
+async fn with_an_old_version(lab: &Lab) -> Lab {
+    let directory = lab.node(1).directory.clone();
+    let bucket = directory.set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();
+    let lab = Lab { cluster: Arc::clone(&lab.cluster), bucket };
+    for text in [TEXT, "the current one"] {
+        lab.put(1, "k", text, WriteCondition::Always).await.unwrap();
+    }
+    lab.pause(2).await;
+    lab
 }
 
 async fn put(lab: &Lab, bucket: &BucketRecord, text: &'static str) {
@@ -106,19 +118,25 @@ fn a_value_that_rotted_gives_way_to_one_that_was_written_while_its_node_was_away
 #[test]
 fn a_small_old_version_that_nobody_reads_is_mended() {
     with_lab(43, Level::Strong, |lab| async move {
-        let directory = lab.node(1).directory.clone();
-        directory.set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();
-        let bucket = directory.bucket("tests").unwrap();
-        let lab = Lab { cluster: Arc::clone(&lab.cluster), bucket };
-        for text in [TEXT, "the current one"] {
-            lab.put(1, "k", text, WriteCondition::Always).await.unwrap();
-        }
-        lab.pause(2).await;
+        let lab = with_an_old_version(&lab).await;
         let whole = rows(&lab, 2, Family::Versions);
 
         rot(&lab, 2, Family::Versions).await;
         lab.pause(SCRUBBED_SECONDS).await;
 
         assert_eq!(rows(&lab, 2, Family::Versions), whole);
+    });
+}
+
+#[test]
+fn the_only_copy_of_a_version_is_listed_though_it_rotted() {
+    with_lab_of(1, 44, Level::Strong, |lab| async move {
+        let lab = with_an_old_version(&lab).await;
+
+        rot(&lab, 1, Family::Versions).await;
+
+        let all = ListVersions { max: 10, ..ListVersions::default() };
+        let page = lab.node(1).catalog.list_versions(&lab.bucket, &all).await.unwrap();
+        assert_eq!(page.entries.len(), 2);
     });
 }

@@ -1,8 +1,7 @@
 //! The stored record of a version that is not current, or of what was one.
 
 use bytes::Bytes;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
 use crate::codec::Format;
@@ -35,25 +34,6 @@ impl KeptVersion {
         let (is_null, written) = (lineup.is_null, row.written());
         Self { object: row.object.clone(), is_null, written, inline }
     }
-
-    /// Whether the bytes of a small object match their checksum. Listings leave them out.
-    fn is_intact(&self) -> bool {
-        match self.object.as_ref().map(|object| &object.body) {
-            Some(BodyPlace::Inline { crc, .. }) => {
-                self.inline.is_empty() || crc.matches(&self.inline)
-            }
-            _ => true,
-        }
-    }
-}
-
-/// Reads a version unless its bytes rotted: a record that cannot be read is neither served nor spread, and is mended.
-fn if_intact<'de, D: Deserializer<'de>>(stored: D) -> Result<Option<KeptVersion>, D::Error> {
-    let kept = Option::<KeptVersion>::deserialize(stored)?;
-    match kept.as_ref().is_none_or(KeptVersion::is_intact) {
-        true => Ok(kept),
-        false => Err(D::Error::custom("a version's bytes do not match their checksum")),
-    }
 }
 
 /// A version that is not current, or its tombstone.
@@ -69,7 +49,7 @@ pub(in crate::catalog) struct VersionRow {
     #[serde(rename = "s")]
     pub(in crate::catalog) source: Order,
     /// The version; `None` once it was deleted.
-    #[serde(rename = "o", deserialize_with = "if_intact")]
+    #[serde(rename = "o")]
     pub(in crate::catalog) kept: Option<KeptVersion>,
 }
 
@@ -111,6 +91,17 @@ impl Record for VersionRow {
             kept.inline = Bytes::new();
         }
         self
+    }
+
+    fn is_intact(&self) -> bool {
+        let Some(kept) = &self.kept else { return true };
+        match kept.object.as_ref().map(|object| &object.body) {
+            // Listings leave the bytes out.
+            Some(BodyPlace::Inline { crc, .. }) => {
+                kept.inline.is_empty() || crc.matches(&kept.inline)
+            }
+            _ => true,
+        }
     }
 
     fn names_extents(&self) -> bool {

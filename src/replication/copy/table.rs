@@ -210,6 +210,11 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         None
     }
 
+    /// Whether the bytes within it match their checksum. If not, it is still listed, and neither served nor spread.
+    fn is_intact(&self) -> bool {
+        true
+    }
+
     /// Whether it names extents that live as long as it does.
     fn names_extents(&self) -> bool {
         false
@@ -485,6 +490,9 @@ impl<R: Record> Schema for SchemaOf<R> {
 
     fn facts(&self, record: &[u8]) -> Result<RecordFacts, FormatError> {
         let record = decode_format::<R>(record)?;
+        if !record.is_intact() {
+            return Err(FormatError::Rotten { name: R::NAME });
+        }
         Ok(RecordFacts {
             inline: record.inline(),
             presence: Presence::of(&record),

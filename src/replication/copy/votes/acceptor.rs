@@ -334,7 +334,7 @@ impl Replica {
         record: &[u8],
         error: FormatError,
     ) -> Result<Accepted<Value>, ReplicationError> {
-        if !matches!(error, FormatError::Damaged { .. }) {
+        if !matches!(error, FormatError::Damaged { .. } | FormatError::Rotten { .. }) {
             return Err(error.into());
         }
         self.damaged.note(booth.voting.row, booth.voting.partition);
