@@ -81,6 +81,17 @@ pub trait DiskFile: Send + Sync + 'static {
     /// If the system refuses.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError>;
 
+    /// The `length` bytes from `position` on in a buffer of their own; fewer if the file ends before.
+    ///
+    /// # Errors
+    /// If the system refuses.
+    fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        let mut buffer = vec![0; length];
+        let filled = self.read_at(position, &mut buffer)?;
+        buffer.truncate(filled);
+        Ok(buffer)
+    }
+
     /// Makes all written bytes durable (fdatasync).
     ///
     /// # Errors

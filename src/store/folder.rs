@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, FlockOperation};
 
 use super::disk::{Create, Disk, DiskFile, DiskSpace};
@@ -158,6 +159,22 @@ impl DiskFile for FolderFile {
         self.read_some(position, buffer).map_err(|error| StoreError::io("read", &self.path, &error))
     }
 
+    /// Reads into memory that was not filled with zeros first, which would touch every page twice.
+    fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        let mut buffer = Vec::with_capacity(length);
+        while buffer.len() < length {
+            let at = position + u64::try_from(buffer.len()).unwrap_or_default();
+            match rustix::io::pread(&self.file, spare_capacity(&mut buffer), at) {
+                Ok(0) => break,
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(StoreError::io("read", &self.path, &error.into())),
+            }
+        }
+        // The capacity may be more than was asked for.
+        buffer.truncate(length);
+        Ok(buffer)
+    }
+
     fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
     }
@@ -203,4 +220,21 @@ fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
         return StoreError::Io { action: "lock", path: path.to_owned(), reason: reason.to_owned() };
     }
     StoreError::io("lock", path, &error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Create, Disk, FolderDisk};
+
+    #[test]
+    fn a_read_into_a_new_buffer_ends_with_the_length_or_with_the_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[b"0123456789"]).unwrap();
+
+        assert_eq!(file.read_new(2, 3).unwrap(), b"234");
+        assert_eq!(file.read_new(7, 9).unwrap(), b"789");
+        assert_eq!(file.read_new(10, 9).unwrap(), b"");
+        assert_eq!(file.read_new(0, 0).unwrap(), b"");
+    }
 }

@@ -231,9 +231,8 @@ fn read_bytes(files: &SegmentFiles, place: Place, length: u64) -> Result<Bytes, 
         return Err(place.segment.damaged("an index row names an impossible length"));
     }
     let file = files.existing(place.segment).map_err(unreadable)?;
-    let mut buffer = vec![0; length];
-    let filled = file.read_at(place.offset, &mut buffer).map_err(unreadable)?;
-    if filled < length {
+    let buffer = file.read_new(place.offset, length).map_err(unreadable)?;
+    if buffer.len() < length {
         let reason = format!("it ends before {} + {length}", place.offset);
         return Err(place.segment.damaged(reason));
     }
