@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use crate::codec::{Format, decode_format, encode_format};
 use crate::replication::{BytesHere, Change, Companion, ReplicationError, RowKey, TableId};
 use crate::ring::Partition;
-use crate::store::{Batch, Family, KeyRange, MetaStore, SegmentLog, StoreError, Visit};
+use crate::store::{Batch, Family, KeyRange, MetaStore, Rows, SegmentLog, StoreError, Visit};
 use crate::types::ExtentId;
 
 use super::extent::extent_of;
@@ -84,6 +84,7 @@ impl Wanted {
 /// Goes with every change of an extent's row.
 pub struct ExtentCompanion {
     segments: SegmentLog,
+    rows: Rows,
     doubted: Mutex<BTreeSet<ExtentId>>,
     queued: Arc<Notify>,
 }
@@ -93,10 +94,10 @@ impl ExtentCompanion {
     ///
     /// # Errors
     /// If the queue cannot be read.
-    pub fn open(segments: SegmentLog, meta: &dyn MetaStore) -> Result<Arc<Self>, StoreError> {
+    pub fn open(segments: SegmentLog, rows: Rows) -> Result<Arc<Self>, StoreError> {
         let mut doubted = BTreeSet::new();
         let everything = KeyRange { start: Vec::new(), end: None };
-        meta.scan(Family::Fetches, &everything, &mut |key, value| {
+        rows.meta().scan(Family::Fetches, &everything, &mut |key, value| {
             let damaged = decode_format::<FetchRow>(value)
                 .is_ok_and(|fetch| fetch.reason == FetchReason::Damaged);
             if let Some(wanted) = Wanted::parse(key).filter(|_| damaged) {
@@ -106,7 +107,7 @@ impl ExtentCompanion {
         })?;
         // Before they are registered, and before anybody is told that they are here.
         doubted.extend(segments.incomplete()?);
-        Ok(Arc::new(Self { segments, doubted: Mutex::new(doubted), queued: Arc::default() }))
+        Ok(Arc::new(Self { segments, rows, doubted: Mutex::new(doubted), queued: Arc::default() }))
     }
 
     /// Doubts an extent from now on; false if it is doubted already. Its row must be looked at
@@ -146,6 +147,14 @@ impl ExtentCompanion {
         forget(&self.segments, extent, batch);
         self.trust(extent);
     }
+
+    /// Takes a fetch out of the queue if it is there. Deleting one that is not would leave a mark for
+    /// every extent, which each look through the queue would step over.
+    fn unqueue(&self, key: Bytes, batch: &mut Batch) {
+        if !matches!(self.rows.newest(Family::Fetches, &key), Ok(None)) {
+            batch.delete(Family::Fetches, key);
+        }
+    }
 }
 
 impl Companion for ExtentCompanion {
@@ -162,11 +171,11 @@ impl Companion for ExtentCompanion {
         let key = change.row.stored(change.partition);
         if row.state == ExtentState::Gone {
             self.forget(extent, batch);
-            batch.delete(Family::Fetches, key);
+            self.unqueue(key, batch);
             return Ok(BytesHere::All);
         }
         let Some(reason) = self.lacks(extent)? else {
-            batch.delete(Family::Fetches, key);
+            self.unqueue(key, batch);
             return Ok(BytesHere::All);
         };
         let fetch = encode_format(&FetchRow { reason })

@@ -355,7 +355,7 @@ impl OwnCopies {
         let secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         let directory = LocalCopy::open(&rows, secrets)?;
         let heads = HeadCompanion::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
-        let extents = ExtentCompanion::open(segments.clone(), &*seams.meta)?;
+        let extents = ExtentCompanion::open(segments.clone(), rows.clone())?;
         let kept = HintLedger::new(Arc::clone(site), settings.hints);
         let mut companions = heads.by_table();
         companions.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn Companion>);

@@ -123,22 +123,11 @@ impl SegmentLog {
     pub async fn fresh(&self, max: usize) -> Result<Vec<FreshExtent>, StoreError> {
         let reader = Arc::clone(&self.inner.reader);
         let disk = self.inner.ledger.disk();
+        let queue = Arc::clone(&self.inner.fresh);
         self.inner
             .blocking(move || {
-                let (meta, mut fresh, mut failed) = (reader.meta(), Vec::new(), None);
-                meta.scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, _| {
-                    if fresh.len() >= max {
-                        return Visit::Stop;
-                    }
-                    match parse_extent_key(key).map(|key| fresh_extent(meta, disk, key)) {
-                        None => {}
-                        Some(Ok(found)) => fresh.extend(found),
-                        Some(Err(error)) => failed = Some(error),
-                    }
-                    if failed.is_some() { Visit::Stop } else { Visit::Next }
-                })?;
-                failed.map_or(Ok(()), Err)?;
-                Ok(fresh)
+                let keys = queue.some(reader.meta(), max)?.into_iter();
+                keys.filter_map(|key| fresh_extent(reader.meta(), disk, key).transpose()).collect()
             })
             .await
     }
@@ -168,7 +157,7 @@ impl SegmentLog {
     /// works until [`SegmentLog::fresh`] has no more; it need not keep the log itself.
     #[must_use]
     pub fn freshened(&self) -> Arc<Notify> {
-        Arc::clone(&self.inner.fresh)
+        self.inner.fresh.told()
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::compaction::Compacting;
 use super::files::SegmentFiles;
+use super::fresh::FreshQueue;
 use super::headroom::{Headroom, Reserve, Source};
 use super::ledger::Ledger;
 use super::reader::{CheckedChunk, Reader};
@@ -44,7 +45,7 @@ pub(super) struct Inner {
     pub(super) reader: Arc<Reader>,
     pub(super) files: Arc<SegmentFiles>,
     pub(super) ledger: Arc<Ledger>,
-    pub(super) fresh: Arc<Notify>,
+    pub(super) fresh: Arc<FreshQueue>,
     headroom: Arc<Headroom>,
     /// Held by the one compaction that works.
     pub(super) compacting: tokio::sync::Mutex<Compacting>,
@@ -89,9 +90,7 @@ impl SegmentLog {
             Ok((recovered, Arc::new(ledger), Arc::new(Headroom::open(recovering, reserve)?)))
         });
         let (recovered, ledger, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
-        let fresh = Arc::new(Notify::new());
-        // Rows of an earlier run may wait.
-        fresh.notify_one();
+        let fresh = Arc::new(FreshQueue::new());
         let writer = Writer::new(
             options,
             Arc::clone(&meta),

@@ -81,6 +81,7 @@
 
 mod compaction;
 mod files;
+mod fresh;
 mod headroom;
 mod index;
 mod inventory;

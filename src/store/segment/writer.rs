@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::files::SegmentFiles;
+use super::fresh::FreshQueue;
 use super::headroom::{Headroom, Source};
 use super::index::{
     IndexRow, Located, Runs, chunks_key, encode_position, extent_key, position_key,
@@ -91,8 +92,7 @@ pub(super) struct Writer {
     open: BTreeMap<FragmentKey, OpenExtent>,
     stopped: Option<StoreError>,
     ledger: Arc<Ledger>,
-    /// Told when there are rows in `Family::Fresh`.
-    fresh: Arc<Notify>,
+    fresh: Arc<FreshQueue>,
     headroom: Arc<Headroom>,
 }
 
@@ -125,7 +125,7 @@ impl Writer {
         files: Arc<SegmentFiles>,
         recovered: &Recovered,
         ledger: Arc<Ledger>,
-        fresh: Arc<Notify>,
+        fresh: Arc<FreshQueue>,
         headroom: Arc<Headroom>,
     ) -> Result<Self, StoreError> {
         let active = match recovered.active {
@@ -497,7 +497,7 @@ impl Writer {
         self.ledger.derive(&sealed, || self.meta.write(&[rows], Durability::Derived))?;
         self.position = Some(end);
         SEALS.inc_by(widened(seals.len()));
-        self.fresh.notify_one();
+        self.fresh.add(seals.iter().map(|seal| seal.key));
         Ok(())
     }
 
