@@ -87,6 +87,8 @@ pub const MARKS: &[&str] = &[
     "an exchange erases what was purged elsewhere",
     "an extent is fetched",
     "an extent is freed",
+    "an extent is moved to another disk",
+    "an extent of a disk that is out is flagged",
     "an object moves to another storage class",
     "an older version becomes current again",
     "an orphan is found",

@@ -68,6 +68,12 @@ pub enum Kind {
     Resize,
     /// An operator takes back the change of members that is being carried out.
     Cancel,
+    /// The next sync of the disk in bay `amount` of `node` fails; the node goes on.
+    BayFails,
+    /// That disk is lost, and an empty one stands in its place; at the end an operator says so.
+    BayLost,
+    /// An operator retires that disk, and at the end puts it to use again if it is retired by then.
+    BayRetires,
 }
 
 /// Kinds that concern the network alone.
@@ -83,6 +89,9 @@ pub const DISKS: &[Kind] = &[Kind::DiskFull, Kind::SlowDisk, Kind::SyncError];
 
 /// Kinds that destroy bytes: they strike one machine of a run.
 pub const RUIN: &[Kind] = &[Kind::Wipe, Kind::Rot, Kind::BadSector];
+
+/// Kinds that concern one of several disks. The loss of one strikes the machine that [`RUIN`] strikes.
+pub const BAYS: &[Kind] = &[Kind::BayFails, Kind::BayLost, Kind::BayRetires];
 
 /// Kinds that concern clocks.
 pub const CLOCKS: &[Kind] = &[Kind::ClockJump, Kind::ClockDrift];
@@ -119,6 +128,9 @@ impl Kind {
             Self::Replace => "replacement",
             Self::Resize => "other capacity",
             Self::Cancel => "cancel",
+            Self::BayFails => "one disk fails",
+            Self::BayLost => "one disk is lost",
+            Self::BayRetires => "one disk retires",
         }
     }
 
@@ -133,6 +145,7 @@ impl Kind {
             Self::ClockJump => (0, 20_000),
             Self::ClockDrift => (0, 100_000),
             Self::Resize => (0, 4),
+            Self::BayFails | Self::BayLost | Self::BayRetires => (0, 1),
             Self::Rot | Self::BadSector => (0, i64::MAX as u64),
             _ => (0, 0),
         }
@@ -260,7 +273,7 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<Plan
         let lasts_millis =
             draw.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
         let place = draw.of("first").between(0, nodes.len() as u64 - 1);
-        let node = if RUIN.contains(&kind) { 0 } else { place };
+        let node = if RUIN.contains(&kind) || kind == Kind::BayLost { 0 } else { place };
         let other = node + draw.of("second").between(1, (nodes.len() as u64 - 1).max(1));
         let at = |place: u64| nodes[usize::try_from(place).unwrap_or_default() % nodes.len()];
         let (low, high) = kind.amounts();

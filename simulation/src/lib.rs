@@ -10,6 +10,7 @@
 //! 4. What a twin refuses or loses, the real seam may refuse or lose: errors are those that
 //!    `quorate::net::PeerError` documents, no more.
 
+pub mod bays;
 pub mod body;
 pub mod chunks;
 pub mod clock;

@@ -374,6 +374,12 @@ pub const TABLE: &[Entry] = &[
         1,
         "the bytes of a version are freed",
     ),
+    test(
+        Mutation::LostDiskUnflagged,
+        ("disks", "what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks"),
+        1,
+        "what is lost does not count as missing",
+    ),
 ];
 
 /// All bugs, each with what it does, who finds it, and the rule that is then reported as broken.

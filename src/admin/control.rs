@@ -9,6 +9,7 @@ use super::api::{
     HistoryReport, InitReport, InitRequest, KeyCreated, KeyInfo, LocateQuery, SetBucketRequest,
     SetKeyRequest,
 };
+use super::disks::{DiskChange, DisksReport};
 use super::encryption::{EncryptionChange, EncryptionReport, RewrapReport, RewrapRequest};
 use super::error::AdminError;
 use super::layout::LayoutChange;
@@ -46,6 +47,9 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// What nodes keep for owners that were away.
     async fn hints(&self) -> Result<HintsReport, AdminError>;
+
+    /// This node's disks; before that, has a change made.
+    async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
 
     /// What this node does beside requests.
     fn workers(&self) -> WorkersReport;

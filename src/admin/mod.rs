@@ -9,6 +9,7 @@
 
 mod api;
 mod control;
+mod disks;
 mod encryption;
 mod error;
 mod layout;
@@ -26,6 +27,7 @@ pub use api::{
     LocateQuery, NOBODY, SetBucketRequest, SetKeyRequest, ShareInfo, WriteInfo,
 };
 pub use control::ClusterControl;
+pub use disks::{DiskChange, DiskInfo, DisksReport};
 pub use encryption::{
     EncryptionChange, EncryptionKeyInfo, EncryptionReport, RewrapReport, RewrapRequest,
 };

@@ -81,6 +81,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/encryption/rewrap", post(rewrap))
         .route("/v1/keys", get(keys).post(create_key))
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
+        .merge(super::disks::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, demand_token));

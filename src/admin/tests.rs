@@ -91,6 +91,10 @@ impl ClusterControl for Double {
         Ok(HintsReport { hints: Vec::new(), unheard: vec!["n2".to_owned()] })
     }
 
+    async fn disks(&self, _: Option<super::DiskChange>) -> Result<super::DisksReport, AdminError> {
+        missing("disk")
+    }
+
     fn workers(&self) -> WorkersReport {
         WorkersReport { node: "n1".to_owned(), workers: Vec::new() }
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker};
-use crate::store::{CompactionLimits, CompactionStep, StoreError};
+use crate::env::{Next, Step, Worker, blocking};
+use crate::store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
 
 use super::service::Blobs;
 
@@ -34,29 +34,34 @@ impl Blobs {
         Worker::new("compaction", Next::now(), self.clone(), step)
     }
 
+    /// Does one step on each disk.
     async fn compact_next(&self) -> Option<Next> {
-        let compacted = self.compact_once().await;
-        let pause = match &compacted {
-            Ok(pause) => *pause,
-            Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
-                tracing::error!(%error, "no compaction any more");
-                return None;
+        let (mut pause, mut outcome) = (LOOK_AGAIN, Ok(()));
+        for log in self.segments.logs() {
+            match self.compact_once(&log).await {
+                Ok(wanted) => pause = pause.min(wanted),
+                // The other disks go on.
+                Err(_) if self.segments.are_several() && log.stopped().is_some() => {}
+                Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
+                    tracing::error!(%error, "no compaction any more");
+                    return None;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "segments are not compacted");
+                    outcome = Err(error);
+                }
             }
-            Err(error) => {
-                tracing::warn!(%error, "segments are not compacted");
-                LOOK_AGAIN
-            }
-        };
-        Some(Next::after(pause).telling(&compacted))
+        }
+        Some(Next::after(pause).telling(&outcome))
     }
 
     /// Does one step and tells how long to pause.
-    async fn compact_once(&self) -> Result<Duration, StoreError> {
+    async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
-        if self.used_percent().await? >= TIGHT_PERCENT {
+        if used_percent(log.space().await?) >= TIGHT_PERCENT {
             limits.dead_percent_min = DEAD_PERCENT_TIGHT;
         }
-        let report = self.segments.compact(limits).await?;
+        let report = log.compact(limits).await?;
         for (extent, _) in &report.damaged {
             self.doubt(*extent);
         }
@@ -69,13 +74,19 @@ impl Blobs {
         }
     }
 
-    /// How much of the segments' disk is used, in percent.
+    /// How much is used of the disks together, or of what the node may hold if that is more, in percent.
     ///
     /// # Errors
     /// If the system does not tell.
     pub async fn used_percent(&self) -> Result<u64, StoreError> {
-        let space = self.segments.space().await?;
-        let used = space.total.saturating_sub(space.free);
-        Ok(used.saturating_mul(100) / space.total.max(1))
+        let segments = self.segments.clone();
+        let space = blocking(&self.coordinator.site().tasks, move || segments.space()).await;
+        let of_disks = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
+        let limited = self.segments.capacity_use();
+        Ok(of_disks.max(limited.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))
     }
+}
+
+fn used_percent(space: DiskSpace) -> u64 {
+    space.total.saturating_sub(space.free).saturating_mul(100) / space.total.max(1)
 }

@@ -31,7 +31,7 @@ use crate::env::probe;
 use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, timeout_at};
 use crate::replication::{BytesHere, ReplicationError, Want};
 use crate::ring::Partition;
-use crate::store::{Batch, Family, KeyRange, StoreError, Visit};
+use crate::store::{Batch, Family, KeyRange, StoreError, Visit, lacks_unflagged};
 use crate::types::{ByteCount, ExtentId};
 
 use super::extent::{chunks_of, extent_row};
@@ -213,7 +213,7 @@ impl Blobs {
                 lacking += usize::from(wanted.is_none_or(is_had));
                 if lacking > few { Visit::Stop } else { Visit::Next }
             })?;
-            Ok(lacking > few)
+            Ok(lacking > few || lacks_unflagged(meta)?)
         });
         Ok(lacks.await?)
     }

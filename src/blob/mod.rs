@@ -30,6 +30,7 @@
 mod attached;
 mod coded;
 mod compaction;
+mod disk_care;
 mod extent;
 mod extent_row;
 mod fetcher;

@@ -12,7 +12,7 @@ use crate::codec::{Crc32c, encode_message};
 use crate::env::{deadline_in, timeout_at};
 use crate::net::BulkStream;
 use crate::replication::ReplicaPlan;
-use crate::store::{SegmentLog, StoreError};
+use crate::store::{Disks, StoreError};
 use crate::types::{ExtentId, NodeId};
 
 use super::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
@@ -41,11 +41,11 @@ pub(super) enum Sink<'a> {
     /// To a client, cut to the range that it asked for.
     Client(&'a Delivery),
     /// Into this node's log, whole and with their checksums.
-    Log { segments: &'a SegmentLog, extent: ExtentId, failure: Option<StoreError> },
+    Log { segments: &'a Disks, extent: ExtentId, failure: Option<StoreError> },
 }
 
 impl<'a> Sink<'a> {
-    pub(super) const fn log(segments: &'a SegmentLog, extent: ExtentId) -> Self {
+    pub(super) const fn log(segments: &'a Disks, extent: ExtentId) -> Self {
         Self::Log { segments, extent, failure: None }
     }
 

@@ -20,7 +20,7 @@ use futures_util::FutureExt;
 
 use crate::env::{Next, Step, Worker, metrics};
 use crate::replication::ReplicationError;
-use crate::store::{Batch, Family, HeldExtent, KeyRange, MetaStore, SegmentLog, StoreError, Visit};
+use crate::store::{Batch, Disks, Family, HeldExtent, KeyRange, MetaStore, StoreError, Visit};
 use crate::types::ExtentId;
 
 use super::service::{Blobs, SHARE};
@@ -125,6 +125,8 @@ impl Blobs {
                 self.see_to_row(extent).await?;
                 return Ok(verified.verified_bytes);
             }
+            // That is known, and all of that disk is fetched.
+            Err(_) if self.segments.is_out(extent, fragment) => return Ok(0),
             Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -178,7 +180,7 @@ impl Blobs {
 /// Rows of a page whose extents are not here, and where the next page begins.
 fn lost_rows(
     meta: &dyn MetaStore,
-    segments: &SegmentLog,
+    segments: &Disks,
     start: Vec<u8>,
 ) -> Result<(Vec<Wanted>, Option<Vec<u8>>), StoreError> {
     let mut rows = Vec::new();
@@ -191,8 +193,9 @@ fn lost_rows(
         rows.extend(Wanted::parse(key));
         Visit::Next
     })?;
-    rows.retain(|row| {
-        matches!(segments.find(row.extent, SHARE), Ok(None) | Err(StoreError::Damaged { .. }))
+    rows.retain(|row| match segments.find(row.extent, SHARE) {
+        Err(StoreError::Damaged { .. }) => !segments.is_out(row.extent, SHARE),
+        found => matches!(found, Ok(None)),
     });
     Ok((rows, next))
 }

@@ -9,7 +9,7 @@ use crate::codec::{decode_message, encode_format, encode_message};
 use crate::membership::Liveness;
 use crate::net::{BulkStream, HandlerError, Message, ServiceId};
 use crate::replication::{Coordinator, Level, NewWrite, ReplicaPlan, ReplicationError, RowKey};
-use crate::store::{SegmentLog, StoreError};
+use crate::store::{Disks, StoreError};
 use crate::types::{ExtentId, NodeId};
 
 use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin};
@@ -82,7 +82,7 @@ pub enum BlobError {
 #[derive(Clone)]
 pub struct Blobs {
     pub(super) coordinator: Coordinator,
-    pub(super) segments: SegmentLog,
+    pub(super) segments: Disks,
     pub(super) companion: Arc<ExtentCompanion>,
     pub(super) upkeep: Arc<Upkeep>,
     pub(super) settings: UpkeepSettings,
@@ -96,7 +96,7 @@ impl Blobs {
     #[must_use]
     pub fn new(
         coordinator: Coordinator,
-        segments: SegmentLog,
+        segments: Disks,
         companion: Arc<ExtentCompanion>,
         settings: UpkeepSettings,
     ) -> Self {
@@ -110,9 +110,9 @@ impl Blobs {
         &self.coordinator
     }
 
-    /// This node's segment log.
+    /// This node's disks.
     #[must_use]
-    pub fn segments(&self) -> &SegmentLog {
+    pub fn segments(&self) -> &Disks {
         &self.segments
     }
 

@@ -11,18 +11,18 @@
 use std::sync::Arc;
 
 use crate::replication::{Guard, Incoming, ReplicationError, TableId, Verdict};
-use crate::store::SegmentLog;
+use crate::store::Disks;
 
 /// Rows are written to a log, and to a table from there.
 const WRITTEN_TIMES: u64 = 2;
 
 /// Refuses clients' small bodies when only the reserve is left of the disk.
-pub struct SmallBodies(SegmentLog);
+pub struct SmallBodies(Disks);
 
 impl SmallBodies {
-    /// Looks at the disk of `segments`.
+    /// Looks at the disk that has the tables, and at what the node may hold.
     #[must_use]
-    pub fn beside(segments: &SegmentLog) -> Arc<dyn Guard> {
+    pub fn beside(segments: &Disks) -> Arc<dyn Guard> {
         Arc::new(Self(segments.clone()))
     }
 }
@@ -35,7 +35,7 @@ impl Guard for SmallBodies {
         let bytes = incoming.bytes.saturating_mul(WRITTEN_TIMES);
         match (incoming.row.table, incoming.purpose.begun()) {
             (TableId::Objects | TableId::Kv | TableId::Registers, Some(_)) => {
-                self.0.check_headroom(bytes)?;
+                self.0.check_room_for_rows(bytes)?;
             }
             // Rows of larger objects are small, but there is no end of them.
             (
@@ -45,7 +45,7 @@ impl Guard for SmallBodies {
                 | TableId::Extents
                 | TableId::Versions,
                 None,
-            ) => self.0.for_repairs().check_headroom(bytes)?,
+            ) => self.0.for_repairs().check_room_for_rows(bytes)?,
             _ => {}
         }
         Ok(Verdict::Take)

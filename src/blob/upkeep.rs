@@ -84,6 +84,9 @@ impl Blobs {
         if !settings.scrub_interval.is_zero() {
             workers.push(self.scrubber(settings.scrub_interval));
         }
+        if self.segments.are_several() {
+            workers.extend(self.disk_carers());
+        }
         workers
     }
 

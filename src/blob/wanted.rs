@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use crate::codec::{Format, decode_format, encode_format};
 use crate::replication::{BytesHere, Change, Companion, ReplicationError, RowKey, TableId};
 use crate::ring::Partition;
-use crate::store::{Batch, Family, KeyRange, MetaStore, Rows, SegmentLog, StoreError, Visit};
+use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
 use crate::types::ExtentId;
 
 use super::extent::extent_of;
@@ -83,7 +83,7 @@ impl Wanted {
 
 /// Goes with every change of an extent's row.
 pub struct ExtentCompanion {
-    segments: SegmentLog,
+    segments: Disks,
     rows: Rows,
     doubted: Mutex<BTreeSet<ExtentId>>,
     queued: Arc<Notify>,
@@ -94,7 +94,7 @@ impl ExtentCompanion {
     ///
     /// # Errors
     /// If the queue cannot be read.
-    pub fn open(segments: SegmentLog, rows: Rows) -> Result<Arc<Self>, StoreError> {
+    pub fn open(segments: Disks, rows: Rows) -> Result<Arc<Self>, StoreError> {
         let mut doubted = BTreeSet::new();
         let everything = KeyRange { start: Vec::new(), end: None };
         rows.meta().scan(Family::Fetches, &everything, &mut |key, value| {
@@ -138,6 +138,10 @@ impl ExtentCompanion {
             Ok(Some(_)) if self.is_doubted(extent) => Ok(Some(FetchReason::Damaged)),
             Ok(Some(_)) => Ok(None),
             Ok(None) => Ok(Some(FetchReason::Missing)),
+            // It is not doubted: if its disk is back at the next start, it is as good as it was.
+            Err(StoreError::Damaged { .. }) if self.segments.is_out(extent, SHARE) => {
+                Ok(Some(FetchReason::Missing))
+            }
             Err(StoreError::Damaged { .. }) => Ok(Some(FetchReason::Damaged)),
             Err(error) => Err(error),
         }
@@ -194,7 +198,7 @@ impl Companion for ExtentCompanion {
 }
 
 /// Adds to `batch` what forgets the bytes and the record of an extent on this node.
-pub(super) fn forget(segments: &SegmentLog, extent: ExtentId, batch: &mut Batch) {
+pub(super) fn forget(segments: &Disks, extent: ExtentId, batch: &mut Batch) {
     segments.forget(extent, SHARE, batch);
     batch.delete(Family::Extents, record_key(extent));
 }

@@ -13,6 +13,7 @@ mod check;
 mod client;
 mod cluster;
 mod config;
+mod disk;
 mod encryption;
 mod endpoints;
 mod given;
@@ -128,6 +129,9 @@ enum Command {
     /// Add, remove and replace nodes while the cluster serves
     #[command(subcommand)]
     Node(node::NodeCommand),
+    /// List, retire and replace the disks of the node that is asked
+    #[command(subcommand)]
+    Disk(disk::DiskCommand),
     /// Show the members, and plan several changes of them at once
     #[command(subcommand)]
     Layout(layout::LayoutCommand),
@@ -224,6 +228,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Status => status::run(&admin()?, output).await,
         Command::Ring => ring::run(&admin()?, output).await,
         Command::Node(command) => node::run(&admin()?, command, output).await,
+        Command::Disk(command) => disk::run(&admin()?, command, output).await,
         Command::Layout(command) => layout::run(&admin()?, command, output).await,
         Command::Transfers(args) => transfers::run(&admin()?, args, output).await,
         Command::Hints => hints::run(&admin()?, output).await,

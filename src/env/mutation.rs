@@ -136,6 +136,8 @@ mutations! {
     BelieveOwnClock = "believe-own-clock",
     /// What begins is dated by stamps, though the clock was set right since.
     DateByStamps = "date-by-stamps",
+    /// The extents of a disk that is out go on counting as copies.
+    LostDiskUnflagged = "lost-disk-unflagged",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -8,10 +8,11 @@ use async_trait::async_trait;
 
 use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
-    CreateKeyRequest, EncryptionChange, EncryptionReport, ErrorKind, GrantInfo, GrantRequest,
-    HintsReport, HistoryQuery, HistoryReport, Holding, InitReport, InitRequest, KeyCreated,
-    KeyInfo, LayoutChange, LocateQuery, Location, NOBODY, RepairReport, RepairRequest, Replica,
-    RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, WorkersReport,
+    CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
+    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, Holding, InitReport,
+    InitRequest, KeyCreated, KeyInfo, LayoutChange, LocateQuery, Location, NOBODY, RepairReport,
+    RepairRequest, Replica, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
+    SetKeyRequest, WorkersReport,
 };
 use crate::catalog::{CatalogError, OwnerHolds};
 use crate::causality::Stamp;
@@ -291,6 +292,10 @@ impl ClusterControl for Control {
 
     async fn hints(&self) -> Result<HintsReport, AdminError> {
         Ok(self.node.hints_report().await)
+    }
+
+    async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
+        self.node.change_disks(change).await
     }
 
     fn workers(&self) -> WorkersReport {

@@ -1,5 +1,5 @@
-//! Whether this node's disk takes writes, for its peers, its operators and whoever sends it
-//! requests.
+//! Whether this node takes writes, for its peers, its operators and whoever sends it requests: it
+//! does while the disk of its tables and one for bodies do. `disks.rs` tells of each disk.
 //!
 //! # What can go wrong, and what answers it
 //! - *A write or sync failed.* Nothing more is acknowledged from this disk until the node is started
@@ -83,8 +83,15 @@ impl Node {
 
     fn look_at_disk(&self) -> DiskState {
         let segments = self.blobs.segments();
-        let room = segments.measure_headroom().and_then(|()| segments.check_headroom(0));
-        judge(self.stopped_disk().as_ref(), room, self.seams.segments.space().ok())
+        let measured = segments.measure_headroom();
+        self.look_at_disks();
+        let room = measured.and_then(|()| segments.check_room_for_rows(0));
+        let room = room.and_then(|()| segments.check_headroom(0));
+        // That of the tables, and those of the bodies together.
+        let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
+        let tightest =
+            spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
+        judge(self.stopped_disk().as_ref(), room, tightest)
     }
 }
 

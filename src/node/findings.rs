@@ -1,12 +1,12 @@
 //! What `status` finds wrong about clocks, disks, identities and data folders.
 
-use crate::admin::{Finding, HealthLevel, NodeStatus, Rebuilt};
+use crate::admin::{DiskState, Finding, HealthLevel, NodeStatus, Rebuilt};
 use crate::catalog::ClassFault;
 use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, alike, facts};
 
-use super::disk;
 use super::start::Node;
 use super::status::name_of;
+use super::{disk, disks};
 
 /// How far a peer says that it has been rebuilt.
 pub(super) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
@@ -24,7 +24,12 @@ impl Node {
     ) -> Vec<Finding> {
         let mut findings: Vec<Finding> = nodes.iter().filter_map(rebuilding).collect();
         findings.extend(nodes.iter().filter_map(voteless));
-        findings.extend(nodes.iter().filter_map(disk::finding));
+        findings.extend(disks::findings(peers));
+        let is_told = |node: &&NodeStatus| {
+            let is_it = |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
+            node.disk == DiskState::Full && peers.iter().any(is_it)
+        };
+        findings.extend(nodes.iter().filter(|node| !is_told(node)).filter_map(disk::finding));
         findings.extend(self.clock_findings(nodes));
         findings.extend(alike_finding(peers));
         findings.extend(self.sealed_finding());

@@ -11,6 +11,7 @@ mod beginning;
 mod certificates;
 mod control;
 mod disk;
+mod disks;
 mod encryption;
 mod figures;
 mod findings;

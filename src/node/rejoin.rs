@@ -270,6 +270,7 @@ mod tests {
             tasks: Arc::new(TokioTasks::current()),
             disk: disk("identity"),
             segments: disk("segments"),
+            mounts: Arc::new(crate::store::FolderMounts),
             meta: Arc::new(meta),
         };
         let a_day_ahead = seams.clock.wall().0 + 86_400_000;

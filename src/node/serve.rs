@@ -26,7 +26,7 @@ use crate::replication::{HintLimits, Patience, RepairSettings};
 use crate::ring::PartitionCount;
 use crate::s3::{Health, S3Config, S3Front};
 use crate::store::{
-    Batch, Disk, Durability, Family, FolderDisk, MetaOptions, MetaStore, RocksMeta,
+    Batch, Disk, Durability, Family, FolderDisk, FolderMounts, MetaOptions, MetaStore, RocksMeta,
     connections_within, raise_descriptor_limit,
 };
 use crate::types::Zone;
@@ -246,6 +246,7 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
         tasks,
         disk: Arc::new(disk) as Arc<dyn Disk>,
         segments: Arc::new(segments) as Arc<dyn Disk>,
+        mounts: Arc::new(FolderMounts),
         meta: Arc::new(meta) as Arc<dyn MetaStore>,
     })
 }
@@ -313,6 +314,8 @@ fn settings(config: &Config, secret: &ClusterSecret) -> NodeSettings {
         name: config.node.name.clone(),
         zone: Zone::new(config.node.zone.clone()),
         capacity: config.node.capacity,
+        capacity_is_limit: config.node.capacity_is_limit,
+        disks: super::disks::folders(&config.node),
         secret: secret.derive("stored secrets"),
         limits: CatalogLimits {
             inline_max: config.store.inline_max,

@@ -25,7 +25,7 @@ use crate::replication::{
 };
 use crate::ring::Capacity;
 use crate::store::{
-    CommitLimits, Disk, Family, MetaStore, Rows, SegmentLog, SegmentOptions, StoreError,
+    CommitLimits, Disk, DiskFolders, Disks, DisksParts, Family, MetaStore, Mounts, Rows, StoreError,
 };
 use crate::topology::{LayoutRow, Topology};
 use crate::types::{ByteCount, Zone};
@@ -46,6 +46,10 @@ pub struct NodeSettings {
     pub zone: Zone,
     /// What it may hold.
     pub capacity: ByteCount,
+    /// Whether it refuses to hold more.
+    pub capacity_is_limit: bool,
+    /// Where it keeps bodies.
+    pub disks: DiskFolders,
     /// From which keys for stored secrets are derived.
     pub secret: [u8; 32],
     /// Sizes and bounds of the catalogue.
@@ -82,6 +86,8 @@ pub struct Seams {
     pub disk: Arc<dyn Disk>,
     /// Its folder of segments.
     pub segments: Arc<dyn Disk>,
+    /// The folders of its other disks.
+    pub mounts: Arc<dyn Mounts>,
     /// Its tables.
     pub meta: Arc<dyn MetaStore>,
 }
@@ -249,6 +255,8 @@ impl Node {
             settings,
             certificate: OnceLock::new(),
         });
+        node.warn_of_capacity();
+        node.look_at_disks();
         transport.serve(Arc::new(node.switchboard()));
         node.begin_to_speak();
         Ok(node)
@@ -338,7 +346,7 @@ impl Node {
 /// What a node holds itself, and what guards and accompanies that, before the node knows of peers.
 struct OwnCopies {
     replica: Arc<Replica>,
-    segments: SegmentLog,
+    segments: Disks,
     directory: Arc<LocalCopy>,
     heads: Arc<HeadCompanion>,
     extents: Arc<ExtentCompanion>,
@@ -396,19 +404,17 @@ async fn open_segments(
     settings: &NodeSettings,
     seams: &Seams,
     identity: &Identity,
-) -> Result<SegmentLog, StartError> {
-    let total = seams.segments.space()?.total;
-    let options = SegmentOptions {
-        segment_size: sizes::segment_size(settings.segment_size, total),
-        ..SegmentOptions::new(identity.disk)
+) -> Result<Disks, StartError> {
+    let configured = settings.segment_size;
+    let parts = DisksParts {
+        folders: settings.disks.clone(),
+        home: Arc::clone(&seams.segments),
+        home_id: identity.disk,
+        mounts: Arc::clone(&seams.mounts),
+        meta: Arc::clone(&seams.meta),
+        tasks: Arc::clone(&seams.tasks),
+        entropy: Arc::clone(&seams.entropy),
+        segment_size: Box::new(move |total| sizes::segment_size(configured, total)),
     };
-    let (segments, report) = SegmentLog::open(
-        Arc::clone(&seams.segments),
-        Arc::clone(&seams.meta),
-        Arc::clone(&seams.tasks),
-        options,
-    )
-    .await?;
-    tracing::info!(?report, "segments recovered");
-    Ok(segments)
+    Ok(Disks::open(parts).await?)
 }

@@ -100,8 +100,8 @@ impl Node {
 
     async fn publish_facts(&self) {
         self.show_votes();
-        let disk = Arc::clone(&self.seams.segments);
-        if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disk.space()).await {
+        let disks = self.blobs.segments().clone();
+        if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disks.space()).await {
             let gossip = self.membership.gossip();
             let (segments, meta) = (self.blobs.segments().figures(), self.seams.meta.figures());
             figures::show(&meta, &segments, space, &self.peers());

@@ -49,6 +49,15 @@ pub trait Disk: Send + Sync + 'static {
     fn space(&self) -> Result<DiskSpace, StoreError>;
 }
 
+/// The folders of a machine that may hold disks.
+pub trait Mounts: Send + Sync + 'static {
+    /// Opens the folder `name` as it is now. It is never created: its disk may not be mounted.
+    ///
+    /// # Errors
+    /// If it is not there, cannot be written, or is held by somebody else.
+    fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError>;
+}
+
 /// Whether [`Disk::open`] makes a file that is not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Create {

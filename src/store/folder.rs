@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, FlockOperation};
 
-use super::disk::{Create, Disk, DiskFile, DiskSpace};
+use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 
 /// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
@@ -33,9 +33,13 @@ impl FolderDisk {
     /// by another process.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
+        Self::existing(path)
+    }
+
+    fn existing(path: &Path) -> Result<Self, StoreError> {
+        let folder = File::open(path).map_err(|error| StoreError::io("open", path, &error))?;
         rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
             .map_err(|error| StoreError::io("write into the data folder", path, &error.into()))?;
-        let folder = File::open(path).map_err(|error| StoreError::io("open", path, &error))?;
         with_patience(|| lock(&folder, path))?;
         Ok(Self { path: path.to_owned(), folder })
     }
@@ -105,6 +109,15 @@ impl Disk for FolderDisk {
             free: figures.f_bavail.saturating_mul(figures.f_frsize),
             total: figures.f_blocks.saturating_mul(figures.f_frsize),
         })
+    }
+}
+
+/// The directories of this machine, by their paths.
+pub struct FolderMounts;
+
+impl Mounts for FolderMounts {
+    fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError> {
+        Ok(Arc::new(FolderDisk::existing(Path::new(name))?))
     }
 }
 

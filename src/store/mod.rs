@@ -30,9 +30,9 @@ mod segment;
 
 pub use committer::CommitLimits;
 pub use descriptors::{connections_within, raise_descriptor_limit};
-pub use disk::{Create, Disk, DiskFile, DiskSpace};
+pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
-pub use folder::FolderDisk;
+pub use folder::{FolderDisk, FolderMounts};
 pub use meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, Operation,
     Visit, decode_sum, encode_sum, next_prefix,
@@ -40,9 +40,10 @@ pub use meta::{
 pub use rocks::{MetaOptions, RocksMeta};
 pub use rows::{Decided, Edition, Rows};
 pub use segment::{
-    CheckedChunk, CompactionLimits, CompactionReport, CompactionStep, DamagedSpan, FreshExtent,
-    HeldExtent, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog, SegmentOptions, TornTail,
-    VerifiedExtent,
+    CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep, DamagedSpan,
+    DiskCondition, DiskFacts, DiskFolders, DiskRefusal, DiskToEmpty, Disks, DisksParts,
+    FreshExtent, HeldExtent, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog,
+    SegmentOptions, TornTail, VerifiedExtent, lacks_unflagged,
 };
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use quorate::types::NodeId;
 
 use super::{Cluster, Machine};
 use crate::coverage::{Armed, Coverage};
-use crate::faults::{Fault, Kind, MEMBERS, Machines};
+use crate::faults::{BAYS, Fault, Kind, MEMBERS, Machines};
 use crate::tasks::running_node;
 use crate::trace::Event;
 
@@ -32,6 +32,7 @@ impl Machines for Arc<Cluster> {
                 // A node that was never a member has nothing to lose.
                 let _emptied = self.wipe(node);
             }
+            kind if BAYS.contains(&kind) => self.strike_bay(fault),
             kind if MEMBERS.contains(&kind) => self.change_members(fault),
             _ => self.with_machine(node, |machine| machine.suffer(fault)),
         }
@@ -47,6 +48,7 @@ impl Machines for Arc<Cluster> {
             }),
             // What the failed sync has not brought to the disk may be lost by now.
             Kind::SyncError => self.crash(node),
+            kind if BAYS.contains(&kind) => self.relieve_bay(fault),
             _ => {}
         }
     }

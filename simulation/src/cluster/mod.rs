@@ -1,5 +1,6 @@
 //! A cluster of real nodes over simulated seams. Each machine's disks outlive its node.
 
+mod disks;
 mod hazards;
 mod members;
 
@@ -23,6 +24,7 @@ use quorate::store::{Disk, Family};
 use quorate::types::{ByteCount, Code, DiskId, NodeId, Zone};
 use serde::{Deserialize, Serialize};
 
+use crate::bays::Bays;
 use crate::coverage::Coverage;
 use crate::disk::SimDisk;
 use crate::entropy::Seed;
@@ -54,6 +56,8 @@ pub struct ClusterOptions {
     pub gateways: u8,
     /// Machines besides: they are no members until somebody adds them.
     pub spares: u8,
+    /// Disks of each machine besides that of its data folder.
+    pub bays: u8,
     /// Partitions of the ring, a power of two.
     pub partitions: u32,
     /// Sizes and bounds of the catalogue.
@@ -85,6 +89,7 @@ impl Default for ClusterOptions {
             nodes: 3,
             gateways: 0,
             spares: 0,
+            bays: 0,
             partitions: 32,
             limits,
             code: None,
@@ -117,12 +122,21 @@ pub enum Mains {
 struct Machine {
     disk: SimDisk,
     segments: SimDisk,
+    bays: Bays,
     meta: MemMeta,
     power: Power,
     boots: u64,
     /// Whether its disk was made to fail or to be full in this boot.
     failing: bool,
     node: Option<Arc<Node>>,
+}
+
+/// What one boot of a machine stores in.
+struct Storage {
+    disk: SimDisk,
+    segments: SimDisk,
+    bays: Bays,
+    meta: MemMeta,
 }
 
 /// Called with each node that has started, and with its seams.
@@ -157,7 +171,7 @@ impl Cluster {
         let seed = world.seed().of("cluster");
         let mut machines = BTreeMap::new();
         for node in world.add_machines(options.nodes + options.spares) {
-            machines.insert(node, Machine::new(node)?);
+            machines.insert(node, Machine::new(node, options.bays)?);
         }
         let cluster = Arc::new(Self {
             world: Arc::clone(world),
@@ -234,7 +248,8 @@ impl Cluster {
         let member =
             FormerMember { cluster, node, boot: known.boot, alive, liveness: Liveness::Down };
         let boots = machine.boots;
-        *machine = Machine::with(Identity::re_entering(&member, DiskId::from_bytes(disk)))?;
+        let identity = Identity::re_entering(&member, DiskId::from_bytes(disk));
+        *machine = Machine::with(identity, self.options.bays)?;
         member.continue_signs(Arc::new(machine.meta.clone()), UnixMillis(0))?;
         machine.boots = boots;
         self.world.trace().record(Event::at(node, "fault", boots, "wiped"));
@@ -242,7 +257,7 @@ impl Cluster {
     }
 
     /// The storage of the next boot: what survived the last one.
-    fn disks(&self, node: NodeId) -> Option<(SimDisk, SimDisk, MemMeta)> {
+    fn disks(&self, node: NodeId) -> Option<Storage> {
         let mut machines = self.machines.lock();
         let machine = machines.get_mut(&node)?;
         let life = self.seed.of(&node.to_string()).with(machine.boots);
@@ -255,13 +270,18 @@ impl Cluster {
             Power::steady()
         };
         machine.survive(life, power);
-        Some((machine.disk.clone(), machine.segments.clone(), machine.meta.clone()))
+        Some(Storage {
+            disk: machine.disk.clone(),
+            segments: machine.segments.clone(),
+            bays: machine.bays.clone(),
+            meta: machine.meta.clone(),
+        })
     }
 
     async fn bring_up(
         &self,
         sim: &SimNode,
-        (disk, segments, meta): (SimDisk, SimDisk, MemMeta),
+        Storage { disk, segments, bays, meta }: Storage,
     ) -> Result<Arc<Node>, StartError> {
         let seams = Seams {
             clock: sim.clock.clone(),
@@ -269,6 +289,7 @@ impl Cluster {
             tasks: sim.tasks.clone(),
             disk: Arc::new(disk),
             segments: Arc::new(segments),
+            mounts: Arc::new(bays),
             meta: Arc::new(meta),
         };
         for (peer, address) in self.world.network().addresses() {
@@ -282,6 +303,8 @@ impl Cluster {
             name: format!("machine-{}", sim.address.ip()),
             zone: Zone::new("simulated"),
             capacity: self.capacity(sim.node),
+            capacity_is_limit: false,
+            disks: self.folders(),
             secret: [7; 32],
             limits: self.options.limits,
             auth_stale_max: Duration::from_secs(24 * 3_600),
@@ -455,7 +478,7 @@ impl Cluster {
 }
 
 impl Machine {
-    fn new(node: NodeId) -> anyhow::Result<Self> {
+    fn new(node: NodeId, bays: u8) -> anyhow::Result<Self> {
         let identity = Identity {
             format: 1,
             cluster: None,
@@ -465,18 +488,19 @@ impl Machine {
             rebuilding: false,
             outdated: false,
         };
-        Self::with(identity)
+        Self::with(identity, bays)
     }
 
     /// A machine with empty disks but for this identity.
-    fn with(identity: Identity) -> anyhow::Result<Self> {
+    fn with(identity: Identity, bays: u8) -> anyhow::Result<Self> {
         let power = Power::steady();
         let disk = SimDisk::new(power.clone());
         let folder: Arc<dyn Disk> = Arc::new(disk.clone());
         identity.save(&folder)?;
         let segments = SimDisk::new(power.clone());
         let meta = MemMeta::new(power.clone());
-        Ok(Self { disk, segments, meta, power, boots: 0, failing: false, node: None })
+        let bays = Bays::filled(bays, &power);
+        Ok(Self { disk, segments, bays, meta, power, boots: 0, failing: false, node: None })
     }
 
     /// Replaces the storage by what the end of this life left of it.
@@ -492,6 +516,10 @@ impl Machine {
         } else {
             (disk.kill(power.clone()), segments.kill(power.clone()), meta.kill(power.clone()))
         };
+        self.bays = self.bays.after(|name, disk| match cut {
+            true => disk.crash(life.of(name).0, power.clone()),
+            false => disk.kill(power.clone()),
+        });
         (self.disk, self.segments, self.meta, self.power) = (disk, segments, meta, power);
         self.boots += 1;
         self.failing = false;

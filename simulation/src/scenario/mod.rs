@@ -104,6 +104,12 @@ pub const ALL: &[Scenario] = &[
         run: objects::run,
     },
     Scenario {
+        name: "disks",
+        about: "the same on machines of several disks, which fail, are lost and retire one by one",
+        draw: objects::draw_disks,
+        run: objects::run,
+    },
+    Scenario {
         name: "strong",
         about: "clients race for few keys of a strong bucket, with and without conditions",
         draw: strong::draw,

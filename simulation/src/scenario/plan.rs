@@ -21,6 +21,9 @@ pub struct Plan {
     /// Machines besides, which may become members.
     #[serde(default)]
     pub spares: u8,
+    /// Disks of each machine besides that of its data folder.
+    #[serde(default)]
+    pub bays: u8,
     /// Partitions of the ring.
     pub partitions: u32,
     /// Copies of each row.
@@ -65,6 +68,7 @@ impl Plan {
         Self {
             nodes,
             spares: 0,
+            bays: 0,
             // Each proof reads the trees of a partition: where there are many, there are few.
             partitions: if interval_seconds < 60 {
                 8
@@ -150,6 +154,7 @@ impl Plan {
             nodes: self.nodes,
             gateways: 0,
             spares: self.spares,
+            bays: self.bays,
             partitions: self.partitions,
             limits,
             code: self.code,

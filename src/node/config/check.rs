@@ -74,6 +74,9 @@ impl Config {
                 "only shells know '~': write the whole path (./~ for a folder of that name)";
             faults.add("node.data_dir", reason);
         }
+        for reason in super::disks::faults(&self.node) {
+            faults.add("node.disks", reason);
+        }
         match (&self.cluster.secret, self.cluster.expect) {
             (None, nodes @ 2..) => faults.add(
                 "cluster.secret",

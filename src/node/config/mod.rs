@@ -10,6 +10,7 @@
 
 mod check;
 mod classes;
+mod disks;
 mod fileless;
 mod kept;
 mod keys;

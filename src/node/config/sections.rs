@@ -12,7 +12,7 @@ use crate::ring::PartitionCount;
 use crate::types::{ByteCount, Network};
 
 use super::classes::Classes;
-use super::values::{HostPort, Secret, count, duration, list, listener, log_filter, written};
+use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
 
 /// The whole configuration of one node. `config/quorate.toml` explains every key.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -58,6 +58,12 @@ pub struct Node {
     pub capacity: ByteCount,
     /// Its folder: the identity file, `meta/`, `segments/`.
     pub data_dir: PathBuf,
+    /// Folders on disks of their own that take the bodies; without any `data_dir` takes them.
+    #[serde(deserialize_with = "list")]
+    pub disks: Vec<PathBuf>,
+    /// Whether it refuses to hold more than its capacity.
+    #[serde(deserialize_with = "flag")]
+    pub capacity_is_limit: bool,
 }
 
 impl Default for Node {
@@ -67,6 +73,8 @@ impl Default for Node {
             zone: "default".to_owned(),
             capacity: ByteCount::gib(100),
             data_dir: PathBuf::from("/var/lib/quorate"),
+            disks: Vec::new(),
+            capacity_is_limit: false,
         }
     }
 }

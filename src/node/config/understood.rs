@@ -28,6 +28,8 @@ impl Config {
             ("node.zone", node.zone.clone()),
             ("node.capacity", bytes(node.capacity)),
             ("node.data_dir", node.data_dir.display().to_string()),
+            ("node.disks", list(&node.disks.iter().map(|disk| disk.display()).collect::<Vec<_>>())),
+            ("node.capacity_is_limit", node.capacity_is_limit.to_string()),
             ("cluster.secret_file", file(cluster.secret_file.as_ref())),
             ("cluster.peers", list(&cluster.peers)),
             ("cluster.expect", cluster.expect.to_string()),

@@ -114,6 +114,13 @@ where
     Written::deserialize(deserializer)?.0.trim().parse().map_err(de::Error::custom)
 }
 
+/// `true` or `false`, with or without quotes.
+pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    let written = toml::Value::deserialize(deserializer)?;
+    let flag = written.as_bool().or_else(|| written.as_str()?.trim().parse().ok());
+    flag.ok_or_else(|| de::Error::custom("it is neither true nor false"))
+}
+
 /// A whole number, with or without quotes.
 pub(super) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let Written(text) = Written::deserialize(deserializer)?;

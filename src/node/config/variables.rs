@@ -33,7 +33,7 @@ const OTHERS: [&str; 11] = [
 ];
 
 /// Keys that hold lists, which may be empty. Any other variable without a value counts as not set.
-const LISTS: [&str; 3] = ["peers", "root_domains", "trusted_proxies"];
+const LISTS: [&str; 4] = ["disks", "peers", "root_domains", "trusted_proxies"];
 
 /// How many letters may be wrong in a name that is nearly right.
 const TYPING_ERRORS: usize = 2;

@@ -49,8 +49,13 @@ impl OpenFiles {
 }
 
 impl SegmentFiles {
-    pub(super) fn new(disk: Arc<dyn Disk>) -> Self {
-        Self { disk, open_max: files_each(), open: Mutex::new(OpenFiles::default()) }
+    /// The files of one of so many `logs`, which share the descriptors that segments may have.
+    pub(super) fn new(disk: Arc<dyn Disk>, logs: usize) -> Self {
+        Self {
+            disk,
+            open_max: files_each().div_ceil(logs.max(1)),
+            open: Mutex::new(OpenFiles::default()),
+        }
     }
 
     pub(super) fn disk(&self) -> &dyn Disk {

@@ -113,6 +113,12 @@ impl Headroom {
         seen.written = seen.written.saturating_add(bytes);
     }
 
+    /// Bytes that `source` may still write, as far as is known.
+    pub(super) fn room(&self, source: Source) -> u64 {
+        let seen = self.seen.lock();
+        seen.free().saturating_sub(self.reserve.kept_from(source, seen.space.total))
+    }
+
     /// Whether bytes of `source` may be written now.
     ///
     /// # Errors

@@ -218,6 +218,11 @@ pub(super) fn parse_chunks_key(key: &[u8], disk: DiskId) -> Option<FragmentKey> 
     parse_extent_key(extent_key)
 }
 
+/// The disk that a row in `Family::Chunks` is about.
+pub(super) fn disk_in_chunks_key(key: &[u8]) -> Option<DiskId> {
+    Some(DiskId::from_bytes(key.get(17..)?.try_into().ok()?))
+}
+
 /// The key of a log's position in `Family::Local`.
 pub(super) fn position_key(disk: DiskId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(32);

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::FragmentKey;
-use super::index::{chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs};
+use super::index::{
+    chunks_key, disk_in_chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs,
+};
 use super::log::SegmentLog;
 use super::recovery::INCOMPLETE;
 use crate::store::error::StoreError;
@@ -59,29 +61,7 @@ impl SegmentLog {
     ) -> Result<Vec<HeldExtent>, StoreError> {
         let reader = Arc::clone(&self.inner.reader);
         let disk = self.inner.ledger.disk();
-        let after = after.map(|(extent, fragment)| extent_key(FragmentKey { extent, fragment }));
-        let start = match after.as_deref().map(next_prefix) {
-            None => Vec::new(),
-            Some(Some(start)) => start,
-            Some(None) => return Ok(Vec::new()),
-        };
-        self.inner
-            .blocking(move || {
-                let mut held = Vec::new();
-                let range = KeyRange { start, end: None };
-                reader.meta().scan(Family::Chunks, &range, &mut |key, row| {
-                    if held.len() >= max {
-                        return Visit::Stop;
-                    }
-                    if let Some(FragmentKey { extent, fragment }) = parse_chunks_key(key, disk) {
-                        let length = sealed_runs(row).map(|runs| runs.length());
-                        held.push(HeldExtent { extent, fragment, length });
-                    }
-                    Visit::Next
-                })?;
-                Ok(held)
-            })
-            .await
+        self.inner.blocking(move || held_rows(reader.meta(), Some(disk), after, max)).await
     }
 
     /// Reads and checks every chunk of an extent, 4 MiB at a time; `None` if it is certainly not
@@ -138,13 +118,7 @@ impl SegmentLog {
     /// # Errors
     /// If the tables cannot be read.
     pub fn incomplete(&self) -> Result<Vec<ExtentId>, StoreError> {
-        let mut incomplete = Vec::new();
-        self.inner.reader.meta().scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, note| {
-            let extent = parse_extent_key(key).filter(|_| note == INCOMPLETE);
-            incomplete.extend(extent.map(|key| key.extent));
-            Visit::Next
-        })?;
-        Ok(incomplete)
+        incomplete_rows(self.inner.reader.meta())
     }
 
     /// Adds to `batch` that an extent is in the replicated table: [`SegmentLog::fresh`] does not
@@ -159,6 +133,45 @@ impl SegmentLog {
     pub fn freshened(&self) -> Arc<Notify> {
         self.inner.fresh.told()
     }
+}
+
+/// See [`SegmentLog::held`]: of one disk, or of all. Blocks.
+pub(super) fn held_rows(
+    meta: &dyn MetaStore,
+    disk: Option<DiskId>,
+    after: Option<(ExtentId, u8)>,
+    max: usize,
+) -> Result<Vec<HeldExtent>, StoreError> {
+    let after = after.map(|(extent, fragment)| extent_key(FragmentKey { extent, fragment }));
+    let start = match after.as_deref().map(next_prefix) {
+        None => Vec::new(),
+        Some(Some(start)) => start,
+        Some(None) => return Ok(Vec::new()),
+    };
+    let mut held = Vec::new();
+    meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, row| {
+        if held.len() >= max {
+            return Visit::Stop;
+        }
+        let disk = disk.or_else(|| disk_in_chunks_key(key));
+        if let Some(key) = disk.and_then(|disk| parse_chunks_key(key, disk)) {
+            let length = sealed_runs(row).map(|runs| runs.length());
+            held.push(HeldExtent { extent: key.extent, fragment: key.fragment, length });
+        }
+        Visit::Next
+    })?;
+    Ok(held)
+}
+
+/// See [`SegmentLog::incomplete`].
+pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, StoreError> {
+    let mut incomplete = Vec::new();
+    meta.scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, note| {
+        let extent = parse_extent_key(key).filter(|_| note == INCOMPLETE);
+        incomplete.extend(extent.map(|key| key.extent));
+        Visit::Next
+    })?;
+    Ok(incomplete)
 }
 
 /// A fresh extent, unless it was forgotten since.

@@ -13,6 +13,7 @@ use super::files::SegmentFiles;
 use super::fresh::FreshQueue;
 use super::headroom::{Headroom, Reserve, Source};
 use super::ledger::Ledger;
+use super::neighbours::Company;
 use super::reader::{CheckedChunk, Reader};
 use super::record::{HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use super::recovery::{RecoveryReport, recover};
@@ -25,14 +26,14 @@ use crate::store::driver::{self, Burst};
 use crate::store::error::StoreError;
 use crate::store::figures::SEGMENT_LATENCY;
 use crate::store::meta::{Batch, MetaStore};
-use crate::types::ExtentId;
+use crate::types::{DiskId, ExtentId};
 
 /// The longest record of an extent.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 /// The most chunks of an extent.
 const CHUNKS_MAX: u32 = 1 << 16;
 
-/// The chunks of one data folder. Clones share one writer, which ends with the last of them.
+/// The chunks of one disk. Clones share one writer, which ends with the last of them.
 #[derive(Clone)]
 pub struct SegmentLog {
     pub(super) inner: Arc<Inner>,
@@ -46,7 +47,7 @@ pub(super) struct Inner {
     pub(super) files: Arc<SegmentFiles>,
     pub(super) ledger: Arc<Ledger>,
     pub(super) fresh: Arc<FreshQueue>,
-    headroom: Arc<Headroom>,
+    pub(super) headroom: Arc<Headroom>,
     /// Held by the one compaction that works.
     pub(super) compacting: tokio::sync::Mutex<Compacting>,
     tasks: Arc<dyn Tasks>,
@@ -81,23 +82,38 @@ impl SegmentLog {
         tasks: Arc<dyn Tasks>,
         options: SegmentOptions,
     ) -> Result<(Self, RecoveryReport), StoreError> {
-        let files = Arc::new(SegmentFiles::new(disk));
+        Self::open_among(disk, meta, tasks, options, Company::none()).await
+    }
+
+    /// As [`SegmentLog::open`], for one of several logs with the same tables.
+    pub(super) async fn open_among(
+        disk: Arc<dyn Disk>,
+        meta: Arc<dyn MetaStore>,
+        tasks: Arc<dyn Tasks>,
+        options: SegmentOptions,
+        company: Company,
+    ) -> Result<(Self, RecoveryReport), StoreError> {
+        let files = Arc::new(SegmentFiles::new(disk, company.logs));
+        let neighbours = company.neighbours.clone();
         let (recovering, rows) = (Arc::clone(&files), Arc::clone(&meta));
         let reserve = Reserve { segment: options.segment_size.0, tables: meta.working_room() };
         let recovered = blocking(&tasks, move || {
-            let recovered = recover(&recovering, &*rows, options.disk)?;
+            let recovered = recover(&recovering, &*rows, options.disk, neighbours.as_deref())?;
             let ledger = Ledger::open(options.disk, rows, &recovered.lengths)?;
             Ok((recovered, Arc::new(ledger), Arc::new(Headroom::open(recovering, reserve)?)))
         });
         let (recovered, ledger, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
-        let fresh = Arc::new(FreshQueue::new());
+        if let Some(neighbours) = &company.neighbours {
+            neighbours.enter(&ledger);
+        }
+        let fresh = Arc::clone(&company.fresh);
         let writer = Writer::new(
             options,
             Arc::clone(&meta),
             Arc::clone(&files),
             &recovered,
             Arc::clone(&ledger),
-            Arc::clone(&fresh),
+            company,
             Arc::clone(&headroom),
         )?;
         let room_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
@@ -129,7 +145,15 @@ impl SegmentLog {
     /// from clients.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), source: Source::Peers }
+        self.writing_for(Source::Peers)
+    }
+
+    pub(super) fn writing_for(&self, source: Source) -> Self {
+        Self { inner: Arc::clone(&self.inner), source }
+    }
+
+    pub(super) fn disk(&self) -> DiskId {
+        self.inner.ledger.disk()
     }
 
     /// Whether there is room for more than compactions and deletions need. `bytes` are counted as

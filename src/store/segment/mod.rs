@@ -7,6 +7,8 @@
 //! are derived; a crash loses a suffix of RocksDB's log, rows and position together, so recovery
 //! replays the seals behind the position that survived, and never undoes a later change of a row.
 //!
+//! A node has a log on each of its disks; `disks/` makes one of them all.
+//!
 //! What can go wrong, and what is done about it:
 //!
 //! - *Power is cut while records are written.* The tail of the last segment is any mix of old and
@@ -80,6 +82,7 @@
 //!    of a compaction.
 
 mod compaction;
+mod disks;
 mod files;
 mod fresh;
 mod headroom;
@@ -87,6 +90,7 @@ mod index;
 mod inventory;
 mod ledger;
 mod log;
+mod neighbours;
 mod reader;
 mod record;
 mod recovery;
@@ -97,6 +101,10 @@ mod writer;
 use std::path::PathBuf;
 
 pub use compaction::{CompactionLimits, CompactionReport, CompactionStep};
+pub use disks::{
+    CapacityUse, DiskCondition, DiskFacts, DiskFolders, DiskRefusal, DiskToEmpty, Disks,
+    DisksParts, lacks_unflagged,
+};
 pub use inventory::{FreshExtent, HeldExtent, VerifiedExtent};
 pub use log::SegmentLog;
 pub use reader::CheckedChunk;
@@ -116,7 +124,7 @@ pub(super) struct FragmentKey {
 /// Bounds of one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOptions {
-    /// The data folder's own id, which is part of every checksum of a header.
+    /// The disk's own id, which is part of every checksum of a header.
     pub disk: DiskId,
     /// Bytes after which another segment is begun. Default 256 MiB.
     pub segment_size: ByteCount,

@@ -9,6 +9,7 @@ use super::index::{
     IndexRow, Runs, chunks_key, decode_position, encode_position, extent_key, position_key,
     sealed_runs,
 };
+use super::neighbours::Neighbours;
 use super::reader::read_checked;
 use super::record::{FileHeader, HEADER_LENGTH, Kind, Place};
 use super::renewal::renew;
@@ -89,6 +90,7 @@ pub(super) fn recover(
     files: &SegmentFiles,
     meta: &dyn MetaStore,
     disk: DiskId,
+    neighbours: Option<&Neighbours>,
 ) -> Result<Recovered, StoreError> {
     let mut numbers: Vec<SegmentNumber> =
         files.disk().list()?.iter().filter_map(|name| SegmentNumber::parse(name)).collect();
@@ -97,6 +99,7 @@ pub(super) fn recover(
     let mut recovery = Recovery {
         files,
         disk,
+        neighbours,
         last: numbers.last().copied(),
         replay: Replay::default(),
         report: RecoveryReport { segments: super::widened(numbers.len()), ..Default::default() },
@@ -162,6 +165,7 @@ struct Replay {
 struct Recovery<'a> {
     files: &'a SegmentFiles,
     disk: DiskId,
+    neighbours: Option<&'a Neighbours>,
     last: Option<SegmentNumber>,
     replay: Replay,
     report: RecoveryReport,
@@ -295,7 +299,7 @@ impl Recovery<'_> {
             self.replay_seal(&mut rows, seal, absence)?;
         }
         for key in suspects {
-            if rows.current(key)?.is_none() {
+            if rows.current(key)?.is_none() && self.elsewhere(key)?.is_none() {
                 rows.batch.put(
                     Family::Chunks,
                     chunks_key(key, self.disk),
@@ -340,6 +344,13 @@ impl Recovery<'_> {
         if moved && row.is_none() && absence == Absence::Forgotten {
             return Ok(());
         }
+        // Which of two disks sealed it last is not known, and either will do if it is whole.
+        if let Some((neighbours, other)) = self.neighbours.zip(self.elsewhere(seal.key)?) {
+            if moved || !self.is_intact(&seal, None)? {
+                return Ok(());
+            }
+            neighbours.evict(seal.key, other, &mut rows.batch);
+        }
         rows.batch.put(Family::Chunks, chunks_key(seal.key, self.disk), seal.row.clone());
         if !moved || before.is_none() {
             let is_whole = self.replay.damaged.is_empty() || self.is_intact(&seal, None)?;
@@ -350,6 +361,12 @@ impl Recovery<'_> {
         rows.replayed.insert(seal.key, seal.row);
         self.report.replayed_seals += 1;
         rows.flush_if_large()
+    }
+
+    /// The other disk that has an extent, if one has.
+    fn elsewhere(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
+        let Some(neighbours) = self.neighbours else { return Ok(None) };
+        Ok(neighbours.place(key)?.filter(|disk| *disk != self.disk))
     }
 
     /// Whether all chunks of a seal that do not lie where they lay `before` can be read.

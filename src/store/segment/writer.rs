@@ -7,12 +7,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::files::SegmentFiles;
-use super::fresh::FreshQueue;
 use super::headroom::{Headroom, Source};
 use super::index::{
     IndexRow, Located, Runs, chunks_key, encode_position, extent_key, position_key,
 };
 use super::ledger::{Ledger, Move};
+use super::neighbours::Company;
 use super::record::{HEADER_BYTES, HEADER_LENGTH, Kind, Place, RecordHeader, encode_file_header};
 use super::recovery::Recovered;
 use super::{FragmentKey, SegmentNumber, SegmentOptions, refused, widened};
@@ -92,7 +92,7 @@ pub(super) struct Writer {
     open: BTreeMap<FragmentKey, OpenExtent>,
     stopped: Option<StoreError>,
     ledger: Arc<Ledger>,
-    fresh: Arc<FreshQueue>,
+    company: Company,
     headroom: Arc<Headroom>,
 }
 
@@ -125,7 +125,7 @@ impl Writer {
         files: Arc<SegmentFiles>,
         recovered: &Recovered,
         ledger: Arc<Ledger>,
-        fresh: Arc<FreshQueue>,
+        company: Company,
         headroom: Arc<Headroom>,
     ) -> Result<Self, StoreError> {
         let active = match recovered.active {
@@ -144,7 +144,7 @@ impl Writer {
             open: BTreeMap::new(),
             stopped: None,
             ledger,
-            fresh,
+            company,
             headroom,
         })
     }
@@ -494,10 +494,14 @@ impl Writer {
         }
         rows.put(Family::Local, position_key(disk), encode_position(end));
         let sealed: Vec<_> = seals.iter().map(|seal| (seal.key, seal.runs.clone())).collect();
-        self.ledger.derive(&sealed, || self.meta.write(&[rows], Durability::Derived))?;
+        let keys = || seals.iter().map(|seal| seal.key);
+        self.ledger.derive(&sealed, || match &self.company.neighbours {
+            None => self.meta.write(&[rows], Durability::Derived),
+            Some(neighbours) => neighbours.take_over(disk, keys(), rows),
+        })?;
         self.position = Some(end);
         SEALS.inc_by(widened(seals.len()));
-        self.fresh.add(seals.iter().map(|seal| seal.key));
+        self.company.fresh.add(keys());
         Ok(())
     }
 

@@ -24,7 +24,7 @@ use super::{Plan, Report, RunOptions};
 use crate::clock::WorldTime;
 use crate::cluster::{Cluster, Started};
 use crate::entropy::Seed;
-use crate::faults::{CLOCKS, DISKS, Kind, MACHINES, NETWORK, RUIN};
+use crate::faults::{BAYS, CLOCKS, DISKS, Kind, MACHINES, Mix, NETWORK, RUIN};
 use crate::trace::Trace;
 use crate::world::simulate;
 
@@ -42,6 +42,9 @@ const LIVELY_AGAIN: Duration = Duration::from_secs(30);
 
 /// In this time each machine looks through all that it holds, and mends what rotted.
 const SCRUBBED: Duration = Duration::from_secs(150);
+
+/// In this time what lay on a lost disk is fetched, or freed if a write that failed left it on that disk alone.
+const DISKS_EMPTIED: Duration = Duration::from_secs(900);
 
 /// The plan that follows from `seed`.
 #[must_use]
@@ -62,6 +65,20 @@ pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
     // Each body is in memory as often as it is stored.
     let plan = Plan { code: code.parse().ok(), copies: 3, keys: sizes.keys.min(6), ..sizes };
     plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN])
+}
+
+/// The same, with copies or fragments, on machines of several disks.
+#[must_use]
+pub fn draw_disks(seed: Seed, span: Duration) -> Plan {
+    let is_coded = seed.of("coded").happens(300);
+    let mut plan = if is_coded { draw_coded(seed, span) } else { draw(seed, span) };
+    plan.bays = crate::faults::pick(seed.of("bays"), &[2, 3]);
+    // Every run has faults of single disks, between those of a swarm.
+    let mix = Mix::of(BAYS, span / 4);
+    let of_bays = crate::faults::plan(seed.of("bays' faults"), &plan.machine_ids(), span, &mix);
+    plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS]);
+    plan.faults.extend(of_bays);
+    plan
 }
 
 /// Numbers of nodes, and codes that these can carry.
@@ -176,6 +193,9 @@ async fn conduct(
     if plan.strikes(RUIN) {
         // Until what was destroyed is found and mended, no other machine can be spared.
         cluster.world().time().sleep(SCRUBBED).await;
+    }
+    if plan.bays > 0 {
+        cluster.until_disks_are_emptied(DISKS_EMPTIED).await?;
     }
     // An emptied machine counts again only when rounds have met enough owners since its start.
     if !plan.strikes(&[Kind::Wipe]) && nodes.len() > 2 {

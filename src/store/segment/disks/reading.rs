@@ -1,0 +1,184 @@
+//! Finds and reads extents, whichever disk has them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::slot::Slot;
+use super::{Disks, Spread};
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Family};
+use crate::store::segment::index::extent_key;
+use crate::store::segment::inventory::{held_rows, incomplete_rows};
+use crate::store::segment::neighbours::Neighbours;
+use crate::store::segment::{
+    CheckedChunk, FragmentKey, FreshExtent, HeldExtent, SealedExtent, SegmentLog, VerifiedExtent,
+};
+use crate::types::{DiskId, ExtentId};
+
+/// How often one read follows an extent to another disk.
+const MOVES_FOLLOWED_MAX: u32 = 8;
+
+impl Disks {
+    /// What is durable of an extent.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`] if its seal cannot be read, or its disk is out.
+    pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
+        let key = FragmentKey { extent, fragment };
+        match &self.inner.spread {
+            Spread::One(log) => log.find(extent, fragment),
+            Spread::Several(neighbours) => {
+                follow(neighbours, key, |disk| self.working_log(disk)?.find(extent, fragment))
+            }
+        }
+    }
+
+    /// Whether an extent lies on a disk that is out.
+    #[must_use]
+    pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
+        let Spread::Several(neighbours) = &self.inner.spread else { return false };
+        let place = neighbours.place(FragmentKey { extent, fragment });
+        place.ok().flatten().is_some_and(|disk| self.working_log(disk).is_err())
+    }
+
+    /// The first chunks of a range, as [`SegmentLog::read_many`] gives them. A disk that has stopped is read, too: it
+    /// may have the last copy.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn read_many(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunks: Range<u32>,
+    ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+        let neighbours = match &self.inner.spread {
+            Spread::One(log) => return log.read_many(extent, fragment, chunks).await,
+            Spread::Several(neighbours) => Arc::clone(neighbours),
+        };
+        let key = FragmentKey { extent, fragment };
+        let read = move |disks: &Self, disk| {
+            let log = disks.look(disk, |slot| slot.log.clone()).flatten();
+            let reader = Arc::clone(&log.ok_or_else(|| disks.out(disk))?.inner.reader);
+            let Some(runs) = reader.runs(key)? else { return Ok(None) };
+            let read = reader.read_many(key, &runs, chunks.clone());
+            let has_left = read.is_empty() && reader.runs(key)?.is_none();
+            Ok((!has_left).then_some(read))
+        };
+        self.blocking(move |disks| follow(&neighbours, key, |disk| read(disks, disk))).await
+    }
+
+    /// Reads and checks every chunk of an extent, as [`SegmentLog::verify`] does.
+    ///
+    /// # Errors
+    /// As there; [`StoreError::Damaged`] also if its disk is out.
+    pub async fn verify(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+    ) -> Result<Option<VerifiedExtent>, StoreError> {
+        let neighbours = match &self.inner.spread {
+            Spread::One(log) => return log.verify(extent, fragment).await,
+            Spread::Several(neighbours) => neighbours,
+        };
+        let key = FragmentKey { extent, fragment };
+        for _ in 0..MOVES_FOLLOWED_MAX {
+            let Some(disk) = neighbours.place(key)? else { return Ok(None) };
+            let verified = self.working_log(disk)?.verify(extent, fragment).await?;
+            if verified.is_some() || neighbours.place(key)? == Some(disk) {
+                return Ok(verified);
+            }
+        }
+        Err(restless(key))
+    }
+
+    /// Extents on all disks, those that are out included, page by page as [`SegmentLog::held`] gives them.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub async fn held(
+        &self,
+        after: Option<(ExtentId, u8)>,
+        max: usize,
+    ) -> Result<Vec<HeldExtent>, StoreError> {
+        match &self.inner.spread {
+            Spread::One(log) => log.held(after, max).await,
+            Spread::Several(_) => {
+                self.blocking(move |disks| held_rows(disks.meta(), None, after, max)).await
+            }
+        }
+    }
+
+    /// Extents that were sealed on any disk and wait to be [registered](Self::registered), at most `max`.
+    ///
+    /// # Errors
+    /// If rows cannot be read.
+    pub async fn fresh(&self, max: usize) -> Result<Vec<FreshExtent>, StoreError> {
+        if let Spread::One(log) = &self.inner.spread {
+            return log.fresh(max).await;
+        }
+        self.blocking(move |disks| {
+            let mut fresh = Vec::new();
+            for key in disks.inner.company.fresh.some(disks.meta(), max)? {
+                let FragmentKey { extent, fragment } = key;
+                let record = disks.meta().get(Family::Extents, &extent_key(key))?;
+                fresh.extend(record.map(|record| FreshExtent { extent, fragment, record }));
+            }
+            Ok(fresh)
+        })
+        .await
+    }
+
+    /// As [`SegmentLog::incomplete`].
+    ///
+    /// # Errors
+    /// If the tables cannot be read.
+    pub fn incomplete(&self) -> Result<Vec<ExtentId>, StoreError> {
+        incomplete_rows(self.meta())
+    }
+
+    /// Adds to `batch` that an extent is in the replicated table: [`Disks::fresh`] does not name it any more.
+    pub fn registered(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
+        batch.delete(Family::Fresh, extent_key(FragmentKey { extent, fragment }));
+    }
+
+    /// Told whenever extents became fresh, and once at the start.
+    #[must_use]
+    pub fn freshened(&self) -> Arc<Notify> {
+        self.inner.company.fresh.told()
+    }
+
+    pub(super) fn working_log(&self, disk: DiskId) -> Result<SegmentLog, StoreError> {
+        let log = self.look(disk, |slot: &Slot| slot.working().cloned());
+        log.flatten().ok_or_else(|| self.out(disk))
+    }
+
+    fn out(&self, disk: DiskId) -> StoreError {
+        let folder = self.look(disk, |slot| slot.entry.folder.clone());
+        let path = folder.unwrap_or_else(|| format!("disk {disk}")).into();
+        StoreError::Damaged { path, reason: "this disk is out of use".to_owned() }
+    }
+}
+
+/// Asks the disk that has an extent, and the next one if it went there meanwhile.
+fn follow<T>(
+    neighbours: &Neighbours,
+    key: FragmentKey,
+    ask: impl Fn(DiskId) -> Result<Option<T>, StoreError>,
+) -> Result<Option<T>, StoreError> {
+    for _ in 0..MOVES_FOLLOWED_MAX {
+        let Some(disk) = neighbours.place(key)? else { return Ok(None) };
+        let answer = ask(disk);
+        if matches!(answer, Ok(Some(_))) || neighbours.place(key)? == Some(disk) {
+            return answer;
+        }
+    }
+    Err(restless(key))
+}
+
+fn restless(key: FragmentKey) -> StoreError {
+    let reason = "it moves between disks faster than it can be read".to_owned();
+    StoreError::Damaged { path: format!("extent {}", key.extent).into(), reason }
+}

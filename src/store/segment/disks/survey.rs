@@ -1,0 +1,234 @@
+//! Which folder holds which disk.
+//!
+//! A disk is known by the *label* in its folder, so it is found again wherever it is mounted. An empty folder is what
+//! a disk that is not mounted leaves behind. So it is taken for a new disk only if no disk was ever there, and none
+//! is missing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::DisksParts;
+use super::emptying::UNFLAGGED_KEY;
+use super::roster::{self, Entry, Role, Roster};
+use crate::store::disk::{Create, Disk};
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Durability, Family};
+use crate::store::segment::SegmentNumber;
+use crate::types::DiskId;
+
+pub(super) const LABEL_FILE: &str = "disk.json";
+const LABEL_BEING_WRITTEN: &str = "disk.json.new";
+/// Made and removed again, to see that the folder takes files.
+pub(super) const PROBE_FILE: &str = "probe";
+
+const FORMAT: u16 = 1;
+/// Far more than a label takes.
+const LABEL_BYTES_MAX: usize = 4096;
+
+/// What a disk says of itself. It is JSON, so that an operator can read it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Label {
+    format: u16,
+    pub(super) disk: DiskId,
+    /// The id of the data folder whose tables have its index.
+    data_folder: DiskId,
+}
+
+/// What a folder holds.
+pub(super) enum Found {
+    /// A disk of the roster.
+    Known(DiskId, Arc<dyn Disk>),
+    /// Nothing.
+    Blank(Arc<dyn Disk>),
+    /// Why it cannot be used.
+    Unusable(String),
+}
+
+/// A disk of the roster.
+pub(super) struct Surveyed {
+    pub(super) id: DiskId,
+    pub(super) entry: Entry,
+    /// Its folder, or why it was not found.
+    pub(super) found: Result<Arc<dyn Disk>, String>,
+}
+
+/// What a start finds.
+pub(super) struct Survey {
+    pub(super) disks: Vec<Surveyed>,
+    /// Folders that hold none of them and stand for none, and why they are not used.
+    pub(super) unused: BTreeMap<String, String>,
+}
+
+/// Looks into every folder, takes new disks in, and brings the roster up to date. Blocks.
+pub(super) fn survey(parts: &DisksParts, mut roster: Roster) -> Result<Survey, StoreError> {
+    let mut changes = Batch::new();
+    // The roster may be empty after this start, and then nobody would take it back.
+    changes.delete(Family::Local, UNFLAGGED_KEY);
+    let home = home(parts, roster.remove(&parts.home_id), &mut changes)?;
+    let (mut disks, mut others) = (vec![home], BTreeMap::new());
+    for name in parts.folders.others() {
+        match examine(parts, name, &roster) {
+            Found::Known(id, folder) => {
+                if let Some(twin) = disks.iter().find(|disk| disk.id == id) {
+                    return Err(twins(&twin.entry.folder, name));
+                }
+                let role = roster.get(&id).map_or(Role::InUse, |entry| entry.role);
+                let entry = Entry { folder: name.clone(), role };
+                roster::put(id, &entry, &mut changes)?;
+                disks.push(Surveyed { id, entry, found: Ok(folder) });
+            }
+            other => drop(others.insert(name.clone(), other)),
+        }
+    }
+    roster.retain(|id, _| disks.iter().all(|disk| disk.id != *id));
+    disks.extend(not_found(parts, roster, &mut others, &mut changes));
+    let is_missed = |disk: &&Surveyed| disk.found.is_err() && disk.entry.role == Role::InUse;
+    let missed = disks.iter().find(is_missed).map(|disk| disk.entry.folder.clone());
+    let mut unused = BTreeMap::new();
+    for (name, found) in others {
+        let taken = match (found, &missed) {
+            (Found::Blank(folder), None) => {
+                take_in(parts, &name, folder, &mut changes).map_err(|error| error.to_string())
+            }
+            (Found::Unusable(reason), _) => Err(reason),
+            (_, missed) => Err(format!(
+                "it is empty, and may be the place of the missing disk {}",
+                missed.as_deref().unwrap_or_default()
+            )),
+        };
+        match taken {
+            Ok(disk) => disks.push(disk),
+            Err(reason) => drop(unused.insert(name, reason)),
+        }
+    }
+    parts.meta.write(&[changes], Durability::Synced)?;
+    Ok(Survey { disks, unused })
+}
+
+/// The data folder's disk, which is never missing.
+fn home(
+    parts: &DisksParts,
+    known: Option<Entry>,
+    changes: &mut Batch,
+) -> Result<Surveyed, StoreError> {
+    let (id, folders) = (parts.home_id, &parts.folders);
+    let mut role = known.map_or(Role::InUse, |entry| entry.role);
+    if role == Role::Retired {
+        // A crash may have come between.
+        clear(&*parts.home)?;
+    }
+    let is_all_there_is = folders.others().next().is_none();
+    if is_all_there_is || (role == Role::Retired && !folders.takes_bytes(&folders.home)) {
+        role = Role::InUse;
+        roster::strike(id, changes);
+    }
+    let entry = Entry { folder: folders.home.clone(), role };
+    Ok(Surveyed { id, entry, found: Ok(Arc::clone(&parts.home)) })
+}
+
+/// Disks that no folder holds. What is in the place of one is taken out of `others`.
+fn not_found(
+    parts: &DisksParts,
+    roster: Roster,
+    others: &mut BTreeMap<String, Found>,
+    changes: &mut Batch,
+) -> Vec<Surveyed> {
+    let mut entries: Vec<(DiskId, Entry)> = roster.into_iter().collect();
+    // Of two that were in one place, the one in use came last.
+    entries.sort_by_key(|(_, entry)| entry.role);
+    let mut disks = Vec::new();
+    for (id, entry) in entries {
+        let reason = match others.remove(&entry.folder) {
+            Some(Found::Unusable(reason)) => reason,
+            Some(_) => "its folder is empty: is it mounted?".to_owned(),
+            None if entry.role == Role::Retired => {
+                roster::strike(id, changes);
+                continue;
+            }
+            None if parts.folders.takes_bytes(&entry.folder) => {
+                "another disk is in its place".to_owned()
+            }
+            None => "no folder of node.disks holds it".to_owned(),
+        };
+        disks.push(Surveyed { id, entry, found: Err(reason) });
+    }
+    disks
+}
+
+fn twins(one: &str, other: &str) -> StoreError {
+    let reason = format!("it holds the same disk as {one}, or a copy: name only one in node.disks");
+    StoreError::Io { action: "use", path: other.into(), reason }
+}
+
+/// What the folder `name` holds. Nothing is written. Blocks.
+pub(super) fn examine(parts: &DisksParts, name: &str, roster: &Roster) -> Found {
+    let examined = parts.mounts.open(name).and_then(|folder| {
+        let files = folder.list()?;
+        let is_labelled = files.iter().any(|file| file == LABEL_FILE);
+        let label = is_labelled.then(|| read_label(&*folder)).transpose()?;
+        let is_trifle =
+            |file: &&String| [LABEL_FILE, LABEL_BEING_WRITTEN, PROBE_FILE].contains(&file.as_str());
+        Ok(match (label, files.iter().find(|file| !is_trifle(file))) {
+            (Some(label), _) if label.data_folder != parts.home_id => Found::Unusable(
+                "it holds a disk of another node, or of a data folder that was emptied since"
+                    .into(),
+            ),
+            (Some(label), _) if roster.contains_key(&label.disk) => {
+                Found::Known(label.disk, folder)
+            }
+            (Some(_), Some(_)) => Found::Unusable("it holds a disk that was given up".into()),
+            (None, Some(file)) => {
+                Found::Unusable(format!("it has no {LABEL_FILE}, and holds other files, as {file}"))
+            }
+            (_, None) => Found::Blank(folder),
+        })
+    });
+    examined.unwrap_or_else(|error| Found::Unusable(error.to_string()))
+}
+
+/// The label in a folder. Blocks.
+pub(super) fn read_label(folder: &dyn Disk) -> Result<Label, StoreError> {
+    let bytes = folder.open(LABEL_FILE, Create::MustExist)?.read_new(0, LABEL_BYTES_MAX)?;
+    let label: Label = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
+    match label.format {
+        FORMAT => Ok(label),
+        other => Err(damaged(&format!("format {other} is of a newer release: upgrade this node"))),
+    }
+}
+
+fn damaged(reason: &dyn std::fmt::Display) -> StoreError {
+    StoreError::Damaged { path: LABEL_FILE.into(), reason: reason.to_string() }
+}
+
+/// Makes a new disk of a folder without segments. It is the node's once `changes` are written; until then the folder
+/// passes for a blank one. Blocks.
+pub(super) fn take_in(
+    parts: &DisksParts,
+    name: &str,
+    folder: Arc<dyn Disk>,
+    changes: &mut Batch,
+) -> Result<Surveyed, StoreError> {
+    let id = DiskId::from_bytes(parts.entropy.next_id());
+    let label = Label { format: FORMAT, disk: id, data_folder: parts.home_id };
+    let text = serde_json::to_vec_pretty(&label).map_err(|error| damaged(&error))?;
+    let file = folder.open(LABEL_BEING_WRITTEN, Create::IfMissing)?;
+    file.truncate(0)?;
+    file.write_at(0, &[&text, b"\n"])?;
+    file.sync()?;
+    folder.rename(LABEL_BEING_WRITTEN, LABEL_FILE)?;
+    folder.sync_folder()?;
+    let entry = Entry { folder: name.to_owned(), role: Role::InUse };
+    roster::put(id, &entry, changes)?;
+    tracing::info!(folder = name, disk = %id, "an empty folder is taken for a new disk");
+    Ok(Surveyed { id, entry, found: Ok(folder) })
+}
+
+/// Removes the segments of a disk that is retired. Blocks.
+pub(super) fn clear(folder: &dyn Disk) -> Result<(), StoreError> {
+    for file in folder.list()?.iter().filter(|file| SegmentNumber::parse(file).is_some()) {
+        folder.remove(file)?;
+    }
+    folder.sync_folder()
+}
