@@ -1,0 +1,197 @@
+"""Several disks in a node: one is pulled under load, replaced, retired, missed at a start."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import time
+
+import pytest
+from botocore.exceptions import ClientError
+
+from cluster import NodeEnded, until
+from content import KIB, MIB, data
+from load import Load
+
+BUCKET = "disks"
+
+
+def configure(node, *disks, more=""):
+    """Has a node that is stopped name these folders from its next start on."""
+    node.write_config()
+    said = f"[node]\ndisks = {json.dumps([str(disk) for disk in disks])}\n{more}\n"
+    node.config.write_text(node.config.read_text().replace("[node]\n", said))
+
+
+def restart(node, *disks, more=""):
+    node.kill()
+    configure(node, *disks, more=more)
+    node.start("ready")
+
+
+def folders(node, *names):
+    made = [node.folder / name for name in names]
+    for folder in made:
+        folder.mkdir()
+    return made
+
+
+def listed(node):
+    return json.loads(node.cli("disk", "list", "-o", "json").stdout)["disks"]
+
+
+def disk(node, folder):
+    (found,) = [one for one in listed(node) if one["folder"] == str(folder)]
+    return found
+
+
+def finding(via, code):
+    """That finding, once `status` has it."""
+
+    def found():
+        status = json.loads(via.cli("status", "-o", "json", check=False).stdout)
+        return [one for one in status["health"]["findings"] if one["code"] == code]
+
+    until(found, 15, lambda: via.cli("status", check=False).stdout)
+    return found()[0]
+
+
+def fill(node, count):
+    sizes = [40 * KIB, 300 * KIB, 2 * MIB]
+    bodies = {f"kept-{n}": data(f"kept-{n}", sizes[n % 3]) for n in range(count)}
+    client = node.s3()
+    client.create_bucket(Bucket=BUCKET)
+    for key, body in bodies.items():
+        client.put_object(Bucket=BUCKET, Key=key, Body=body)
+    return bodies
+
+
+def reads(node, bodies):
+    client = node.s3()
+    for key, body in bodies.items():
+        assert client.get_object(Bucket=BUCKET, Key=key)["Body"].read() == body, key
+
+
+@contextlib.contextmanager
+def pulled(folder):
+    """Nothing can be written there, by root neither. Where that needs a right, the folder goes away instead."""
+    immutable = ["chattr", "-R", "+i", str(folder)]
+    if shutil.which("chattr") and subprocess.run(immutable, capture_output=True, check=False).returncode == 0:
+        try:
+            yield
+        finally:
+            subprocess.run(["chattr", "-R", "-i", str(folder)], check=True)
+    else:
+        folder.rename(folder.with_name("pulled"))
+        yield
+
+
+def test_a_disk_is_pulled_under_load_and_no_request_fails(new_cluster):
+    cluster = new_cluster(3)
+    node, second, third = cluster.nodes
+    a, b, c = folders(node, "a", "b", "c")
+    restart(node, a, b, c)
+    second.wait("cluster")
+    bodies = fill(node, 30)
+    assert all(disk(node, folder)["held"] > 0 for folder in (a, b, c))
+
+    clients = [one.s3() for one in cluster.nodes]
+    with Load(clients, BUCKET, threads=4) as load:
+        until(lambda: load.done > 12, 20, lambda: "the load does not begin")
+        with pulled(a):
+            began, before = time.monotonic(), load.done
+            until(lambda: disk(node, a)["extents_left"] == 0, 60, lambda: node.cli("disk", "list").stdout)
+            print(f"refilled in {time.monotonic() - began:.1f} s, during {load.done - before} requests")
+            told = finding(second, "DISK_FAILED")
+        assert f"disk {a} of node n1" in told["summary"] and f"quorate disk replace {a}" in told["next"]
+        assert node.healthy("ready") and node.metric("quorate_extents_fetched_total") > 0
+
+        shutil.rmtree(a, ignore_errors=True)
+        a.mkdir()
+        node.cli("disk", "replace", str(a), "--wait")
+        until(lambda: disk(node, a)["held"] > 0, 20, lambda: node.cli("disk", "list").stdout)
+    assert load.failures == [] and load.wrong == []
+    assert load.audit(clients[:1]) == []
+    assert "DISK_" not in node.cli("status", "-o", "json").stdout
+
+    # The first node alone has bytes from here on: what is read is what it fetched.
+    for other in (second, third):
+        other.stop()
+        for segment in (other.data_dir / "segments").iterdir():
+            segment.unlink()
+    second.start("ready")
+    node.wait("cluster")
+    reads(node, bodies)
+
+
+def test_disks_are_added_retired_moved_and_missed_on_a_node_that_has_the_only_copy(new_cluster):
+    (node,) = new_cluster(1).nodes
+    bodies = fill(node, 18)
+    a, b, c = folders(node, "a", "b", "c")
+
+    restart(node, a, b)
+    assert disk(node, node.data_dir)["state"] == "tables"
+    node.cli("disk", "retire", str(node.data_dir))
+    restart(node, a, b)
+    until(lambda: disk(node, node.data_dir)["state"] == "tables", 20, lambda: node.cli("disk", "list").stdout)
+    assert list((node.data_dir / "segments").iterdir()) == []
+    reads(node, bodies)
+
+    # Not mounted: an empty folder stands in its place.
+    node.kill()
+    a.rename(node.folder / "elsewhere")
+    a.mkdir()
+    restart(node, a, b)
+    assert str(a) in finding(node, "DISK_MISSING")["summary"]
+    assert "is it mounted?" in node.cli("disk", "list").stdout and list(a.iterdir()) == []
+
+    restart(node, c, b, node.folder / "elsewhere")
+    assert [one["state"] for one in listed(node)] == ["ok", "ok", "tables", "ok"]
+    node.cli("disk", "retire", f"{b}/", "--wait")
+    assert disk(node, b)["state"] == "retired" and [file.name for file in b.iterdir()] == ["disk.json"]
+    reads(node, bodies)
+
+    # Files that are open take writes after they were removed.
+    shutil.rmtree(c)
+    assert str(c) in finding(node, "DISK_FAILED")["summary"]
+    until(lambda: disk(node, c)["extents_left"] == 0, 20, lambda: node.cli("disk", "list").stdout)
+    reads(node, bodies)
+    refused = node.cli("disk", "retire", str(node.folder / "elsewhere"), check=False)
+    assert refused.returncode == 1 and "the other disks have room for 0" in refused.stderr
+
+    node.kill()
+    (node.folder / "link").symlink_to(b)
+    configure(node, b, node.folder / "link")
+    with pytest.raises(NodeEnded, match="is the same folder as"):
+        node.start()
+
+
+def test_a_capacity_is_a_limit_only_where_that_is_said(new_cluster):
+    (node,) = new_cluster(1).nodes
+    client, body = node.s3(), data("large", 2 * MIB)
+
+    def with_capacity(capacity, more):
+        node.cli("layout", "stage", "set", "n1", "--capacity", capacity)
+        node.cli("layout", "commit", "--wait")
+        node.kill()
+        configure(node, more=more)
+        node.config.write_text(node.config.read_text().replace("10GiB", capacity))
+        node.start("ready")
+
+    with_capacity("8MiB", "")
+    bodies = fill(node, 15)
+    assert sum(map(len, bodies.values())) > 8 * MIB
+
+    node.kill()
+    node.config.write_text(node.config.read_text().replace("[node]\n", "[node]\ncapacity_is_limit = true\n"))
+    node.start("ready")
+    for refused in (body, body[: 40 * KIB], b"small"):
+        with pytest.raises(ClientError, match="507|InsufficientStorage"):
+            client.put_object(Bucket=BUCKET, Key="more", Body=refused)
+    assert "quorate layout stage set n1 --capacity" in finding(node, "CAPACITY_REACHED")["next"]
+    reads(node, bodies)
+    client.delete_object(Bucket=BUCKET, Key="kept-0")
+
+    with_capacity("4000TiB", "capacity_is_limit = true")
+    client.put_object(Bucket=BUCKET, Key="more", Body=body)
+    assert "n1" in finding(node, "CAPACITY_EXCEEDS_DISKS")["summary"]
