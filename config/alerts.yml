@@ -35,8 +35,19 @@ groups:
           severity: critical
         annotations:
           summary: "A write or sync failed. Look at the log and the disk of this node, then start it again."
+      - alert: QuorateDiskOut
+        expr: quorate_disks{state=~"failed|missing|unused"} > 0
+        annotations:
+          summary: "A disk of this node is {{ $labels.state }}, and the others do its work: quorate disk list."
+      - alert: QuorateCapacityNearlyReached
+        expr: quorate_capacity_bytes{kind="held"} / ignoring (kind) quorate_capacity_bytes{kind="most"} > 0.9
+        for: 10m
+        annotations:
+          summary: "This node soon holds what its capacity allows. Delete objects, add nodes, or raise it."
       - alert: QuorateDiskNearlyFull
-        expr: quorate_disk_bytes{kind="free"} / ignoring (kind) quorate_disk_bytes{kind="total"} < 0.1
+        expr: >-
+          quorate_disk_bytes{kind="free"} / ignoring (kind) quorate_disk_bytes{kind="total"} < 0.1
+          or quorate_disk_room_bytes{kind="free"} / ignoring (kind) quorate_disk_room_bytes{kind="total"} < 0.05
         for: 10m
         annotations:
           summary: "Less than a tenth of the disk is free. Make room, or delete objects."
