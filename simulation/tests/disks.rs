@@ -3,12 +3,14 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use quorate::catalog::{NewObject, WriteCondition};
 use quorate::codec::Crc32c;
 use quorate::directory::{CreateBucket, OwnerId};
@@ -34,6 +36,13 @@ const A: &str = "/bay/0";
 const B: &str = "/bay/1";
 const C: &str = "/bay/2";
 
+type Work = Box<dyn FnOnce() + Send>;
+
+thread_local! {
+    /// Blocking work that has begun and does not end, while disks hang.
+    static HUNG: RefCell<Option<Vec<Work>>> = const { RefCell::new(None) };
+}
+
 /// Tasks on this thread, blocking work in place.
 struct InlineTasks(TokioTasks);
 
@@ -46,8 +55,11 @@ impl Tasks for InlineTasks {
         self.0.spawn(name, task)
     }
 
-    fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        work();
+    fn run_blocking(&self, work: Work) {
+        match HUNG.with_borrow(Option::is_some) {
+            true => HUNG.with_borrow_mut(|hung| hung.as_mut().unwrap().push(work)),
+            false => work(),
+        }
     }
 }
 
@@ -166,6 +178,26 @@ async fn empty(disks: &Disks) -> Result<(), StoreError> {
         disks.settle(of.disk).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_disk_that_hangs_holds_few_threads_however_many_read_it() {
+    let mut machine = Machine::new();
+    let disks = machine.open(&[A]).await.unwrap();
+    put_all(&disks, 0..1).await;
+    let read = || disks.read_many(extent(0), 0, 0..2).now_or_never();
+
+    HUNG.set(Some(Vec::new()));
+    for _ in 0..100 {
+        assert!(read().is_none());
+    }
+    disks.fail(id_of(&disks, A), "it hangs".to_owned());
+
+    assert!(
+        matches!(read(), Some(Err(StoreError::Damaged { .. }))),
+        "nobody waits for it any more"
+    );
+    assert_eq!(HUNG.take().unwrap().len(), 32);
 }
 
 #[tokio::test]

@@ -3,7 +3,8 @@
 //! # What can go wrong, and what answers it
 //! - *A disk is pulled, and nothing is written to it just then*, or writes go on into files that are gone. Every disk
 //!   is probed every two seconds.
-//! - *A disk hangs.* Its probe is given a minute.
+//! - *A disk hangs.* Its probe is given a minute. Reads go on with other nodes before that, and only so many wait
+//!   for one disk.
 //! - *A disk is out.* The rows of all its extents are flagged, which queues them for the fetcher and keeps proofs from
 //!   calling their partitions whole; until the last is flagged no partition is. The fetcher brings copies and rebuilds
 //!   fragments as for any damage.
@@ -143,10 +144,25 @@ impl Blobs {
                 Pass { after: None, is_flagged: of.is_out, due: Some(deadline_in(&*clock, pause)) };
             return Ok(LOOK_AGAIN);
         };
-        let moved = join_all(page.iter().map(|held| self.take_off(held.extent, of))).await;
+        let moved = join_all(page.iter().map(|held| self.take_off_or_pass(held.extent, of))).await;
         let bytes = moved.into_iter().sum::<Result<u64, _>>()?;
         pass.after = Some(last);
         Ok(if of.is_out { Duration::ZERO } else { self.pause_after(bytes, BYTES_PER_SECOND) })
+    }
+
+    /// As [`Blobs::take_off`], but what is wrong with one extent alone keeps no other waiting.
+    async fn take_off_or_pass(
+        &self,
+        extent: ExtentId,
+        of: DiskToEmpty,
+    ) -> Result<u64, ReplicationError> {
+        match self.take_off(extent, of).await {
+            Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
+                tracing::warn!(%extent, disk = %of.disk, %error, "an extent stays on its disk");
+                Ok(0)
+            }
+            taken => taken,
+        }
     }
 
     /// Moves an extent to another disk, or has it fetched; tells how many bytes were moved.
@@ -161,6 +177,10 @@ impl Blobs {
             if !is_planted(Mutation::LostDiskUnflagged) {
                 self.look_again(extent, record.routing.into()).await?;
             }
+            return Ok(0);
+        }
+        if self.companion.is_doubted(extent) {
+            // The fetcher seals it on another disk, if anybody has a good copy.
             return Ok(0);
         }
         match self.move_extent(extent).await {

@@ -47,10 +47,11 @@ impl Blobs {
                 || self.is_fragment_spare(extent, coded.code).await?;
             return if is_done { Ok(()) } else { Err("it has not got its fragment yet".into()) };
         }
-        let here = self.segments.find(extent, SHARE).map_err(|error| error.to_string())?;
-        if here.is_none() || self.is_held_by(owner, extent).await? {
+        let here = self.segments.find(extent, SHARE);
+        if matches!(here, Ok(None)) || self.is_held_by(owner, extent).await? {
             return Ok(());
         }
+        here.map_err(|error| error.to_string())?;
         let sealed = encode_format(&wanted.record(&row.routing));
         let sealed = sealed.map_err(|error| error.to_string())?;
         let header = encode_message(&BlobRequest::Put { extent });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -181,10 +182,12 @@ impl Blobs {
         let mut progress = Progress::new(placed.extent, range);
         let mut reasons = Vec::new();
         let mut useless = Useless::default();
-        for node in self.sources(&plan, n) {
+        // One of several disks may hang while the node goes on. It is waited for only after others were asked.
+        let mut patience = self.segments.are_several().then_some(STALL_MAX);
+        for node in self.sources(&plan, placed, n) {
             let asked_from = progress.next();
             let passed = if node == self.me() {
-                self.deliver_own(placed, &mut progress, sink).await
+                self.deliver_own(placed, &mut progress, sink, patience.take()).await
             } else {
                 self.deliver_peers(node, placed, &mut progress, sink).await
             };
@@ -210,8 +213,11 @@ impl Blobs {
 
     /// Who may have a copy, in the order in which they are asked: the owners, nearest first;
     /// those who may have stood in for one; then all of them once more.
-    fn sources(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
-        let owners = plan.nearest_first(self.me(), &**self.coordinator.peers());
+    fn sources(&self, plan: &ReplicaPlan, placed: &Placed, n: usize) -> Vec<NodeId> {
+        let mut owners = plan.nearest_first(self.me(), &**self.coordinator.peers());
+        if self.segments.is_out(placed.extent.id, SHARE) {
+            owners.sort_by_key(|owner| *owner == self.me());
+        }
         let once = [owners, self.others(plan, n)].concat();
         std::iter::repeat_n(once, ROUNDS).flatten().collect()
     }
@@ -234,14 +240,22 @@ impl Blobs {
         placed: &Placed,
         progress: &mut Progress,
         sink: &mut Sink<'_>,
+        patience: Option<Duration>,
     ) -> Result<Delivered, Unread> {
+        let clock = &*self.coordinator.site().clock;
         while let Some(first) = progress.next() {
             // A few chunks for each hop to the disk's threads; no more, or memory grows.
             let until = (progress.last + 1).min(first + HOP_CHUNKS);
             if sink.room(ROOM_FOR_HOP).await.is_none() {
                 return Ok(Delivered::SinkClosed);
             }
-            let read = self.segments.read_many(progress.extent.id, SHARE, first..until).await;
+            let read = self.segments.read_many(progress.extent.id, SHARE, first..until);
+            let read = match patience.map(|patience| deadline_in(clock, patience)) {
+                Some(deadline) => {
+                    timeout_at(clock, deadline, read).await.ok_or("its disk hangs")?
+                }
+                None => read.await,
+            };
             let chunks = read.map_err(|error| self.unread_own(placed, &error))?;
             let Some(chunks) = chunks.filter(|chunks| !chunks.is_empty()) else {
                 self.missed(placed.extent.id, &placed.routing);

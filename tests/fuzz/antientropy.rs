@@ -65,7 +65,7 @@ fn answers() {
         "answers of repair",
         &[
             RepairReply::Compared { floor: TIME, missing: 1, differing: vec![TREE], standing },
-            RepairReply::Keys { next: Some(Bytes::from_static(b"next")) },
+            RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
             RepairReply::Records { rows: Vec::new(), looked: 3, damaged: 1 },
             RepairReply::Pushed { durable: vec![true], pause_millis: 5 },
             RepairReply::Met { report },

@@ -3,6 +3,7 @@
 //!
 //! # What can go wrong, and what answers it
 //! - *An owner is away.* The row stays until all owners have it, bytes included.
+//! - *An owner has just lost a disk.* Until it has flagged all that lay there, its rows prove no bytes.
 //! - *It is kept for an owner that was away, too.* Then its hint decides when it goes.
 //! - *The owners purged it long ago.* They say that they have it, and take nothing in.
 //! - *The node dies in the middle.* What has not gone is compared once more.
@@ -122,11 +123,17 @@ impl Repair {
             let leaves = ByteBuf::from(LeafSet::all().encode());
             let ask = Ask::Keys { tree, leaves, from: first.clone() };
             let (reply, bytes) = self.ask(scope, owner, ask, Bytes::new()).await?;
-            let RepairReply::Keys { next } = reply else { return Err(unexpected(&reply)) };
+            let RepairReply::Keys { next, unflagged } = reply else {
+                return Err(unexpected(&reply));
+            };
             let is_forward = next.as_ref().is_none_or(|next| *next > first);
             let theirs = RowPage::decode(bytes, next).filter(|_| is_forward);
             let theirs = theirs.ok_or_else(|| unavailable("its rows cannot be read".to_owned()))?;
-            rows.extend(theirs.rows.into_iter().map(|row| (row.key.clone(), row)));
+            for mut row in theirs.rows {
+                // The owner is then asked for the bytes themselves.
+                row.missing |= unflagged;
+                rows.insert(row.key.clone(), row);
+            }
             from = theirs.next;
         }
         Ok(rows)

@@ -164,8 +164,13 @@ pub(crate) enum RepairReply {
     },
     /// The leaves ride as the attachment.
     Leaves,
-    /// The rows ride as the attachment; `next` is the first key that was not looked at.
-    Keys { next: Option<Bytes> },
+    /// The rows ride as the attachment; `next` is the first key that was not looked at. If it is `unflagged`, a disk
+    /// is out, and rows that do not say so may lack their bytes, too.
+    Keys {
+        next: Option<Bytes>,
+        #[serde(default)]
+        unflagged: bool,
+    },
     /// The records of the first `looked` keys, with their inline bytes in the attachment; those
     /// that are gone since are left out, and so are `damaged` ones.
     Records { rows: Vec<HandedRow>, looked: u32, damaged: u32 },

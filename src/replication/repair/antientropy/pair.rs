@@ -218,7 +218,7 @@ impl Meeting<'_> {
         let mine = mine.await?;
         let ask = Ask::Keys { tree, leaves: ByteBuf::from(leaves.encode()), from: from.clone() };
         let (reply, bytes) = self.ask(ask, Bytes::new()).await?;
-        let RepairReply::Keys { next } = reply else { return Err(unexpected(&reply)) };
+        let RepairReply::Keys { next, .. } = reply else { return Err(unexpected(&reply)) };
         // A page that does not go forward would be asked for, for ever.
         let forward = next.as_ref().is_none_or(|next| *next > from);
         let theirs = RowPage::decode(bytes, next).filter(|_| forward);

@@ -14,8 +14,9 @@ use crate::replication::copy::companion::{Purpose, RowWrite};
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::keepers::Keepers;
 use crate::replication::copy::message::{HandedRow, ReplicaStanding, RowName, Want};
-use crate::replication::copy::table::RowKey;
+use crate::replication::copy::table::{RowKey, TableId};
 use crate::ring::{Epoch, Partition};
+use crate::store::lacks_unflagged;
 use crate::types::NodeId;
 
 use super::inventory::{Known, KnownPartition};
@@ -245,12 +246,13 @@ impl Repair {
             return plain(RepairReply::Refused { reason: "this node is stopping".to_owned() });
         };
         let partition = scope.partition;
-        let page = self
-            .rows()
-            .scan_with(move |meta| local::read_page(meta, partition, tree, &leaves, &from));
-        let page = page.await?;
+        let page = self.rows().scan_with(move |meta| {
+            let unflagged = tree.table == TableId::Extents && lacks_unflagged(meta)?;
+            Ok((local::read_page(meta, partition, tree, &leaves, &from)?, unflagged))
+        });
+        let (page, unflagged) = page.await?;
         let rows = page.encode();
-        Ok((RepairReply::Keys { next: page.next }, rows))
+        Ok((RepairReply::Keys { next: page.next, unflagged }, rows))
     }
 
     async fn records(&self, scope: &Scope, tree: TreeName, keys: &[Bytes]) -> Answer {

@@ -11,7 +11,8 @@ use crate::store::meta::{Batch, Durability};
 use crate::store::segment::headroom::Source;
 use crate::types::{ByteCount, DiskId};
 
-/// Why a disk was not retired or replaced. Nothing was changed, unless storage failed.
+/// Why a disk was not retired or replaced. Nothing was changed, unless storage failed; but a disk that is out and has
+/// left its folder may have been closed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskRefusal {
     /// No disk has that folder or id.

@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 pub use changes::DiskRefusal;
 pub use emptying::{DiskToEmpty, lacks_unflagged};
@@ -110,6 +110,8 @@ struct Inner {
     unused: Mutex<BTreeMap<String, String>>,
     /// Where the extents go that are being written.
     routes: Mutex<BTreeMap<FragmentKey, Route>>,
+    /// The turns of those who read each disk.
+    reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
     /// The room of the disk that has the tables.
     tables: Arc<Headroom>,
     limit: Limit,
@@ -186,6 +188,7 @@ impl Disks {
             slots: RwLock::new(slots),
             unused: Mutex::default(),
             routes: Mutex::default(),
+            reads: Mutex::default(),
             tables,
             limit: Limit::default(),
             changing: tokio::sync::Mutex::default(),

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::slot::Slot;
 use super::{Disks, Spread};
@@ -19,6 +19,9 @@ use crate::types::{DiskId, ExtentId};
 
 /// How often one read follows an extent to another disk.
 const MOVES_FOLLOWED_MAX: u32 = 8;
+
+/// Reads that are under way on one disk at most: each holds a thread for as long as its disk hangs.
+const READS_AT_ONCE: usize = 32;
 
 impl Disks {
     /// What is durable of an extent.
@@ -67,7 +70,23 @@ impl Disks {
             let has_left = read.is_empty() && reader.runs(key)?.is_none();
             Ok((!has_left).then_some(read))
         };
-        self.blocking(move |disks| follow(&neighbours, key, |disk| read(disks, disk))).await
+        let Some(disk) = neighbours.place(key)? else { return Ok(None) };
+        let turn = self.turn_to_read(disk).await?;
+        self.blocking(move |disks| {
+            let _turn = turn;
+            follow(&neighbours, key, |disk| read(disks, disk))
+        })
+        .await
+    }
+
+    /// Waits until a disk has few enough reads under way; nobody waits for one that is out.
+    async fn turn_to_read(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
+        let all = || Arc::new(Semaphore::new(READS_AT_ONCE));
+        let turns = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
+        match self.working_log(disk) {
+            Ok(_) => turns.acquire_owned().await.map_err(|_closed| StoreError::Stopping),
+            Err(out) => turns.try_acquire_owned().map_err(|_taken| out),
+        }
     }
 
     /// Reads and checks every chunk of an extent, as [`SegmentLog::verify`] does.
