@@ -205,6 +205,8 @@ explain() {
     # shellcheck disable=SC1091
     source "$LOCAL/cluster.env"
     say ""
+    say "Console: http://127.0.0.1:$(port 1 1)/console/ (sign in with the token in .local/admin-token)"
+    say ""
     say "Paste:"
     say "  source .local/cluster.env"
     say "or all in one line:"

@@ -33,6 +33,7 @@ pub mod catalog;
 pub mod topology;
 
 pub mod admin;
+pub mod console;
 pub mod kv;
 pub mod s3;
 

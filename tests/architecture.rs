@@ -33,6 +33,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("kv", 8),
     ("s3", 8),
     ("admin", 8),
+    ("console", 8),
     ("node", 9),
     ("cli", 10),
     ("main.rs", 11),

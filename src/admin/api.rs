@@ -287,7 +287,7 @@ impl fmt::Debug for CreateKeyRequest {
     }
 }
 
-/// A new credential: the only answer that shows its secret.
+/// A new credential, or one with a new secret: the only answer that shows its secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCreated {
     /// The public half.

@@ -15,6 +15,7 @@ use super::error::AdminError;
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::repair::{RepairReport, RepairRequest};
+use super::survey::{PartitionsReport, TrafficReport};
 use super::workers::WorkersReport;
 
 /// The operator's hands: implemented by the node, called by the API.
@@ -32,6 +33,12 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Who owns how much of the ring.
     async fn ring(&self) -> Result<RingReport, AdminError>;
+
+    /// Who owns each partition, and when it was proven.
+    async fn partitions(&self) -> Result<PartitionsReport, AdminError>;
+
+    /// What clients asked of the cluster in the last hour.
+    fn traffic(&self) -> TrafficReport;
 
     /// The members, and what is planned.
     async fn layout(&self) -> Result<LayoutInfo, AdminError>;
@@ -110,6 +117,9 @@ pub trait ClusterControl: Send + Sync + 'static {
         access_key_id: &str,
         request: SetKeyRequest,
     ) -> Result<KeyInfo, AdminError>;
+
+    /// Gives a credential a new secret; the old one ends. Its buckets and grants stay.
+    async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError>;
 
     /// All credentials, by name.
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError>;

@@ -16,8 +16,11 @@ mod layout;
 mod model;
 mod repair;
 mod router;
+mod survey;
 mod workers;
 
+#[cfg(test)]
+mod openapi;
 #[cfg(test)]
 mod tests;
 
@@ -42,4 +45,5 @@ pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, Unproven,
 };
 pub use router::{AdminToken, routes};
+pub use survey::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};

@@ -61,6 +61,8 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/cluster/init", post(init))
         .route("/v1/status", get(status))
         .route("/v1/ring", get(ring_report))
+        .route("/v1/ring/partitions", get(partitions))
+        .route("/v1/traffic", get(traffic))
         .route("/v1/layout", get(layout))
         .route("/v1/layout/stage", post(stage))
         .route("/v1/layout/clear", post(clear))
@@ -81,6 +83,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/encryption/rewrap", post(rewrap))
         .route("/v1/keys", get(keys).post(create_key))
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
+        .route("/v1/keys/{id}/rotate", post(rotate_key))
         .merge(super::disks::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
@@ -121,6 +124,14 @@ async fn status(State(control): Control) -> Answer<ClusterStatus> {
 
 async fn ring_report(State(control): Control) -> Answer<super::RingReport> {
     control.ring().await.map(Json)
+}
+
+async fn partitions(State(control): Control) -> Answer<super::PartitionsReport> {
+    control.partitions().await.map(Json)
+}
+
+async fn traffic(State(control): Control) -> Json<super::TrafficReport> {
+    Json(control.traffic())
 }
 
 async fn layout(State(control): Control) -> Answer<LayoutInfo> {
@@ -295,6 +306,10 @@ async fn set_key(
     request: Result<Json<SetKeyRequest>, JsonRejection>,
 ) -> Answer<super::KeyInfo> {
     control.set_key(&id, body(request)?).await.map(Json)
+}
+
+async fn rotate_key(State(control): Control, Path(id): Path<String>) -> Answer<super::KeyCreated> {
+    control.rotate_key(&id).await.map(Json)
 }
 
 async fn delete_key(

@@ -62,6 +62,18 @@ impl ClusterControl for Double {
         missing("ring")
     }
 
+    async fn partitions(&self) -> Result<super::PartitionsReport, AdminError> {
+        missing("ring")
+    }
+
+    fn traffic(&self) -> super::TrafficReport {
+        super::TrafficReport { step_seconds: 10, samples: Vec::new() }
+    }
+
+    async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
+        missing(access_key_id)
+    }
+
     async fn layout(&self) -> Result<LayoutInfo, AdminError> {
         Ok(LayoutInfo {
             version: 1,

@@ -1,5 +1,7 @@
 //! The clients' side of signatures: requests are signed over the text that servers verify.
 
+use std::time::Duration;
+
 use http::{HeaderValue, Request, header};
 
 use crate::env::UnixMillis;
@@ -10,6 +12,7 @@ use super::dates;
 use super::error::{AuthCode, AuthError};
 use super::head::Head;
 use super::keys::KeyCache;
+use super::percent;
 use super::verify::Signatory;
 
 /// Stands in for the body's hash: a client would spend more on it than on all else.
@@ -88,6 +91,35 @@ impl Signer {
         parts.headers.insert(header::AUTHORIZATION, value(&authorization)?);
         Ok(Request::from_parts(parts, body))
     }
+
+    /// `target`, an encoded path with or without a query, with a signature that lets anybody GET it from `host` for
+    /// the time of its `life`. `None` if they make no request.
+    pub(crate) fn presign(
+        &self,
+        host: &str,
+        target: &str,
+        now: UnixMillis,
+        life: Duration,
+    ) -> Option<String> {
+        let Credentials { access_key_id, region, .. } = &self.credentials;
+        let date = dates::basic(dates::seconds(now))?;
+        let day = date.get(..8)?;
+        let scope = format!("{day}/{region}/s3/aws4_request");
+        let mut credential = String::new();
+        percent::encode_component(&mut credential, &format!("{access_key_id}/{scope}"));
+        let unsigned = format!(
+            "{target}{}X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={date}\
+             &X-Amz-Expires={}&X-Amz-SignedHeaders=host",
+            if target.contains('?') { '&' } else { '?' },
+            life.as_secs()
+        );
+        let request = Request::get(&unsigned).header(header::HOST, host).body(()).ok()?;
+        let head = Head::parse(request.into_parts().0, |_| None).ok()?;
+        let hash = canonical::hash(&head, (&["host"], Way::Straight), UNSIGNED);
+        let key = self.keys.key(&self.credentials, day, region);
+        let signature = key.sign(&canonical::string_to_sign(&date, &scope, &hash));
+        Some(format!("{unsigned}&X-Amz-Signature={signature}"))
+    }
 }
 
 #[cfg(test)]
@@ -127,6 +159,17 @@ mod tests {
              SignedHeaders=host;x-amz-content-sha256;x-amz-date,\
              Signature=e0f44bd50080f70581e1805cb5c404460e28eb9b0d4c79ea4c694da9126edbdf"
         );
+    }
+
+    #[test]
+    fn a_presigned_url_is_that_of_the_specification() {
+        let (host, day) =
+            ("examplebucket.s3.amazonaws.com", std::time::Duration::from_secs(86_400));
+
+        let url = Signer::new(credentials()).presign(host, "/test.txt", NOW, day).unwrap();
+
+        let signature = "aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";
+        assert!(url.ends_with(signature), "{url}");
     }
 
     #[test]

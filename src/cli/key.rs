@@ -75,6 +75,11 @@ pub(super) enum KeyCommand {
         #[arg(long)]
         owner: bool,
     },
+    /// Give a credential a new secret, which is shown this once; the old one ends
+    Rotate {
+        /// Its access key id
+        access_key_id: String,
+    },
     /// Delete a credential; its buckets stay
     Delete {
         /// Its access key id
@@ -118,6 +123,11 @@ pub(super) async fn run(
             let revoke = if named.is_empty() { Rights::all() } else { named }.list();
             let request = GrantRequest { access_key_id, grant: Vec::new(), revoke };
             change_grant(admin, &bucket, request, output).await
+        }
+        KeyCommand::Rotate { access_key_id } => {
+            let path = format!("{}/rotate", path(&access_key_id));
+            let key: KeyCreated = admin.post(&path, &serde_json::json!({})).await?;
+            Report::of(output, &key, created)
         }
         KeyCommand::Delete { access_key_id } => {
             admin.delete(&path(&access_key_id)).await?;

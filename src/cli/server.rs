@@ -62,7 +62,9 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<Report> {
         );
     }
     if args.console_address.is_some() {
-        tracing::warn!("--console-address: there is no web console, so nothing listens there");
+        tracing::warn!(
+            "--console-address is not read: the console is at admin.listen, and at console.tls_listen"
+        );
     }
     let empty = if args.rebuild { EmptyFolder::Lost } else { EmptyFolder::Unmounted };
     let is_dev = fileless == Some(Fileless::Dev);
@@ -141,6 +143,7 @@ fn banner(config: &Config, root: Option<&RootCredential>) -> String {
          S3      {s3}  {tls}\n\
          KV      {kv}\n\
          Admin   {admin}\n\
+         Console {admin}/console/\n\
          \n\
          {lines}\
          \n\

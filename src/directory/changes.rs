@@ -70,6 +70,11 @@ pub(super) enum DirectoryRequest {
         access_key_id: String,
         quota: Quota,
     },
+    /// Let a credential that is there have this secret.
+    SetSecret {
+        access_key_id: String,
+        secret: String,
+    },
     /// Let the root credential have this id and secret.
     KeepRoot {
         access_key_id: String,
@@ -223,6 +228,9 @@ impl Directory {
             }
             DirectoryRequest::SetQuota { access_key_id, quota } => {
                 self.decide_quota(&access_key_id, quota).await?;
+            }
+            DirectoryRequest::SetSecret { access_key_id, secret } => {
+                self.decide_secret(&access_key_id, &secret).await?;
             }
             DirectoryRequest::KeepRoot { access_key_id, secret } => {
                 self.decide_keep_root(access_key_id, secret).await?;

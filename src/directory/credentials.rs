@@ -10,6 +10,7 @@ use super::error::DirectoryError;
 use super::full_copy::{FullCopy, Reach};
 use super::named_keys::is_key;
 use super::records::{Credential, OwnerId};
+use super::root::ROOT;
 use super::rows::CredentialRow;
 use super::service::Directory;
 use super::settings::Quota;
@@ -85,6 +86,39 @@ impl Directory {
             deleted: false,
             quota: Quota::default(),
         })
+    }
+
+    /// Gives a credential a new secret, and returns it with that. Members that are away take the old one until they
+    /// hear of it.
+    ///
+    /// # Errors
+    /// [`DirectoryError::NoSuchCredential`], [`DirectoryError::Refused`] for the root credential, or unavailable
+    /// without a majority of the members.
+    pub async fn rotate_secret(&self, known: &Credential) -> Result<Credential, DirectoryError> {
+        if known.owner.0 == ROOT {
+            let reason = "the root credential gets its secret whenever a node starts: set \
+                          QUORATE_ROOT_SECRET_ACCESS_KEY to another one";
+            return Err(DirectoryError::Refused { reason: reason.to_owned() });
+        }
+        let (_, secret) = draw_credential(&*self.coordinator.site().entropy);
+        let rotated = Credential { secret_access_key: secret.clone(), ..known.clone() };
+        let access_key_id = known.access_key_id.clone();
+        self.change(DirectoryRequest::SetSecret { access_key_id, secret }).await?;
+        Ok(rotated)
+    }
+
+    pub(super) async fn decide_secret(
+        &self,
+        access_key_id: &str,
+        secret: &str,
+    ) -> Result<(), DirectoryError> {
+        let _one_at_a_time = self.change_alone(TableId::Credentials, access_key_id).await;
+        let known = self.copy.credential_row(access_key_id);
+        let known = known.filter(|row| !row.deleted && !is_key(access_key_id));
+        let known = known.ok_or(DirectoryError::NoSuchCredential)?;
+        let sealed_secret = self.new_credential(access_key_id, secret)?.sealed_secret;
+        let row = CredentialRow { sealed_secret, ..known.clone() };
+        self.replace(Some(&known), &row, Reach::Decided).await.map(drop)
     }
 
     /// Says how much all buckets of a credential's owner may hold.

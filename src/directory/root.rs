@@ -17,7 +17,7 @@ use super::service::Directory;
 
 /// The owner of what root credentials create: "quorate root" in hexadecimal digits, filled up to the 64 that
 /// S3's canonical ids have.
-const ROOT: &str = "71756f7261746520726f6f740000000000000000000000000000000000000000";
+pub(super) const ROOT: &str = "71756f7261746520726f6f740000000000000000000000000000000000000000";
 
 /// What had to be done about the root credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use prometheus::{
 };
 
 /// Upper bounds of latency buckets, in seconds: 0.25 ms to 30 s.
-const LATENCY_BUCKETS: [f64; 16] = [
+pub const LATENCY_BUCKETS: [f64; 16] = [
     0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
     30.0,
 ];

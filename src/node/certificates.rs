@@ -22,8 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(3_600);
 /// # Errors
 /// If it cannot be read or made.
 pub(super) fn open(config: &Config) -> Result<Option<Tls>, TlsError> {
-    let is_served = config.s3.tls_listen.is_some() || config.kv.tls_listen.is_some();
-    is_served.then(|| read(config)).transpose()
+    config.serves_https().then(|| read(config)).transpose()
 }
 
 fn read(config: &Config) -> Result<Tls, TlsError> {

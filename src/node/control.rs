@@ -10,9 +10,9 @@ use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
     GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, Holding, InitReport,
-    InitRequest, KeyCreated, KeyInfo, LayoutChange, LocateQuery, Location, NOBODY, RepairReport,
-    RepairRequest, Replica, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest,
-    SetKeyRequest, WorkersReport,
+    InitRequest, KeyCreated, KeyInfo, LayoutChange, LocateQuery, Location, NOBODY,
+    PartitionsReport, RepairReport, RepairRequest, Replica, RewrapReport, RewrapRequest,
+    RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use crate::catalog::{CatalogError, OwnerHolds};
 use crate::causality::Stamp;
@@ -28,6 +28,7 @@ use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
 use super::start::Node;
+use super::traffic::Traffic;
 
 /// A node as the admin API sees it.
 pub(super) struct Control {
@@ -38,6 +39,7 @@ pub(super) struct Control {
     pub(super) others: usize,
     /// Whether what there is to be from the start is there.
     pub(super) has_begun: AtomicBool,
+    pub(super) traffic: Traffic,
 }
 
 /// What owners have: the names of their buckets, and grants for those of others.
@@ -213,6 +215,15 @@ impl Control {
     }
 }
 
+fn with_secret(credential: &Credential) -> KeyCreated {
+    KeyCreated {
+        access_key_id: credential.access_key_id.clone(),
+        secret_access_key: credential.secret_access_key.clone(),
+        owner_id: credential.owner.0.clone(),
+        name: credential.name.clone(),
+    }
+}
+
 /// A quota after a change of its limits, of which 0 means none.
 fn limits(quota: Quota, max_bytes: Option<u64>, max_objects: Option<u64>) -> Quota {
     let limit = |asked: Option<u64>, known: Option<u64>| match asked {
@@ -263,6 +274,14 @@ impl ClusterControl for Control {
 
     async fn ring(&self) -> Result<RingReport, AdminError> {
         self.layout_in_force().map(|layout| self.node.ring_report(&layout))
+    }
+
+    async fn partitions(&self) -> Result<PartitionsReport, AdminError> {
+        Ok(self.node.partitions_report(&*self.layout_in_force()?).await)
+    }
+
+    fn traffic(&self) -> TrafficReport {
+        self.traffic.report()
     }
 
     async fn layout(&self) -> Result<LayoutInfo, AdminError> {
@@ -448,13 +467,12 @@ impl ClusterControl for Control {
             }
         };
         let created = self.node.directory.create_credential(&request.name, given).await;
-        let credential = created.map_err(|error| self.refusal(error))?;
-        Ok(KeyCreated {
-            access_key_id: credential.access_key_id.clone(),
-            secret_access_key: credential.secret_access_key.clone(),
-            owner_id: credential.owner.0.clone(),
-            name: credential.name.clone(),
-        })
+        created.map(|credential| with_secret(&credential)).map_err(|error| self.refusal(error))
+    }
+
+    async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
+        let rotated = self.node.directory.rotate_secret(&*self.credential(access_key_id)?).await;
+        rotated.map(|credential| with_secret(&credential)).map_err(|error| self.refusal(error))
     }
 
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {

@@ -95,6 +95,7 @@ fn port_faults(config: &Config, next: Next) -> Vec<Fault> {
         ("kv.listen", Some(config.kv.listen)),
         ("kv.tls_listen", config.kv.tls_listen),
         ("admin.listen", Some(config.admin.listen)),
+        ("console.tls_listen", config.console.tls_listen),
     ];
     let tcp = |address: SocketAddr| TcpListener::bind(address).map(drop);
     let udp = |address: SocketAddr| UdpSocket::bind(address).map(drop);

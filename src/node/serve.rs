@@ -17,6 +17,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::admin::{AdminToken, routes};
 use crate::blob::UpkeepSettings;
 use crate::catalog::{CatalogLimits, CollectionSettings};
+use crate::console::Api;
 use crate::env::{Clock, OsClock, OsEntropy, TokioTasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
 use crate::kv::{KvConfig, KvFront};
@@ -24,7 +25,7 @@ use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{ClusterSecret, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, Transport};
 use crate::replication::{HintLimits, Patience, RepairSettings};
 use crate::ring::PartitionCount;
-use crate::s3::{Health, S3Config, S3Front};
+use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
 use crate::store::{
     Batch, Disk, Durability, Family, FolderDisk, FolderMounts, MetaOptions, MetaStore, RocksMeta,
     connections_within, raise_descriptor_limit,
@@ -35,6 +36,7 @@ use super::addresses::addresses;
 use super::beginning::Begin;
 use super::certificates;
 use super::config::{Beginning, Config, Kept};
+use super::console::{self, Apis, Served};
 use super::control::Control;
 use super::founding::warn_of_changes;
 use super::memory::usual_block_cache;
@@ -42,6 +44,7 @@ use super::preflight::try_claims;
 use super::rejoin::{EmptyFolder, Outside, re_enter, recall};
 use super::sizes;
 use super::start::{Foundation, Node, NodeSettings, Seams};
+use super::traffic::Traffic;
 use super::vault::VaultKeeper;
 
 /// What an upload holds in memory at most, near enough: queued chunks and read buffers.
@@ -354,6 +357,7 @@ fn control(config: &Config, node: &Arc<Node>) -> anyhow::Result<Arc<Control>> {
         default_level: config.s3.default_level,
         others: others.count(),
         has_begun: AtomicBool::new(false),
+        traffic: Traffic::of(node),
     }))
 }
 
@@ -377,21 +381,26 @@ async fn listen(
     let environment = Environment { clock, tasks, connections: of_clients };
     let mut ports = Ports { environment, limits, servers: Vec::new() };
     let health = Arc::clone(control) as Arc<dyn Health>;
-    open_clients_ports(&mut ports, config, (&control.node, health), certificate).await?;
+    let s3 = open_clients_ports(&mut ports, config, (&control.node, health), certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes(Arc::clone(control) as Arc<_>, AdminToken::new(token.reveal())));
+    let apis = Apis { admin: Api::new(admin), admin_token: token.reveal(), s3 };
+    let Served { with_admin, alone } = console::served(config, &control.node, apis);
+    if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {
+        ports.open("console.tls", address, Some(tls.clone()), move |it| alone.call(it)).await?;
+    }
     ports.environment.connections = Arc::new(Semaphore::new(of_operators));
-    ports.open("admin", config.admin.listen, None, admin).await?;
+    ports.open("admin", config.admin.listen, None, move |it| with_admin.call(it)).await?;
     Ok(ports.servers)
 }
 
-/// Opens the ports of the S3 and the key-value API.
+/// Opens the ports of the S3 and the key-value API, and returns the first for the console to call.
 async fn open_clients_ports(
     ports: &mut Ports,
     config: &Config,
     (node, health): (&Arc<Node>, Arc<dyn Health>),
     certificate: Option<&Tls>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Api> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let entropy = &node.seams.entropy;
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
@@ -404,6 +413,7 @@ async fn open_clients_ports(
             region: config.s3.region.clone(),
             root_domains: config.s3.root_domains.clone(),
             health,
+            console: ConsolePorts { admin: config.admin.listen, tls: config.console.tls_listen },
             default_level: config.s3.default_level,
             clock: Arc::clone(&clock),
             entropy: Arc::clone(entropy),
@@ -417,7 +427,7 @@ async fn open_clients_ports(
     });
     ports.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
-        ports.open("s3.tls", address, Some(tls.clone()), s3).await?;
+        ports.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;
     }
     let front = KvFront::new(
         node.catalog.clone(),
@@ -436,7 +446,7 @@ async fn open_clients_ports(
     if let (Some(address), Some(tls)) = (config.kv.tls_listen, certificate) {
         ports.open("kv.tls", address, Some(tls.clone()), kv).await?;
     }
-    Ok(())
+    Ok(Api::new(s3))
 }
 
 /// The HTTP ports of a node.

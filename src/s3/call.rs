@@ -15,6 +15,7 @@ use super::health::Health;
 use super::reply::RequestIds;
 use super::request::Request;
 use super::shares::{Share, Shares};
+use super::welcome::ConsolePorts;
 
 /// What all requests share.
 pub(crate) struct Shared {
@@ -28,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) root_domains: Vec<String>,
     /// How the node and its cluster are.
     pub(crate) health: Arc<dyn Health>,
+    /// Where browsers are led.
+    pub(crate) console: ConsolePorts,
     /// The level of buckets that are created without one.
     pub(crate) default_level: Level,
     /// Verifies signatures.

@@ -34,7 +34,7 @@ use super::operation::Operation;
 use super::reply::{self, Reply, RequestIds};
 use super::request::Request;
 use super::shares::Shares;
-use super::welcome;
+use super::welcome::{self, ConsolePorts};
 
 /// The fields of a form must be there after this time: until then nobody knows who sends it.
 const FIELDS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -51,6 +51,8 @@ pub struct S3Config {
     pub root_domains: Vec<String>,
     /// How the node and its cluster are.
     pub health: Arc<dyn Health>,
+    /// Where browsers are led.
+    pub console: ConsolePorts,
     /// The level of buckets that are created without one.
     pub default_level: Level,
     /// Time.
@@ -80,6 +82,7 @@ impl S3Front {
             region: config.region.unwrap_or_else(|| USUAL_REGION.to_owned()),
             root_domains: config.root_domains,
             health: config.health,
+            console: config.console,
             default_level: config.default_level,
             clock: config.clock,
             entropy: config.entropy,
@@ -172,7 +175,8 @@ impl S3Front {
             return Ok(Admission::Answered("HealthCheck", reply));
         }
         if welcome::is_wanted(&request) {
-            return Ok(Admission::Answered("Welcome", welcome::page(&request, peer)));
+            let page = welcome::page(&request, peer, self.shared.console);
+            return Ok(Admission::Answered("Welcome", page));
         }
         if let Some(reply) = neighbours::answer(&request, |name| self.is_bucket(name), ids) {
             return Ok(Admission::Answered("Refused", reply));

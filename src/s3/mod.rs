@@ -51,6 +51,7 @@ use crate::auth::{dates, percent};
 
 pub use front::{S3Config, S3Front};
 pub use health::Health;
+pub use welcome::ConsolePorts;
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/s3.rs"]

@@ -1,5 +1,7 @@
 //! The page that people get who open the endpoint in a browser.
 
+use std::net::SocketAddr;
+
 use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,6 +17,15 @@ use super::request::Request;
 const PAGE: &str = include_str!("welcome.html");
 const STYLE: &str = include_str!("welcome.css");
 
+/// Where the node serves its web console.
+#[derive(Clone, Copy, Debug)]
+pub struct ConsolePorts {
+    /// The admin port.
+    pub admin: SocketAddr,
+    /// Its own, over HTTPS, if it has one.
+    pub tls: Option<SocketAddr>,
+}
+
 /// Whether `request` is a browser's for the endpoint itself.
 pub(super) fn is_wanted(request: &Request) -> bool {
     let accepted = request.header("accept").unwrap_or_default().split(',');
@@ -28,8 +39,9 @@ pub(super) fn is_wanted(request: &Request) -> bool {
 }
 
 /// The page. Nothing in it runs, loads or is sent anywhere.
-pub(super) fn page(request: &Request, peer: Option<Peer>) -> Reply {
+pub(super) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -> Reply {
     let page = PAGE.replace("{STYLE}", STYLE).replace("{ENDPOINT}", &endpoint(request, peer));
+    let page = page.replace("{CONSOLE}", &way_to_console(request, ports));
     let mut reply = Response::new(Body::from(page));
     let style = STANDARD.encode(digest(&SHA256, STYLE.as_bytes()));
     let policy = format!(
@@ -49,11 +61,35 @@ pub(super) fn page(request: &Request, peer: Option<Peer>) -> Reply {
     reply
 }
 
-/// Where the browser found this: the host as it named it, if that is a name or an address and no more.
-fn endpoint(request: &Request, peer: Option<Peer>) -> String {
+/// The host as the browser named it, if that is a name or an address and no more.
+fn plain_host(request: &Request) -> Option<&str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
-    let host =
-        Some(request.host.as_str()).filter(|host| !host.is_empty() && host.bytes().all(is_plain));
+    Some(request.host.as_str()).filter(|host| !host.is_empty() && host.bytes().all(is_plain))
+}
+
+/// A link to the console if the browser can reach one of its ports by the name that it used for this one.
+fn way_to_console(request: &Request, ports: ConsolePorts) -> String {
+    let authority = plain_host(request).and_then(|host| host.parse::<http::uri::Authority>().ok());
+    let link = authority.and_then(|authority| {
+        let name = authority.host();
+        let is_local = matches!(name, "localhost" | "127.0.0.1" | "[::1]");
+        let url = |scheme: &str, at: SocketAddr| {
+            let is_reached = is_local || !at.ip().is_loopback();
+            is_reached.then(|| format!("{scheme}://{name}:{}/console/", at.port()))
+        };
+        ports.tls.and_then(|at| url("https", at)).or_else(|| url("http", ports.admin))
+    });
+    match link {
+        Some(url) => format!("<a href=\"{url}\">Open the console</a> to see buckets and objects."),
+        None => "Its web console is not served to other machines: whoever runs it can set \
+                 <code>console.tls_listen</code>."
+            .to_owned(),
+    }
+}
+
+/// Where the browser found this.
+fn endpoint(request: &Request, peer: Option<Peer>) -> String {
+    let host = plain_host(request);
     let is_encrypted = peer.is_some_and(|peer| peer.encrypted)
         || request.header("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let scheme = if is_encrypted { "https" } else { "http" };
@@ -64,7 +100,7 @@ fn endpoint(request: &Request, peer: Option<Peer>) -> String {
 mod tests {
     use http_body_util::BodyExt as _;
 
-    use super::{is_wanted, page};
+    use super::{ConsolePorts, is_wanted, page, way_to_console};
     use crate::s3::request::Request;
 
     fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
@@ -92,11 +128,26 @@ mod tests {
         }
     }
 
+    fn ports(tls: Option<&str>) -> ConsolePorts {
+        let tls = tls.map(|address| address.parse().unwrap());
+        ConsolePorts { admin: "127.0.0.1:9001".parse().unwrap(), tls }
+    }
+
+    #[test]
+    fn browsers_are_led_to_a_port_of_the_console_that_they_can_reach() {
+        let way = |host, tls| way_to_console(&request("/", &[("host", host)]), ports(tls));
+
+        assert!(way("[::1]:9000", None).contains("\"http://[::1]:9001/console/\""));
+        assert!(way("a.org", Some("0.0.0.0:9006")).contains("\"https://a.org:9006/console/\""));
+        assert!(!way("a.org:9000", None).contains("href"));
+        assert!(!way("a\"b", Some("0.0.0.0:9006")).contains("href"));
+    }
+
     #[tokio::test]
     async fn the_page_names_the_endpoint_and_takes_no_markup() {
         let shown = async |host: &str, scheme: &str| {
             let headers = [BROWSER, ("host", host), ("x-forwarded-proto", scheme)];
-            let reply = page(&request("/", &headers), None);
+            let reply = page(&request("/", &headers), None, ports(None));
             let policy = reply.headers()["content-security-policy"].to_str().unwrap().to_owned();
             assert!(policy.starts_with("default-src 'none'; style-src 'sha256-"), "{policy}");
             let body = reply.into_body().collect().await.unwrap().to_bytes();

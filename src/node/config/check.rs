@@ -124,6 +124,7 @@ impl Config {
             ("s3.tls_listen", self.s3.tls_listen),
             ("kv.listen", Some(self.kv.listen)),
             ("kv.tls_listen", self.kv.tls_listen),
+            ("console.tls_listen", self.console.tls_listen),
         ];
         let listeners: Vec<(&'static str, SocketAddr)> =
             listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect();
@@ -135,13 +136,20 @@ impl Config {
         }
     }
 
+    /// Whether some port needs a certificate.
+    #[must_use]
+    pub const fn serves_https(&self) -> bool {
+        self.s3.tls_listen.is_some()
+            || self.kv.tls_listen.is_some()
+            || self.console.tls_listen.is_some()
+    }
+
     fn check_tls(&self, faults: &mut Faults) {
         let s3 = &self.s3;
         if s3.tls_cert.is_some() != s3.tls_key.is_some() {
             faults.add("s3.tls_cert", "s3.tls_cert and s3.tls_key need each other");
         }
-        let served = s3.tls_listen.is_some() || self.kv.tls_listen.is_some();
-        if s3.tls_cert.is_some() && !served {
+        if s3.tls_cert.is_some() && !self.serves_https() {
             faults.add("s3.tls_cert", "s3.tls_listen is not set: nothing would use it");
         }
     }

@@ -5,7 +5,7 @@ use serde::forward_to_deserialize_any;
 
 use super::classes::Classes;
 use super::sections::{
-    Admin, Cluster, Config, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
+    Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
 };
 
 /// The names of the sections.
@@ -23,6 +23,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
         "classes" => fields_of::<Classes>(),
         "kv" => fields_of::<Kv>(),
         "admin" => fields_of::<Admin>(),
+        "console" => fields_of::<Console>(),
         "vault" => fields_of::<Vault>(),
         "store" => fields_of::<Store>(),
         "hints" => fields_of::<Hints>(),

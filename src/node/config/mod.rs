@@ -31,7 +31,7 @@ pub use kept::{Completed, Kept, KeptError};
 pub use load::ConfigError;
 pub use root::{Beginning, BeginningError, RootCredential, unread_of_minio};
 pub use sections::{
-    Admin, Cluster, Config, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,
+    Admin, Cluster, Config, Console, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,
 };
 pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};

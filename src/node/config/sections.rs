@@ -32,6 +32,8 @@ pub struct Config {
     pub kv: Kv,
     /// The admin API.
     pub admin: Admin,
+    /// The web console.
+    pub console: Console,
     /// A keeper of keys outside the cluster.
     pub vault: Vault,
     /// What is kept on disk, and how.
@@ -213,6 +215,15 @@ impl Default for Admin {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 9001));
         Self { listen, token: None, token_file: None }
     }
+}
+
+/// The web console, which the admin port always serves: `[console]`.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Console {
+    /// Where it is served over HTTPS, if anywhere, with the certificate of `[s3]`.
+    #[serde(deserialize_with = "listener::optional")]
+    pub tls_listen: Option<SocketAddr>,
 }
 
 /// HashiCorp Vault or OpenBao, which keeps keys for encryption at rest: `[vault]`.

@@ -54,6 +54,7 @@ impl Config {
             ("kv.tls_listen", kv.tls_listen.map(address).unwrap_or_default()),
             ("admin.listen", address(admin.listen)),
             ("admin.token_file", file(admin.token_file.as_ref())),
+            ("console.tls_listen", self.console.tls_listen.map(address).unwrap_or_default()),
             ("vault.url", vault.url.clone().unwrap_or_default()),
             ("vault.token_file", file(vault.token_file.as_ref())),
             ("vault.mount", vault.mount.clone()),

@@ -1,0 +1,128 @@
+//! The files of the page. They are served as they are written: nothing builds them.
+
+use std::sync::LazyLock;
+
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, StatusCode, Uri, header};
+use ring::digest::{Context, SHA256};
+
+use super::refusal::Refusal;
+
+/// The page runs its own files only, talks to its own node only, and cannot make markup of a string.
+const OF_PAGE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types xml";
+
+/// The frame in which objects are shown has no origin, so no session, and can send nothing anywhere.
+const OF_SANDBOX: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
+    style-src 'self'; img-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
+
+struct Asset {
+    name: &'static str,
+    text: &'static str,
+}
+
+macro_rules! assets {
+    ($($name:literal),* $(,)?) => {
+        &[$(Asset { name: $name, text: include_str!(concat!("assets/", $name)) }),*]
+    };
+}
+
+const ASSETS: &[Asset] = assets![
+    "api.js",
+    "bucket.js",
+    "buckets.js",
+    "cluster.js",
+    "commands.js",
+    "console.css",
+    "copies.js",
+    "credentials.js",
+    "deletion.js",
+    "dialog.js",
+    "documents.js",
+    "dom.js",
+    "editor.js",
+    "format.js",
+    "frame.js",
+    "icon.svg",
+    "index.html",
+    "layout.js",
+    "main.js",
+    "object.js",
+    "objects.js",
+    "overview.js",
+    "plots.js",
+    "preview.js",
+    "repair.js",
+    "ring-picture.js",
+    "ring.js",
+    "routes.js",
+    "s3.js",
+    "sandbox.css",
+    "sandbox.html",
+    "sandbox.js",
+    "settings.js",
+    "sign-in.js",
+    "upload.js",
+    "uploads.js",
+    "widgets.js",
+    "xml.js",
+];
+
+/// The ETag of all files: browsers ask whether they have changed, so an upgrade shows at the next visit.
+static EDITION: LazyLock<String> = LazyLock::new(|| {
+    let mut hash = Context::new(&SHA256);
+    ASSETS.iter().for_each(|asset| hash.update(asset.text.as_bytes()));
+    format!("\"{}\"", hex::encode(&hash.finish().as_ref()[..12]))
+});
+
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    }
+}
+
+pub(super) async fn serve(uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
+    let name = uri.path().rsplit('/').next().filter(|name| !name.is_empty());
+    let name = name.unwrap_or("index.html");
+    let asset = ASSETS.iter().find(|asset| asset.name == name);
+    let asset = asset.ok_or_else(|| Refusal::NoPath(uri.path().to_owned()))?;
+    let told = [
+        ("content-type", content_type(name)),
+        ("content-security-policy", if name == "sandbox.html" { OF_SANDBOX } else { OF_PAGE }),
+        ("cache-control", "no-cache"),
+        ("etag", EDITION.as_str()),
+    ];
+    let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|tag| tag == EDITION.as_str());
+    Ok(match is_known {
+        true => (StatusCode::NOT_MODIFIED, told).into_response(),
+        false => (told, asset.text).into_response(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ASSETS;
+
+    #[test]
+    fn every_file_of_the_folder_is_served() {
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/assets");
+        let entries = std::fs::read_dir(folder).unwrap();
+        let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+
+        assert_eq!(names, ASSETS.iter().map(|asset| asset.name).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn the_page_is_small_and_each_file_says_what_it_is_for() {
+        assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 300_000);
+        for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".js")) {
+            assert!(asset.text.starts_with("// "), "{}", asset.name);
+            assert!(asset.text.lines().count() <= 600, "{}", asset.name);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+// What the pages of one bucket share.
+
+import { own } from './api.js';
+import { h } from './dom.js';
+import { bytes, counted } from './format.js';
+import { to } from './routes.js';
+import { actions, badge } from './widgets.js';
+
+export const LEVELS = [
+  { value: 'strong', label: 'strong: linearizable; versions, locks, lifecycle' },
+  { value: 'strict', label: 'strict: reads see acknowledged writes' },
+  { value: 'all', label: 'all: every copy is on disk before a 200' },
+  { value: 'quorum', label: 'quorum: sloppy, majorities' },
+  { value: 'eventual', label: 'eventual: sloppy, any one node' },
+];
+
+export const CLASSES = ['STANDARD', 'REDUCED_REDUNDANCY', 'STANDARD_IA', 'INTELLIGENT_TIERING', 'ONEZONE_IA', 'GLACIER_IR', 'GLACIER', 'DEEP_ARCHIVE'];
+
+export const loadBucket = (name = '') => own('GET', `buckets/${encodeURIComponent(name)}`);
+export const may = (bucket, right) => bucket.rights.includes(right);
+
+export function traits(bucket) {
+  return h('span.badges', null, bucket.versioning && badge(bucket.versioning === 'Enabled' ? 'versions' : 'versions suspended'),
+    bucket.is_locked && badge('object lock'), bucket.is_public && badge('public', 'warn'));
+}
+
+/** Links to the bucket and to each folder of `prefix`. */
+export function crumbs(bucket, prefix, more = {}) {
+  const folders = prefix.split('/').slice(0, -1);
+  const link = (name, at) => h('a', { href: to('objects', { bucket, prefix: `${folders.slice(0, at + 1).join('/')}/`, ...more }) }, name || '(no name)');
+  return h('nav.crumbs', { 'aria-label': 'Folders' }, h('a', { href: to('buckets') }, 'Buckets'),
+    h('a', { href: to('objects', { bucket, ...more }) }, bucket), folders.map(link));
+}
+
+/** The bucket's name, what it holds, and the way to its other page. */
+export function bucketHeading(bucket, shown, ...controls) {
+  const tab = (page, label) => h('a', { href: to(page, { bucket: bucket.name }), 'aria-current': page === shown && 'page' }, label);
+  const summary = [bucket.level, counted(bucket.n, 'copy', 'copies'), bucket.holds && `${counted(bucket.holds.objects, 'object')}, ${bytes(bucket.holds.bytes)}`];
+  return [
+    h('div.heading', null, h('div', null, h('h1', { tabindex: -1 }, bucket.name),
+      h('p.note.badges', null, summary.filter(Boolean).join(' · '), traits(bucket))), actions(controls)),
+    h('nav.tabs', { 'aria-label': 'Bucket' }, tab('objects', 'Objects'), tab('settings', 'Settings')),
+  ];
+}

@@ -1,0 +1,41 @@
+// The cluster's status, asked for once for all who show it.
+
+import { admin } from './api.js';
+
+const EVERY_MS = 1000;
+const PATIENCE_MS = 4000;
+
+export const HEALTH = {
+  HEALTH_OK: { word: 'Healthy', tone: 'good' },
+  HEALTH_WARN: { word: 'Warning', tone: 'warn' },
+  HEALTH_CRITICAL: { word: 'Critical', tone: 'bad' },
+};
+
+const changes = new EventTarget();
+/** The last `status` that came, and the `error` if none has come since. */
+let latest = {};
+
+/** Asks until `signal` ends it, but not while nobody sees the tab: that lets the session become idle. */
+export async function watchCluster(signal) {
+  while (!signal.aborted) {
+    if (!document.hidden || !latest.status) {
+      try {
+        latest = { status: await admin('GET', 'status', null, AbortSignal.timeout(PATIENCE_MS)) };
+      } catch (error) {
+        latest = { ...latest, error };
+      }
+      changes.dispatchEvent(new Event('status'));
+    }
+    await new Promise((resolve) => setTimeout(resolve, EVERY_MS));
+  }
+  latest = {};
+}
+
+/** Calls `listener` with what is known, and with each answer from now on. */
+export function onStatus(signal, listener) {
+  changes.addEventListener('status', () => listener(latest), { signal });
+  if (latest.status || latest.error) listener(latest);
+}
+
+/** The last status, asked for if none has come yet. */
+export const lastStatus = async () => latest.status ?? admin('GET', 'status');

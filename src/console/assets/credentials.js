@@ -1,0 +1,102 @@
+// Credentials: made, given grants and quotas, rotated and deleted.
+
+import { admin, session } from './api.js';
+import { endpoint, sh } from './commands.js';
+import { ask, tell } from './dialog.js';
+import { fill, h } from './dom.js';
+import { NONE, exactBytes, moment, parseBytes, quota } from './format.js';
+import { to } from './routes.js';
+import { actions, button, card, empty, field, heading, note, pasteable, table, toast } from './widgets.js';
+
+const RIGHTS = { read: 'Read: list the bucket, read objects', write: 'Write: write, tag and delete objects', owner: 'Owner: everything, also settings and deleting the bucket' };
+const NAMED_MAX = 5;
+
+const CLIENTS = {
+  'AWS CLI': ({ id, secret, url, region }) => [sh`export AWS_ENDPOINT_URL=${url}`, sh`export AWS_ACCESS_KEY_ID=${id}`,
+    sh`export AWS_SECRET_ACCESS_KEY=${secret}`, sh`export AWS_DEFAULT_REGION=${region}`].join('\n'),
+  mc: ({ id, secret, url }) => sh`mc alias set quorate ${url} ${id} ${secret}`,
+  rclone: ({ id, secret, url, region }) => ['[quorate]', 'type = s3', 'provider = Other', `endpoint = ${url}`, `region = ${region}`,
+    `access_key_id = ${id}`, `secret_access_key = ${secret}`].join('\n'),
+  boto3: ({ id, secret, url, region }) => ['s3 = boto3.client(', '    "s3",',
+    ...Object.entries({ endpoint_url: url, region_name: region, aws_access_key_id: id, aws_secret_access_key: secret })
+      .map(([name, value]) => `    ${name}=${JSON.stringify(value)},`), ')'].join('\n'),
+};
+
+const path = (key) => `keys/${encodeURIComponent(key.access_key_id)}`;
+
+function showSecret({ name, access_key_id: id, secret_access_key: secret }) {
+  const lines = h('div');
+  const choose = (client) => fill(lines, pasteable(CLIENTS[client]({ id, secret, url: endpoint(), region: session.region })));
+  choose('AWS CLI');
+  tell(`The secret of ${name}`, h('p.notice.warn', null, 'It is shown this once. Copy it now.'),
+    h('h3', null, 'Access key id'), pasteable(id), h('h3', null, 'Secret access key'), pasteable(secret),
+    field({ label: 'Lines to paste for', options: Object.keys(CLIENTS), onchange: ({ target }) => choose(target.value) }), lines);
+}
+
+// The secret is shown as soon as it comes, even if the dialog was closed meanwhile: there is no second time.
+const create = () => ask({
+  title: 'Create a credential', text: 'Give each program one of its own. Buckets that it creates are its own.', action: 'Create',
+  fields: [{ label: 'Name', name: 'name', required: true }],
+  line: ({ name }) => sh`quorate key create ${name || 'NAME'}`,
+  run: ({ name }) => admin('POST', 'keys', { name }).then(showSecret),
+});
+
+const rotate = (key) => ask({
+  title: `Rotate ${key.name}`, action: 'Rotate', isDangerous: true,
+  text: 'It gets a new secret, and keeps its id, buckets and grants. The old secret ends at once, and so do its links and sessions.',
+  line: () => sh`quorate key rotate ${key.access_key_id}`,
+  run: () => admin('POST', `${path(key)}/rotate`).then(showSecret),
+});
+
+const remove = (key) => ask({
+  title: `Delete ${key.name}`, action: 'Delete', isDangerous: true,
+  text: `Programs that use it are refused from now on.${key.buckets.length ? ' Its buckets stay, but only credentials with a grant can use them.' : ''}`,
+  line: () => sh`quorate key delete ${key.access_key_id}`,
+  run: () => admin('DELETE', path(key)),
+});
+
+const limit = (key) => ask({
+  title: `Quota of ${key.name}`, text: 'What all its buckets may hold together. Leave a field empty for no limit.', action: 'Save',
+  fields: [{ label: 'Most bytes', name: 'bytes', placeholder: '100GiB', value: key.quota.bytes && exactBytes(key.quota.bytes) },
+    { label: 'Most objects', name: 'objects', type: 'number', min: 1, value: key.quota.objects }],
+  line: ({ bytes, objects }) => sh`quorate key set ${key.access_key_id} --quota ${bytes || 'none'} --max-objects ${objects || 'none'}`,
+  run: ({ bytes, objects }) => admin('PATCH', path(key), { max_bytes: parseBytes(bytes || 0), max_objects: Number(objects) }),
+});
+
+/** Changes the grant `known`, or makes one for any of `buckets`. */
+function grant(key, buckets, known) {
+  const had = known?.rights ?? [];
+  const change = (values) => ({ grant: Object.keys(RIGHTS).filter((it) => values[it] && !had.includes(it)), revoke: had.filter((it) => !values[it]) });
+  return ask({
+    title: `Grant for ${key.name}`, text: 'With a grant it acts in the name of the bucket’s owner.', action: 'Save',
+    fields: [{ label: 'Bucket', name: 'bucket', options: buckets },
+      ...Object.entries(RIGHTS).map(([name, label]) => ({ label, name, type: 'checkbox', value: known ? had.includes(name) : name === 'read' }))],
+    line: (values) => Object.entries(change(values)).filter(([, rights]) => rights.length)
+      .map(([verb, rights]) => sh`quorate key ${verb} ${key.access_key_id} ${values.bucket} ${rights.map((it) => `--${it}`)}`).join('\n') || '# nothing changes',
+    run: (values) => admin('PATCH', `buckets/${values.bucket}/grants`, { access_key_id: key.access_key_id, ...change(values) }),
+  });
+}
+
+async function grantAnother(key) {
+  const has = (name) => key.buckets.includes(name) || key.grants.some((it) => it.bucket === name);
+  const others = (await admin('GET', 'buckets')).map((it) => it.name).filter((name) => !has(name));
+  return others.length ? grant(key, others) : toast('There is no other bucket to grant', 'warn');
+}
+
+export async function show(page) {
+  const keys = await admin('GET', 'keys');
+  const does = (label, act, kind = 'quiet') => button(label, () => act().then((done) => done && page.reload(), (error) => toast(error.message, 'bad')), { class: kind });
+  const owned = ({ buckets }) => (!buckets.length ? NONE : h('span.badges', null,
+    buckets.slice(0, NAMED_MAX).map((bucket) => h('a', { href: to('objects', { bucket }) }, bucket)), buckets.length > NAMED_MAX && `and ${buckets.length - NAMED_MAX} more`));
+  const grants = (key) => (!key.grants.length ? NONE
+    : h('span.badges', null, key.grants.map((it) => does(`${it.bucket}: ${it.rights.join(', ')}`, () => grant(key, [it.bucket], it), 'tag'))));
+  const offers = (key) => actions(does('Grant', () => grantAnother(key)), does('Quota', () => limit(key)), does('Rotate', () => rotate(key)), does('Delete', () => remove(key)));
+  fill(page.root, heading('Credentials', does('Create a credential', create, 'primary')), card(null, { line: 'quorate key list' },
+    !keys.length ? empty('There are no credentials yet.', note('Programs sign their requests to S3 with one.')) : table('Credentials', [
+      { title: 'Name', kind: 'name prose', cell: (key) => [key.name, h('code.below', { title: `Created ${moment(key.created_unix_ms)}` }, key.access_key_id)] },
+      { title: 'Owns', kind: 'prose', cell: owned },
+      { title: 'Grants', kind: 'prose', cell: grants },
+      { title: 'Quota', cell: (key) => quota(key.quota) },
+      { kind: 'offers', cell: offers },
+    ], keys)));
+}

@@ -1,0 +1,53 @@
+// Dialogs: one that asks before something is done, and shows the command that would do the same.
+
+import { fill, h, update } from './dom.js';
+import { actions, button, command, field, problem, valuesOf } from './widgets.js';
+
+/** Shows `content` above the page until it is closed. */
+export function open(title, ...content) {
+  const dialog = h('dialog', { 'aria-label': title }, h('h2', null, title), content);
+  dialog.addEventListener('close', () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+/** Shows something that only has to be read. */
+export function tell(title, ...content) {
+  const dialog = open(title, content, actions(button('Done', () => dialog.close(), { class: 'primary' })));
+}
+
+/**
+ * Asks for `fields`, and calls `run` with their values until that succeeds or the dialog is closed. `line` makes the
+ * command of the same values. `run` is also given an element for its progress, and a signal of the dialog's end.
+ * Resolves to `{ result }`, or to null if it did not come to an end.
+ */
+export function ask({ title, text, fields = [], line, action, isDangerous, run }) {
+  const [same, outcome, closed] = [h('div'), h('div'), new AbortController()];
+  const go = h('button', { class: isDangerous ? 'danger' : 'primary' }, action);
+  const cancel = button('Cancel', () => dialog.close(), { autofocus: isDangerous && !fields.length });
+  const inputs = fields.filter(Boolean).map((it, place) => field({ autofocus: place === 0, ...it }));
+  const form = h('form', null, typeof text === 'string' ? h('p', null, text) : text, inputs, same, outcome,
+    actions(cancel, go));
+  form.oninput = () => update(same, command(line(valuesOf(form))));
+  form.oninput();
+  const dialog = open(title, form);
+  return new Promise((resolve) => {
+    dialog.addEventListener('close', () => {
+      closed.abort();
+      resolve(null);
+    });
+    form.onsubmit = async (event) => {
+      event.preventDefault();
+      go.disabled = true;
+      fill(outcome);
+      try {
+        resolve({ result: await run(valuesOf(form), outcome, closed.signal) });
+        dialog.close();
+      } catch (error) {
+        fill(outcome, problem(error));
+        go.disabled = false;
+      }
+    };
+  });
+}

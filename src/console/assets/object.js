@@ -1,0 +1,124 @@
+// One object: what is said of it, a preview, its versions and copies, and what can be done with it.
+
+import { own, session } from './api.js';
+import { crumbs, loadBucket, may } from './bucket.js';
+import { endpoint, keepEndpoint, s3Url, sh } from './commands.js';
+import { copiesCard } from './copies.js';
+import { askToDelete } from './deletion.js';
+import { ask, tell } from './dialog.js';
+import { fill, h } from './dom.js';
+import { bytes, count, moment } from './format.js';
+import { preview } from './preview.js';
+import { to } from './routes.js';
+import { call, download, list, request } from './s3.js';
+import { actions, badge, button, card, empty, facts, heading, note, pasteable, problem, table, toast } from './widgets.js';
+
+const VERSIONS_MAX = 100;
+const LIVES = [['1 hour', 3600], ['5 minutes', 300], ['1 day', 86400], ['7 days', 604800]].map(([label, value]) => ({ label, value }));
+
+const save = (object) => download(object).catch((error) => toast(error.message, 'bad'));
+
+async function share({ bucket, key, version }) {
+  const made = await ask({
+    title: 'Share a link', action: 'Make the link',
+    text: 'Whoever has the link can read this object until it expires. It ends earlier only with the secret of the credential that signs it.',
+    fields: [{ label: 'Expires after', name: 'seconds', options: LIVES },
+      { label: 'S3 endpoint', name: 'at', type: 'url', required: true, value: endpoint(), help: 'Where those who get the link reach S3.' }],
+    line: ({ seconds, at }) => (version ? sh`mc share download --expire ${`${seconds}s`} --version-id ${version} ${`quorate/${bucket}/${key}`}`
+      : sh`aws --endpoint-url ${at} s3 presign ${s3Url(bucket, key)} --expires-in ${seconds}`),
+    run: async ({ seconds, at }) => {
+      // As browsers will name it, which is what is signed: in lower case, without a usual port.
+      const { origin } = new URL(at);
+      const { url } = await own('POST', 'links', { bucket, key, version, share: { endpoint: origin, seconds: Number(seconds) } });
+      keepEndpoint(origin);
+      return { url, until: Date.now() + seconds * 1000 };
+    },
+  });
+  if (made) tell('The link', pasteable(made.result.url), note(`It expires at ${moment(made.result.until)}.`));
+}
+
+function restore(bucket, { key, version, class: kept }) {
+  const source = `${bucket}/${encodeURIComponent(key)}?versionId=${version}`;
+  return ask({
+    title: 'Restore this version', text: 'A copy of it becomes the current version.', action: 'Restore',
+    line: () => sh`aws s3api copy-object --bucket ${bucket} --key ${key} --copy-source ${`${bucket}/${key}?versionId=${version}`} --storage-class ${kept}`,
+    run: () => call('PUT', { bucket, key, headers: { 'x-amz-copy-source': source, 'x-amz-storage-class': kept } }),
+  });
+}
+
+/** Headers come as one character for each byte, and writers mostly mean UTF-8. */
+const utf8 = (text) => new TextDecoder().decode(Uint8Array.from(text, (character) => character.charCodeAt(0)));
+
+function detailsCard({ bucket, key, version }, headers, tags) {
+  const get = (name) => headers.get(name) && utf8(headers.get(name));
+  const size = Number(get('content-length'));
+  const metadata = [...headers.keys()].filter((name) => name.startsWith('x-amz-meta-')).map((name) => [name, get(name)]);
+  const line = sh`aws s3api get-object --bucket ${bucket} --key ${key} ${version ? ['--version-id', version] : []} ${`./${key.split('/').at(-1) || 'object'}`}`;
+  return card('Details', { line }, facts({
+    Key: key,
+    Size: size < 1024 ? bytes(size) : `${bytes(size)} (${count(size)} bytes)`,
+    Modified: moment(get('last-modified')),
+    Type: get('content-type'),
+    Encoding: get('x-stored-content-encoding'),
+    'Cache control': get('x-stored-cache-control'),
+    ETag: get('etag'),
+    Version: get('x-amz-version-id'),
+    Class: get('x-amz-storage-class') ?? 'STANDARD',
+    Encryption: get('x-amz-server-side-encryption'),
+    Retention: get('x-amz-object-lock-mode') && `${get('x-amz-object-lock-mode')} until ${moment(get('x-amz-object-lock-retain-until-date'))}`,
+    'Legal hold': get('x-amz-object-lock-legal-hold'),
+    Expiration: get('x-amz-expiration'),
+    Tags: tags.length > 0 && h('span.badges', null, tags.map((tag) => h('span.tag', null, `${tag.Key} = ${tag.Value}`))),
+    ...Object.fromEntries(metadata),
+  }));
+}
+
+async function versionsCard(bucket, key, changed) {
+  const page = await list({ bucket: bucket.name, prefix: key, versions: true, most: VERSIONS_MAX });
+  const versions = page.objects.filter((it) => it.key === key);
+  const does = (label, act) => button(label, async () => (await act()) && changed(), { class: 'quiet' });
+  const offers = (it) => may(bucket, 'write') && actions(!it.isMarker && !it.isLatest && does('Restore', () => restore(bucket.name, it)),
+    does(it.isMarker ? 'Remove' : 'Delete', () => askToDelete(bucket, [it], { versions: true })));
+  const written = (it) => (it.isMarker ? moment(it.modified) : h('a', { href: to('object', { bucket: bucket.name, key, version: it.version }) }, moment(it.modified)));
+  return versions.length > 0 && card('Versions', { line: sh`aws s3api list-object-versions --bucket ${bucket.name} --prefix ${key}` }, table('Versions', [
+    { title: 'Written', cell: (it) => [written(it), ' ', it.isLatest && badge('current', 'info')] },
+    { title: 'Size', kind: 'number', cell: (it) => (it.isMarker ? badge('delete marker', 'warn') : bytes(it.size)) },
+    { kind: 'offers', cell: offers },
+  ], versions), page.next && versions.length === VERSIONS_MAX && note(`The newest ${VERSIONS_MAX}. The folder shows all with “Show versions”.`));
+}
+
+/** A HEAD has no room for a reason, so its status is all that there is. */
+function absence({ status, message }, bucket) {
+  if (status === 404) return empty(bucket.versioning ? 'This key has no current object.' : 'There is no such object.');
+  if (status === 403) return empty('You may not read this object.');
+  return status === 400 ? empty('This object cannot be read here.', note('Either its writer encrypted it with a key of their own, or there is no such version.')) : problem({ message });
+}
+
+/** A place for what comes later, or fails by itself. */
+function later(coming) {
+  const place = h('div');
+  coming.then((content) => fill(place, content), (error) => fill(place, problem(error)));
+  return place;
+}
+
+export async function show(page) {
+  const { bucket: name, key = '', version } = page.parameters;
+  const object = { bucket: name, key, version };
+  const target = (query) => ({ bucket: name, key, query: { ...query, versionId: version } });
+  const [bucket, head] = await Promise.all([loadBucket(name), request('HEAD', target()).catch((error) => ({ error }))]);
+  const tags = Number(head.headers?.get('x-amz-tagging-count')) ? (await call('GET', target({ tagging: '' })).catch(() => ({}))).TagSet : [];
+  const folder = key.slice(0, key.lastIndexOf('/') + 1);
+  const remove = async () => {
+    if (await askToDelete(bucket, [{ key, version }], { versions: Boolean(version) })) location.hash = to('objects', { bucket: name, prefix: folder });
+  };
+  const changed = () => (version ? location.assign(to('object', { bucket: name, key })) : page.reload());
+  const controls = !head.error && [may(bucket, 'write') && button('Delete', remove), button('Share a link', () => share(object)),
+    button('Download', () => save(object), { class: 'primary' })];
+  page.title(key);
+  fill(page.root, crumbs(name, folder), heading(key.slice(folder.length) || key, controls),
+    version && h('p.notice.info', null, 'This is one version of the object. ', h('a', { href: to('object', { bucket: name, key }) }, 'Show the current one')),
+    h('div.columns', null,
+      h('div.stack', null, head.error ? card(null, {}, absence(head.error, bucket))
+        : [detailsCard(object, head.headers, tags ?? []), card('Preview', {}, later(preview(target(), head.headers)))]),
+      h('div.stack', null, session.is_operator && !version && later(copiesCard(object)), bucket.versioning && later(versionsCard(bucket, key, changed)))));
+}

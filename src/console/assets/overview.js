@@ -1,0 +1,90 @@
+// The cluster at a glance: its health and what to do about it, its nodes, and the last hour.
+
+import { admin } from './api.js';
+import { HEALTH, lastStatus, onStatus } from './cluster.js';
+import { fill, h, update } from './dom.js';
+import { NONE, bytes, count, percent, span } from './format.js';
+import { trafficPlots } from './plots.js';
+import { to } from './routes.js';
+import { advice, badge, bar, card, heading, problem, sentence, table } from './widgets.js';
+
+const sum = (items, amount) => items.reduce((total, item) => total + (amount(item) ?? 0), 0);
+const isMember = (node) => ['member', 'leaving'].includes(node.member);
+
+function finding({ code, level, summary, next }) {
+  return h('li', null, h('p', null, badge(code, HEALTH[level].tone), ' ', sentence(summary)), advice(next));
+}
+
+function health({ health: { level, summary, findings }, next }) {
+  const { word, tone } = HEALTH[level];
+  return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
+    h('p', null, h('strong', null, word), h('span.note', null, summary)),
+    findings.length > 0 && h('ul.findings', null, findings.map(finding)),
+    !findings.some((it) => it.next === next) && advice(next));
+}
+
+function figure(label, value, detail, href) {
+  return h('a.card.figure', { href }, h('span.note', null, label), h('strong', null, value), h('span.note', null, detail));
+}
+
+function figures({ nodes, redundancy: proofs, layout_version: version, plan }) {
+  const members = nodes.filter(isMember);
+  const zones = new Set(members.map((node) => node.zone)).size;
+  const oldest = proofs?.oldest_proof_seconds;
+  return h('div.figures', null,
+    figure('Nodes up', `${members.filter((node) => node.liveness === 'up').length} of ${members.length}`,
+      `in ${zones} ${zones === 1 ? 'zone' : 'zones'}`, to('ring')),
+    figure('Partitions proven', proofs ? `${count(proofs.proven)} of ${count(proofs.partitions)}` : NONE,
+      oldest == null ? 'some have no proof' : `oldest proof ${span(oldest)} ago`, to('repair')),
+    figure('Used', bytes(sum(members, (node) => node.used)), `of ${bytes(sum(members, (node) => node.capacity))}, all copies`, to('buckets')),
+    figure('Layout', version ? `version ${version}` : 'none yet',
+      plan ? `${count(plan.done)} of ${count(plan.partitions)} partitions moved` : 'nothing moves', to('layout')));
+}
+
+function state(node) {
+  return h('span.badges', null, node.liveness === 'up' ? badge('up', 'good') : badge('down', 'bad'),
+    node.member !== 'member' && badge(node.member, 'info'),
+    node.disk !== 'ok' && badge(`disk ${node.disk}`, node.disk === 'nearfull' ? 'warn' : 'bad'),
+    node.rebuilding && badge(`rebuilding ${node.rebuilding.done}/${node.rebuilding.total}`, 'warn'),
+    !node.votes && badge('no vote', 'warn'));
+}
+
+function use(node) {
+  if (!node.capacity) return 'gateway';
+  return h('span.meter', null, bar(node.used, node.capacity, `Use of ${node.name}`), `${bytes(node.used)} of ${bytes(node.capacity)}`);
+}
+
+function nodeTable(nodes, hints) {
+  const waiting = (node) => sum(hints.filter((it) => it.kept_for === node.name), (it) => it.rows);
+  const offset = ({ clock_offset_ms: ms }) => (ms == null ? NONE : `${ms > 0 ? '+' : ''}${ms} ms`);
+  return card('Nodes', { line: 'quorate status' }, table('Nodes', [
+    { title: 'Node', kind: 'name', cell: (node) => h('a', { href: to('ring', { node: node.node_id }) }, node.name) },
+    { title: 'State', cell: state },
+    { title: 'Zone', cell: (node) => node.zone },
+    { title: 'Use', cell: use },
+    { title: 'Disk free', kind: 'number', cell: (node) => bytes(node.free) },
+    { title: 'Owns', kind: 'number', cell: (node) => percent(node.owns) },
+    { title: 'Hints', kind: 'number', cell: (node) => count(waiting(node)) },
+    { title: 'Clock', kind: 'number', cell: offset },
+    { title: 'Up for', kind: 'number', cell: (node) => (node.liveness === 'up' ? span(node.uptime_seconds) : NONE) },
+    { title: 'Address', cell: (node) => node.address },
+    { title: 'Release', cell: (node) => node.software_version || NONE },
+  ], nodes));
+}
+
+export async function show(page) {
+  const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
+  let hints = [];
+  const draw = ({ status, error }) => {
+    // What was healthy when the node last answered is not called so now.
+    update(top, error ? problem(error) : health(status), status && figures(status));
+    update(nodes, status && nodeTable(status.nodes, hints));
+    page.root.classList.toggle('stale', Boolean(error));
+  };
+  fill(page.root, heading('Cluster'), top, card('Requests to all nodes', {}, plots.element), nodes);
+  draw({ status: await lastStatus() });
+  onStatus(page.signal, draw);
+  // The status tells when the node is silent, so these need not.
+  page.every(5000, () => admin('GET', 'hints').then((report) => { ({ hints } = report); }, () => {}));
+  await page.every(5000, () => admin('GET', 'traffic').then(plots.draw, () => {}));
+}

@@ -1,0 +1,120 @@
+// Who owns what: the ring, each node's share of it, a partition's owners, and where a key lies.
+
+import { admin, own } from './api.js';
+import { lastStatus } from './cluster.js';
+import { sh } from './commands.js';
+import { locate, replicas } from './copies.js';
+import { fill, h, svg, update } from './dom.js';
+import { count, percent, span } from './format.js';
+import { LANES_MAX, colourOf, lanes, marks, partitionAt } from './ring-picture.js';
+import { badge, button, card, command, facts, field, heading, note, problem, table, valuesOf } from './widgets.js';
+
+const TYPING_MS = 200;
+
+/** The reports of the admin API, put together. */
+async function survey() {
+  const [status, ring, report] = await Promise.all([lastStatus(), admin('GET', 'ring'), admin('GET', 'ring/partitions')]);
+  const about = (id) => ({ name: id.slice(0, 8), node_id: id, ...status.nodes.find((it) => it.node_id === id), ...ring.nodes.find((it) => it.node_id === id) });
+  const named = report.nodes.map(about);
+  const nodes = named.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
+  nodes.forEach((node, place) => { node.place = place; });
+  const partitions = report.partitions.map(({ owners: places, goal = [], proof_seconds: age }) => {
+    const owners = places.map((place) => named[place]);
+    const up = owners.filter((node) => node.liveness === 'up').length;
+    const isProven = age != null && age <= (status.redundancy?.fresh_seconds ?? 0);
+    const tone = up * 2 <= owners.length ? 'bad' : isProven && up === owners.length ? 'good' : 'warn';
+    return { owners, age, tone, coming: goal.filter((place) => !places.includes(place)).map((place) => named[place]) };
+  });
+  return { ring, nodes, partitions };
+}
+
+const swatch = (node) => h('span.swatch', { class: colourOf(node.place) });
+const names = (nodes) => nodes.length > 0 && h('span.badges', null, nodes.map((node) =>
+  h('span', null, swatch(node), node.name, node.liveness !== 'up' && [' ', badge('down', 'bad')])));
+
+function shares({ ring, nodes }, chosen, choose) {
+  const name = (node) => button([swatch(node), node.name], () => choose(node.node_id), { class: 'quiet', 'aria-pressed': String(chosen === node.node_id) });
+  return card('Shares', { line: 'quorate ring' }, table('Shares', [
+    { title: 'Node', cell: (node) => [name(node), node.liveness !== 'up' && badge('down', 'bad')] },
+    { title: 'Zone', cell: (node) => node.zone },
+    { title: 'Partitions', kind: 'number', cell: (node) => count(node.partitions) },
+    { title: 'Owns', kind: 'number', cell: (node) => percent(node.owns) },
+    { title: 'Fair', kind: 'number', cell: (node) => percent(node.fair) },
+  ], nodes), note(`Balance ${ring.balance.toFixed(2)}, where 1 is perfect. ${count(ring.zone_spread)} of ${count(ring.partitions)} partitions are in as many zones as they can be.`));
+}
+
+function legend({ nodes }) {
+  const rim = (tone, text) => h('span', null, h('span.swatch', { class: tone }), text);
+  return [
+    h('p.note.badges', null, 'The rim:', rim('good', 'proven'), rim('warn', 'not proven, or an owner is down'), rim('bad', 'no majority')),
+    note(nodes.length <= LANES_MAX ? 'Each node has a lane: strong where it is the first owner, paler where it is another, pulsing where it is to become one.'
+      : 'The outer lane shows each partition’s first owner, the inner ones the others.'),
+  ];
+}
+
+/** The form for a key. It tells `found` of the key's partition. */
+function finder(buckets, { bucket, key }, found) {
+  if (!buckets.length) return note('There is no bucket yet, so no key has a place.');
+  const result = h('div', { 'aria-live': 'polite' });
+  const form = h('form.row', { onsubmit: (event) => event.preventDefault() },
+    field({ label: 'Bucket', name: 'bucket', options: buckets.map((it) => it.name), value: bucket }),
+    field({ label: 'Key', name: 'key', value: key, placeholder: 'photos/cat.jpg' }));
+  let [timer, asked] = [];
+  const look = async () => {
+    const mine = valuesOf(form);
+    asked = mine;
+    if (!mine.key) return fill(result);
+    const { place, error } = await locate(mine).then((it) => ({ place: it }), (it) => ({ error: it }));
+    if (asked !== mine) return undefined;
+    if (place) found(place.partition);
+    return fill(result, error ? problem(error) : [replicas(place), command(sh`quorate locate ${mine.bucket} ${mine.key}`)]);
+  };
+  form.oninput = () => {
+    clearTimeout(timer);
+    timer = setTimeout(look, TYPING_MS);
+  };
+  look();
+  return [form, result];
+}
+
+export async function show(page) {
+  let [model, buckets] = await Promise.all([survey(), own('GET', 'buckets').catch(() => [])]);
+  let [node, number] = [page.parameters.node, null];
+  const all = model.partitions.length;
+  const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div')];
+  const numberField = field({ label: 'Number', type: 'number', min: 0, max: all - 1, placeholder: `0 to ${all - 1}`,
+    oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
+  const mark = () => {
+    const partition = model.partitions[number];
+    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${model.ring.n} copies`));
+    update(details, !partition ? note('Choose one in the ring, or type its number.') : facts({
+      Owners: names(partition.owners),
+      'To come': names(partition.coming),
+      Proof: partition.age == null ? 'none' : `all copies agreed ${span(partition.age)} ago`,
+    }));
+  };
+  const point = (at) => {
+    number = at;
+    numberField.querySelector('input').value = at;
+    mark();
+  };
+  const draw = () => {
+    update(drawn, lanes(model.nodes, model.partitions, node));
+    update(sharesPlace, shares(model, node, (id) => {
+      node = node === id ? null : id;
+      draw();
+    }));
+    update(explained, legend(model));
+    mark();
+  };
+  const picture = svg('svg', { class: 'ring', viewBox: '-208 -208 416 416', role: 'img', 'aria-label': 'The ring; the tables beside it say the same',
+    onclick: (event) => point(partitionAt(event, all)) }, drawn, marked);
+  fill(page.root, heading('Ring'), h('div.columns', null,
+    h('div.stack', null, card(null, {}, picture, explained), card('Partition', {}, h('div.row', null, numberField, details))),
+    h('div.stack', null, sharesPlace, card('Where a key lies', {}, finder(buckets, page.parameters, point)))));
+  draw();
+  page.every(3000, async () => {
+    model = await survey();
+    draw();
+  });
+}

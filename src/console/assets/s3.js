@@ -1,0 +1,77 @@
+// Requests to S3. The node signs them for the session.
+
+import { Failure, own, refusal, send } from './api.js';
+import { h } from './dom.js';
+import { parse, write } from './xml.js';
+
+/** The address of a bucket or object. Slashes are encoded, or the browser would resolve `..` in a key. */
+export function address({ bucket, key, query = {} }) {
+  const pairs = Object.entries(query).filter(([, value]) => value != null);
+  const parameters = pairs.map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join('&');
+  return `s3/${encodeURIComponent(key ? `${bucket}/${key}` : bucket)}${parameters && `?${parameters}`}`;
+}
+
+/** The failure that an answer tells, which S3 does in XML and the console in JSON. */
+export function failure(status, text) {
+  const told = text.startsWith('<') && parse(text)?.content;
+  return told?.Code ? new Failure(status, told.Code, told.Message || told.Code) : refusal(status, text);
+}
+
+/** The answer if it is a success. */
+export async function request(method, { headers, body, signal, ...target }) {
+  const answer = await send(address(target), { method, headers, body, signal });
+  if (!answer.ok) throw failure(answer.status, await answer.text());
+  return answer;
+}
+
+function crc32(data) {
+  let sum = ~0;
+  for (const byte of data) {
+    sum ^= byte;
+    for (let bit = 0; bit < 8; bit += 1) sum = (sum >>> 1) ^ (0xedb88320 & -(sum & 1));
+  }
+  return btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (~sum >>> shift) & 0xff)));
+}
+
+/** Sends the document `content` under `root`, if there is one, and returns that of the answer. */
+export async function call(method, { root, content, ...options }) {
+  const body = root && new TextEncoder().encode(write(root, content));
+  // S3 demands a checksum of this one; with others it could be taken for the object's.
+  const headers = { ...options.headers, ...(root === 'Delete' && { 'x-amz-checksum-crc32': crc32(body) }) };
+  const text = await (await request(method, { ...options, headers, body })).text();
+  if (!text.trim()) return {};
+  const answer = parse(text.trim());
+  if (!answer) throw new Failure(502, 'Unreadable', 'The answer of S3 cannot be read.');
+  // What takes long is answered with 200 before its end is known.
+  if (answer.root === 'Error') throw failure(/InternalError|Unavailable|SlowDown/.test(answer.content.Code) ? 500 : 400, text.trim());
+  return answer.content;
+}
+
+/** Lists are asked for with encoded keys: XML cannot hold every character that a key can. */
+export const decoded = (text) => decodeURIComponent(text.replaceAll('+', ' '));
+
+/**
+ * A page of a listing: `folders`, `objects`, and `next`, which as `from` gives the page after it.
+ * With `versions` each version and delete marker is an object.
+ */
+export async function list({ bucket, prefix, delimiter, versions, from, most, signal }) {
+  const query = { ...(versions ? { versions: '' } : { 'list-type': 2 }), prefix, delimiter, 'max-keys': most, 'encoding-type': 'url', ...from };
+  const page = await call('GET', { bucket, query, signal });
+  const object = (it) => ({
+    key: decoded(it.Key), size: it.Size, modified: it.LastModified, class: it.StorageClass,
+    version: it.VersionId, isLatest: it.IsLatest, isMarker: it.Size == null,
+  });
+  const next = () => (versions ? { 'key-marker': decoded(page.NextKeyMarker), 'version-id-marker': page.NextVersionIdMarker || null }
+    : { 'continuation-token': page.NextContinuationToken });
+  return {
+    folders: (page.CommonPrefixes ?? []).map((it) => decoded(it.Prefix)),
+    objects: (page.Contents ?? page.Versions ?? []).map(object),
+    next: page.IsTruncated ? next() : null,
+  };
+}
+
+/** Has the browser save an object, which streams it to the disk. */
+export async function download({ bucket, key, version }) {
+  const { url } = await own('POST', 'links', { bucket, key, version });
+  h('a', { href: url, download: key.split('/').at(-1) }).click();
+}

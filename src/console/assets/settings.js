@@ -1,0 +1,57 @@
+// A bucket's settings, and its end.
+
+import { admin, session } from './api.js';
+import { bucketHeading, loadBucket, may } from './bucket.js';
+import { sh } from './commands.js';
+import { askToDelete } from './deletion.js';
+import { ask } from './dialog.js';
+import { SETTINGS } from './documents.js';
+import { fill, h } from './dom.js';
+import { editorCard } from './editor.js';
+import { moment, quota } from './format.js';
+import { to } from './routes.js';
+import { request } from './s3.js';
+import { actions, button, card, facts, note, problem } from './widgets.js';
+
+/** What cannot be undone is done only by who types the bucket's name. */
+function confirmation(name) {
+  return { label: `Type ${name} to go on`, name: 'name', required: true, pattern: name.replaceAll('.', '\\.') };
+}
+
+async function deleteBucket({ name }) {
+  const deleted = await ask({
+    title: `Delete ${name}`, text: 'Only an empty bucket can be deleted. Its settings go with it.', action: 'Delete', isDangerous: true,
+    fields: [confirmation(name)],
+    line: () => (session.is_operator ? sh`quorate bucket delete ${name}` : sh`aws s3 rb ${`s3://${name}`}`),
+    run: () => (session.is_operator ? admin('DELETE', `buckets/${name}`) : request('DELETE', { bucket: name })),
+  });
+  if (deleted) location.hash = to('buckets');
+}
+
+async function generalCard(bucket, changed) {
+  const told = session.is_operator ? await admin('GET', `buckets/${bucket.name}`) : null;
+  const everything = [{ key: '', isFolder: true }];
+  const empty = () => askToDelete(bucket, everything, { versions: Boolean(bucket.versioning), fields: [confirmation(bucket.name)] }).then(changed);
+  return card('General', { line: told && sh`quorate bucket info ${bucket.name}` }, facts({
+    Created: moment(bucket.created_unix_ms),
+    Level: bucket.level,
+    Promise: told?.label,
+    Copies: bucket.n,
+    'Storage class': told ? `${bucket.class}, kept as ${told.kept_as}` : bucket.class,
+    Quota: quota(bucket.quota),
+    [told ? 'Used as' : 'Your rights']: told ? bucket.used_as ?? 'no credential' : bucket.rights.join(', '),
+    Grants: told?.grants.map((it) => `${it.name ?? 'a deleted credential'}: ${it.rights.join(', ')}`).join('; '),
+  }), !told && note('Level, class and quota are set by operators.'),
+  actions(may(bucket, 'read') && may(bucket, 'write') && button('Delete all objects', empty),
+    (told || may(bucket, 'owner')) && button('Delete the bucket', () => deleteBucket(bucket))));
+}
+
+export async function show(page) {
+  const bucket = await loadBucket(page.parameters.bucket);
+  const offered = Object.entries(SETTINGS).filter(([, it]) => (it.isForOperators ? session.is_operator : may(bucket, 'owner')));
+  const [name, setting] = offered.find(([it]) => it === page.parameters.setting) ?? [];
+  const link = (it, title) => h('a', { href: to('settings', { bucket: bucket.name, setting: it }), 'aria-current': it === name && 'page' }, title);
+  const content = await (setting ? editorCard(bucket, setting, page.reload) : generalCard(bucket, page.reload)).catch(problem);
+  fill(page.root, bucketHeading(bucket, 'settings'), h('div.beside', null,
+    h('nav.side', { 'aria-label': 'Settings' }, link(undefined, 'General'), offered.map(([it, { title }]) => link(it, title))), content));
+}

@@ -1,0 +1,98 @@
+// The parts that all pages are made of.
+
+import { h } from './dom.js';
+
+let lastId = 0;
+
+export const button = (label, onclick, more = {}) => h('button', { type: 'button', onclick, ...more }, label);
+/** A word with a colour: `good`, `warn`, `bad`, `info`, or none. */
+export const badge = (text, tone) => h('span.badge', { class: tone }, text);
+export const note = (...text) => h('p.note', null, text);
+export const empty = (title, ...more) => h('div.empty', null, h('p.empty-title', null, title), more);
+export const actions = (...buttons) => h('div.actions', null, buttons);
+export const bar = (value, max, label) => h('progress', { value: value ?? 0, max: max || 1, 'aria-label': label });
+export const sentence = (text) => text[0].toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? '' : '.');
+
+export function heading(title, ...controls) {
+  return h('div.heading', null, h('h1', { tabindex: -1 }, title), actions(controls));
+}
+
+export function card(title, { controls, line } = {}, ...content) {
+  const head = title && h('div.card-head', null, h('h2', null, title), controls && actions(controls));
+  return h('section.card', null, head, content, line && command(line));
+}
+
+/** Terms and what they are; those without a value are left out. */
+export function facts(pairs) {
+  const known = Object.entries(pairs).filter(([, value]) => value || value === 0);
+  return h('dl.facts', null, known.map(([term, value]) => h('div', null, h('dt', null, term), h('dd', null, value))));
+}
+
+/** A table. Each column has a `title` and a `cell`; its `kind` is a class, as `number` or `wide-only`. */
+export function table(label, columns, rows) {
+  const title = (it) => (it.title ? it.title : h('span.unseen', null, 'Actions'));
+  const head = h('tr', null, columns.map((it) => h('th', { scope: 'col', class: it.kind }, title(it))));
+  const body = rows.map((row) => h('tr', null, columns.map((it) => h('td', { class: it.kind }, it.cell(row)))));
+  return h('div.scroll', { tabindex: 0, role: 'group', 'aria-label': label },
+    h('table', { 'aria-label': label }, h('thead', null, head), h('tbody', null, body)));
+}
+
+async function copy({ currentTarget: pressed }) {
+  const code = pressed.previousElementSibling;
+  // Browsers give the clipboard to secure pages only.
+  if (navigator.clipboard) await navigator.clipboard.writeText(code.textContent);
+  else {
+    getSelection().selectAllChildren(code);
+    document.execCommand('copy');
+  }
+  pressed.textContent = 'Copied';
+  setTimeout(() => { pressed.textContent = 'Copy'; }, 1500);
+}
+
+/** Text to paste somewhere else. */
+export const pasteable = (text) => h('div.paste', null, h('code', null, text), button('Copy', copy, { class: 'quiet' }));
+
+/** The command that does the same. */
+export function command(line) {
+  const element = pasteable(line);
+  element.classList.add('command');
+  return element;
+}
+
+/** What to do next: a command, or advice. */
+export const advice = (next) => next && (next.startsWith('quorate ') ? command(next) : h('p', null, sentence(next)));
+
+export function problem(error) {
+  return h('div.notice.bad', { role: 'alert' }, h('p', null, sentence(error.message || error.code)), advice(error.next));
+}
+
+function control({ type = 'text', options, value, ...more }) {
+  if (options) {
+    const option = (it) => h('option', { value: it.value ?? it, selected: (it.value ?? it) === value }, it.label ?? it);
+    return h('select', more, options.map(option));
+  }
+  if (type === 'checkbox') return h('input', { type, checked: Boolean(value), ...more });
+  return h('input', { type, value, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', ...more });
+}
+
+/** An input with its label and `help`; a choice if it has `options`. All else is the input's attributes. */
+export function field({ label, help, ...input }) {
+  const id = `field-${++lastId}`;
+  const parts = [h('label', { for: id }, label), control({ id, 'aria-describedby': help && `${id}-help`, ...input })];
+  const isCheck = input.type === 'checkbox';
+  return h(isCheck ? 'div.field.check' : 'div.field', null, isCheck ? parts.reverse() : parts,
+    help && h('p.help', { id: `${id}-help` }, help));
+}
+
+/** What the named inputs of a form hold. */
+export function valuesOf(form) {
+  const named = [...form.elements].filter((input) => input.name);
+  return Object.fromEntries(named.map((it) => [it.name, it.type === 'checkbox' ? it.checked : it.value]));
+}
+
+/** Tells for a moment that something was done, or went wrong. */
+export function toast(text, tone = 'good') {
+  const shown = h('p.notice', { class: tone }, sentence(text));
+  document.querySelector('.toasts')?.replaceChildren(shown);
+  setTimeout(() => shown.remove(), tone === 'good' ? 4000 : 12000);
+}

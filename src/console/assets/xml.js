@@ -1,0 +1,67 @@
+// S3's documents as plain objects, in the form that the AWS CLI takes and prints.
+
+// Browsers count their XML parser among the ways to make markup. What it makes here is only read, never shown.
+const policy = globalThis.trustedTypes?.createPolicy('xml', { createHTML: (text) => text });
+
+/** Elements that may come several times, by parent and name, and what the list of them is called. */
+const LISTS = {
+  'And/Tag': 'Tags',
+  'CORSConfiguration/CORSRule': 'CORSRules',
+  'CORSRule/AllowedHeader': 'AllowedHeaders',
+  'CORSRule/AllowedMethod': 'AllowedMethods',
+  'CORSRule/AllowedOrigin': 'AllowedOrigins',
+  'CORSRule/ExposeHeader': 'ExposeHeaders',
+  'CompleteMultipartUpload/Part': 'Parts',
+  'Delete/Object': 'Objects',
+  'DeleteResult/Error': 'Errors',
+  'LifecycleConfiguration/Rule': 'Rules',
+  'ListBucketResult/CommonPrefixes': 'CommonPrefixes',
+  'ListBucketResult/Contents': 'Contents',
+  'ListMultipartUploadsResult/Upload': 'Uploads',
+  'ListPartsResult/Part': 'Parts',
+  'ListVersionsResult/CommonPrefixes': 'CommonPrefixes',
+  // One list for both, as their order tells which is newer.
+  'ListVersionsResult/DeleteMarker': 'Versions',
+  'ListVersionsResult/Version': 'Versions',
+  'Rule/NoncurrentVersionTransition': 'NoncurrentVersionTransitions',
+  'Rule/Transition': 'Transitions',
+  'ServerSideEncryptionConfiguration/Rule': 'Rules',
+};
+const NUMBER = /^(Size|PartNumber|Years|MaxAgeSeconds|NewerNoncurrentVersions|ObjectSize\w+|\w*Days\w*)$/;
+const TRUTH = /^(Is\w+|BucketKeyEnabled|ExpiredObjectDeleteMarker|(Block|Ignore|Restrict)Public\w+)$/;
+
+function read(element) {
+  const { localName: name, children, textContent: text } = element;
+  if (name === 'TagSet') return [...children].map(read);
+  if (!children.length && name !== 'Filter' && element.parentElement) {
+    return NUMBER.test(name) ? Number(text) : TRUTH.test(name) ? text === 'true' : text;
+  }
+  const object = {};
+  for (const child of children) {
+    const list = LISTS[`${name}/${child.localName}`];
+    if (list) (object[list] ??= []).push(read(child));
+    else object[child.localName] = read(child);
+  }
+  return object;
+}
+
+/** The name of a document's root, and its content; null if `text` is no XML. */
+export function parse(text) {
+  const parsed = new DOMParser().parseFromString(policy ? policy.createHTML(text) : text, 'application/xml');
+  return parsed.querySelector('parsererror') ? null : { root: parsed.documentElement.localName, content: read(parsed.documentElement) };
+}
+
+/** `value` as the element `name`. */
+export function write(name, value) {
+  const member = ([key, inner]) => {
+    if (inner == null) return '';
+    if (key === 'TagSet' || !Array.isArray(inner)) return write(key, inner);
+    const known = Object.keys(LISTS).find((it) => it.startsWith(`${name}/`) && LISTS[it] === key);
+    return inner.map((item) => write(known?.split('/')[1] ?? key, item)).join('');
+  };
+  if (!/^[A-Za-z0-9]+$/.test(name)) throw new Error(`'${name}' is no name in a document of S3`);
+  const content = Array.isArray(value) ? value.map((tag) => write('Tag', tag)).join('')
+    : typeof value === 'object' ? Object.entries(value).map(member).join('')
+      : String(value).replace(/[<>&\r\n\t]/g, (character) => `&#${character.charCodeAt(0)};`);
+  return `<${name}>${content}</${name}>`;
+}

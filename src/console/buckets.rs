@@ -1,0 +1,122 @@
+//! Which buckets a session sees, and as which credential it uses them.
+//!
+//! S3 lists only the buckets that a credential owns, and tells neither level nor quota: so the console lists them itself.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use serde::Serialize;
+
+use crate::directory::settings::{Amount, Quota, Right, Rights, StorageClass};
+use crate::directory::{BucketRecord, Credential, Directory, Versioning};
+use crate::replication::Level;
+
+use super::front::Shared;
+use super::refusal::Refusal;
+use super::sessions::Holder;
+
+/// A bucket, as a session sees it.
+#[derive(Serialize)]
+pub(super) struct SeenBucket {
+    name: String,
+    created_unix_ms: u64,
+    level: Level,
+    n: u8,
+    class: StorageClass,
+    /// As S3 says it; none if it never kept versions.
+    versioning: Option<&'static str>,
+    is_locked: bool,
+    is_public: bool,
+    quota: Quota,
+    /// Told of one bucket, not in lists.
+    holds: Option<Amount>,
+    /// The name of the credential that requests are signed with; none if no credential may use the bucket.
+    used_as: Option<String>,
+    /// What that one may do there.
+    rights: Vec<Right>,
+}
+
+fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
+    let all = Rights::all().list().into_iter();
+    all.filter(|right| bucket.lets(&credential.owner, *right)).collect()
+}
+
+/// The credential that operators use a bucket as: its owner's, or else the one that was granted most. That gives them
+/// nothing new, as they can make a credential and grant it everything.
+fn deputy(directory: &Directory, bucket: &BucketRecord) -> Option<Arc<Credential>> {
+    directory.credential_of(&bucket.owner).or_else(|| {
+        let grantees = bucket.settings.grants.iter();
+        let credentials = grantees.filter_map(|(owner, _)| directory.credential_of(owner));
+        credentials.max_by_key(|credential| rights(bucket, credential).len())
+    })
+}
+
+impl Shared {
+    /// The credential that the holder's requests about that bucket are signed with.
+    pub(super) fn credential_for(
+        &self,
+        holder: &Holder,
+        bucket: &str,
+    ) -> Result<Arc<Credential>, Refusal> {
+        if let Holder::Owner(credential) = holder {
+            return Ok(Arc::clone(credential));
+        }
+        self.check_ready()?;
+        let directory = self.config.catalog.directory();
+        let record = directory.bucket(bucket).ok_or_else(|| Refusal::NoBucket(bucket.into()))?;
+        deputy(directory, &record).ok_or_else(|| Refusal::NoCredential(bucket.into()))
+    }
+
+    /// `None` if the bucket is none of the holder's business.
+    fn seen(&self, holder: &Holder, bucket: &BucketRecord) -> Option<SeenBucket> {
+        let credential = match holder {
+            Holder::Operator => deputy(self.config.catalog.directory(), bucket),
+            Holder::Owner(credential) if rights(bucket, credential).is_empty() => return None,
+            Holder::Owner(credential) => Some(Arc::clone(credential)),
+        };
+        Some(SeenBucket {
+            name: bucket.name.to_string(),
+            created_unix_ms: bucket.created.0,
+            level: bucket.level,
+            n: bucket.n,
+            class: bucket.settings.class,
+            versioning: match bucket.versioning {
+                Versioning::Never => None,
+                Versioning::Enabled => Some("Enabled"),
+                Versioning::Suspended => Some("Suspended"),
+            },
+            is_locked: bucket.lock.is_some(),
+            is_public: bucket.settings.is_open(),
+            quota: bucket.settings.quota,
+            holds: None,
+            used_as: credential.as_ref().map(|credential| credential.name.clone()),
+            rights: credential.map(|credential| rights(bucket, &credential)).unwrap_or_default(),
+        })
+    }
+}
+
+pub(super) async fn all(
+    State(shared): State<Arc<Shared>>,
+    holder: Holder,
+) -> Result<Json<Vec<SeenBucket>>, Refusal> {
+    shared.check_ready()?;
+    let buckets = shared.config.catalog.directory().buckets();
+    Ok(Json(buckets.iter().filter_map(|bucket| shared.seen(&holder, bucket)).collect()))
+}
+
+pub(super) async fn one(
+    State(shared): State<Arc<Shared>>,
+    holder: Holder,
+    Path(name): Path<String>,
+) -> Result<Json<SeenBucket>, Refusal> {
+    shared.check_ready()?;
+    let catalog = &shared.config.catalog;
+    let missing = || Refusal::NoBucket(name.clone());
+    let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
+    let seen = shared.seen(&holder, &bucket).ok_or_else(missing)?;
+    // Who may only write is not told what others wrote.
+    let may_know = holder == Holder::Operator || seen.rights.contains(&Right::Read);
+    let holds = if may_know { Some(catalog.amount_in(&bucket).await) } else { None };
+    Ok(Json(SeenBucket { holds, ..seen }))
+}

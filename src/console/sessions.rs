@@ -1,0 +1,165 @@
+//! Who is signed in at this node. Sessions are kept in memory, so a start ends them all.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+
+use crate::directory::Credential;
+use crate::env::{Entropy, Monotonic};
+
+/// A session ends when nothing was asked with it for so long.
+const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+/// And at this age, whatever it does.
+const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
+/// Sessions of one credential, or of all operators: one more ends the one that was idle longest.
+const OF_ONE_MAX: usize = 32;
+/// Sessions of all credentials together. Operators are let in beyond it.
+const SESSIONS_MAX: usize = 4_096;
+
+/// Whose a session is.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Holder {
+    /// Somebody who knew the admin token.
+    Operator,
+    /// Somebody who knew this credential's secret.
+    Owner(Arc<Credential>),
+}
+
+/// The hash of a secret: comparing these tells nothing about the secret by its time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Fingerprint([u8; 32]);
+
+impl Fingerprint {
+    pub(super) fn of(secret: &str) -> Self {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(digest(&SHA256, secret.as_bytes()).as_ref());
+        Self(bytes)
+    }
+
+    /// Whether both are of the same secret, in a time that depends on neither.
+    pub(super) fn matches(self, other: Self) -> bool {
+        self.0.iter().zip(other.0).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+    }
+}
+
+struct Session {
+    holder: Holder,
+    begun: Monotonic,
+    used: Monotonic,
+}
+
+impl Session {
+    fn is_over(&self, now: Monotonic) -> bool {
+        now.since(self.used) >= IDLE_MAX || now.since(self.begun) >= AGE_MAX
+    }
+}
+
+/// The sessions of a node, by the fingerprints of their tokens.
+#[derive(Default)]
+pub(super) struct Sessions(Mutex<BTreeMap<Fingerprint, Session>>);
+
+impl Sessions {
+    /// Begins a session and returns its token; `None` if there are too many of others.
+    pub(super) fn begin(
+        &self,
+        holder: Holder,
+        now: Monotonic,
+        entropy: &dyn Entropy,
+    ) -> Option<String> {
+        let mut sessions = self.0.lock();
+        sessions.retain(|_, session| !session.is_over(now));
+        let own = || sessions.iter().filter(|(_, session)| session.holder == holder);
+        if own().count() >= OF_ONE_MAX {
+            let idlest = own().min_by_key(|(_, session)| session.used).map(|(name, _)| *name)?;
+            sessions.remove(&idlest);
+        }
+        if sessions.len() >= SESSIONS_MAX && holder != Holder::Operator {
+            return None;
+        }
+        let token = hex::encode([entropy.next_id(), entropy.next_id()].concat());
+        sessions.insert(Fingerprint::of(&token), Session { holder, begun: now, used: now });
+        Some(token)
+    }
+
+    /// Whose session that is, unless it has ended. This counts as a use.
+    pub(super) fn holder(&self, token: &str, now: Monotonic) -> Option<Holder> {
+        let mut sessions = self.0.lock();
+        let session = sessions.get_mut(&Fingerprint::of(token)).filter(|it| !it.is_over(now))?;
+        session.used = now;
+        Some(session.holder.clone())
+    }
+
+    pub(super) fn end(&self, token: &str) {
+        self.0.lock().remove(&Fingerprint::of(token));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::{AGE_MAX, Holder, IDLE_MAX, OF_ONE_MAX, SESSIONS_MAX, Sessions};
+    use crate::directory::{Credential, OwnerId};
+    use crate::env::{Monotonic, OsEntropy, UnixMillis};
+
+    const START: Monotonic = Monotonic(Duration::ZERO);
+
+    fn owner(number: usize) -> Holder {
+        Holder::Owner(Arc::new(Credential {
+            access_key_id: format!("QK{number}"),
+            secret_access_key: "a secret".to_owned(),
+            owner: OwnerId(number.to_string()),
+            name: String::new(),
+            created: UnixMillis(0),
+        }))
+    }
+
+    #[test]
+    fn a_session_ends_when_it_is_idle_old_or_told_to() {
+        let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
+        let [idle, busy, left] =
+            [(); 3].map(|()| sessions.begin(owner(1), START, &entropy).unwrap());
+
+        sessions.end(&left);
+
+        assert!(sessions.holder(&left, START).is_none());
+        assert!(sessions.holder(&idle, START + IDLE_MAX).is_none());
+        let mut now = START;
+        while now < START + AGE_MAX {
+            assert!(sessions.holder(&busy, now) == Some(owner(1)), "{now:?}");
+            now = now + IDLE_MAX / 2;
+        }
+        assert!(sessions.holder(&busy, now).is_none());
+    }
+
+    #[test]
+    fn who_signs_in_again_and_again_ends_only_its_own_sessions() {
+        let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
+        let others = sessions.begin(owner(1), START, &entropy).unwrap();
+        let first = sessions.begin(owner(2), START, &entropy).unwrap();
+        let later = START + Duration::from_secs(1);
+
+        for _ in 0..OF_ONE_MAX {
+            sessions.begin(owner(2), later, &entropy).unwrap();
+        }
+
+        assert!(sessions.holder(&first, later).is_none());
+        assert!(sessions.holder(&others, later).is_some());
+    }
+
+    #[test]
+    fn operators_get_in_when_nobody_else_does() {
+        let (sessions, entropy) = (Sessions::default(), OsEntropy::new());
+        for number in 0..SESSIONS_MAX {
+            sessions.begin(owner(number), START, &entropy).unwrap();
+        }
+
+        assert!(sessions.begin(owner(SESSIONS_MAX), START, &entropy).is_none());
+        assert!(sessions.begin(Holder::Operator, START, &entropy).is_some());
+        assert!(sessions.begin(owner(SESSIONS_MAX), START + IDLE_MAX, &entropy).is_some());
+    }
+}

@@ -1,0 +1,203 @@
+//! What clients asked of the whole cluster in the last hour, for those who have no Prometheus.
+//!
+//! Each node tells by gossip what it counted in its last step, and adds up what all have told. Steps of different nodes
+//! do not begin together, so this is for plots and not for bills. An idle node tells the same again, which costs nothing.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use prometheus::proto::Metric;
+
+use crate::admin::{TrafficReport, TrafficSample};
+use crate::env::metrics::LATENCY_BUCKETS;
+use crate::env::{Next, Step, UnixMillis, Worker};
+use crate::membership::Liveness;
+
+use super::start::Node;
+
+const STEP: Duration = Duration::from_secs(10);
+/// An hour of steps.
+const SAMPLES_MAX: usize = 360;
+/// The fact under which a node tells its last step.
+const FACT: &str = "traffic";
+
+/// What was counted, since the start or in one step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Counts {
+    requests: u64,
+    refused: u64,
+    failed: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+    /// Requests that were answered within each of [`LATENCY_BUCKETS`].
+    within: [u64; LATENCY_BUCKETS.len()],
+}
+
+impl Counts {
+    /// Since this process began, as its metrics have it.
+    fn now() -> Self {
+        let mut counts = Self::default();
+        for family in prometheus::gather() {
+            family.get_metric().iter().for_each(|metric| counts.add_metric(family.name(), metric));
+        }
+        counts
+    }
+
+    fn add_metric(&mut self, name: &str, metric: &Metric) {
+        let count = || metric.get_counter().get_value() as u64;
+        let has = |class: &str| metric.get_label().iter().any(|label| label.value() == class);
+        match name {
+            "quorate_s3_requests_total" | "quorate_kv_requests_total" => {
+                self.requests += count();
+                self.refused += if has("4xx") { count() } else { 0 };
+                self.failed += if has("5xx") { count() } else { 0 };
+            }
+            "quorate_s3_bytes_in_total" => self.bytes_in += count(),
+            "quorate_s3_bytes_out_total" => self.bytes_out += count(),
+            "quorate_s3_request_seconds" | "quorate_kv_request_seconds" => {
+                let buckets = metric.get_histogram().get_bucket();
+                for (within, bucket) in self.within.iter_mut().zip(buckets) {
+                    *within += bucket.cumulative_count();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// All numbers, in the order in which they are told.
+    fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
+        let Self { requests, refused, failed, bytes_in, bytes_out, within } = self;
+        [requests, refused, failed, bytes_in, bytes_out].into_iter().chain(within)
+    }
+
+    fn combined(mut self, mut other: Self, by: fn(u64, u64) -> u64) -> Self {
+        self.numbers().zip(other.numbers()).for_each(|(own, other)| *own = by(*own, *other));
+        self
+    }
+
+    fn fact(mut self) -> String {
+        self.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
+    }
+
+    /// `None` if it cannot be read. Numbers that a later release adds at the end are passed over.
+    fn of_fact(fact: &str) -> Option<Self> {
+        let (mut counts, mut words) = (Self::default(), fact.split(' '));
+        for number in counts.numbers() {
+            *number = words.next()?.parse().ok()?;
+        }
+        Some(counts)
+    }
+
+    /// The time within which that part of the requests was answered, if those of a bucket are spread evenly over it.
+    fn quantile(&self, part: f64) -> Option<f64> {
+        if self.requests == 0 {
+            return None;
+        }
+        let rank = self.requests as f64 * part;
+        let (mut shorter, mut before) = (0.0, 0.0);
+        for (bound, within) in LATENCY_BUCKETS.into_iter().zip(self.within) {
+            let within = within as f64;
+            if within >= rank {
+                return Some(shorter + (bound - shorter) * (rank - before) / (within - before));
+            }
+            (shorter, before) = (bound, within);
+        }
+        Some(shorter)
+    }
+
+    fn sample(self, at: UnixMillis) -> TrafficSample {
+        let Self { requests, refused, failed, bytes_in, bytes_out, .. } = self;
+        let (p50_seconds, p99_seconds) = (self.quantile(0.5), self.quantile(0.99));
+        let unix_ms = at.0;
+        TrafficSample {
+            unix_ms,
+            requests,
+            refused,
+            failed,
+            bytes_in,
+            bytes_out,
+            p50_seconds,
+            p99_seconds,
+        }
+    }
+}
+
+/// The samples of the last hour. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
+
+struct Sampler {
+    node: Weak<Node>,
+    traffic: Traffic,
+    before: Counts,
+}
+
+impl Traffic {
+    /// Takes samples from now on, for as long as there is that node.
+    pub(super) fn of(node: &Arc<Node>) -> Self {
+        let traffic = Self::default();
+        let sampler =
+            Sampler { node: Arc::downgrade(node), traffic: traffic.clone(), before: Counts::now() };
+        let step: Step<Sampler> = |sampler| async move { sampler.step() }.boxed();
+        node.workers.start([Worker::new("traffic", Next::after(STEP), sampler, step)]);
+        traffic
+    }
+
+    pub(super) fn report(&self) -> TrafficReport {
+        let samples = self.0.lock().iter().cloned().collect();
+        TrafficReport { step_seconds: STEP.as_secs(), samples }
+    }
+}
+
+impl Sampler {
+    fn step(&mut self) -> Option<Next> {
+        let node = self.node.upgrade()?;
+        let now = Counts::now();
+        let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
+        let (gossip, me) = (node.membership.gossip(), node.coordinator.site().node);
+        gossip.publish(FACT, own.fact());
+        let peers = gossip.peers();
+        let others = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
+        let told = others.filter_map(|peer| Counts::of_fact(peer.facts.get(FACT)?));
+        let all = told.fold(own, |sum, counts| sum.combined(counts, u64::saturating_add));
+        let mut samples = self.traffic.0.lock();
+        if samples.len() >= SAMPLES_MAX {
+            samples.pop_front();
+        }
+        samples.push_back(all.sample(node.seams.clock.wall()));
+        Some(Next::after(STEP))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Counts;
+
+    /// 100 requests: 80 took between 1 and 2.5 ms, the others between 50 and 100 ms.
+    fn example() -> Counts {
+        let mut within = [100; 16];
+        within[..8].copy_from_slice(&[0, 0, 0, 80, 80, 80, 80, 80]);
+        Counts { requests: 100, refused: 2, failed: 1, bytes_in: 7, bytes_out: 9, within }
+    }
+
+    #[test]
+    fn a_fact_is_read_as_it_was_told_or_not_at_all() {
+        assert_eq!(Counts::of_fact(&example().fact()), Some(example()));
+        assert_eq!(Counts::of_fact(&format!("{} 5", example().fact())), Some(example()));
+        assert_eq!(Counts::of_fact("1 2 3"), None);
+        assert_eq!(Counts::of_fact(&example().fact().replace('7', "-7")), None);
+    }
+
+    #[test]
+    fn quantiles_lie_in_their_buckets() {
+        let micros = |part| example().quantile(part).map(|seconds| (seconds * 1e6).round());
+
+        assert_eq!(micros(0.4), Some(1_750.0));
+        assert_eq!(micros(0.99), Some(97_500.0));
+        assert_eq!(Counts::default().quantile(0.5), None);
+        assert_eq!(Counts { requests: 1, ..Counts::default() }.quantile(0.5), Some(30.0));
+    }
+}
