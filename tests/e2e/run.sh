@@ -3,7 +3,7 @@
 # from Debian's packages; boto3, minio-py, the AWS CLI, s5cmd and pytest into a folder of their own; AWS's
 # SDKs for JavaScript, Go and Java where node, Go and Maven are there, else their tests are skipped.
 # What only some files need is installed if they are to run: MinIO's client, nginx, Caddy, HAProxy,
-# restic, s3fs, and libraries for tables.
+# restic, s3fs, libraries for tables, and for the console Chromium, Playwright and axe.
 #
 #   QUORATE_BIN=target/release/quorate tests/e2e/run.sh [pytest's arguments]      # -n 3: in three processes
 #   E2E_HEAVY=1 tests/e2e/run.sh -m heavy      # the 5 GiB object
@@ -23,6 +23,7 @@ export E2E_SDKS=${XDG_CACHE_HOME:-$HOME/.cache}/quorate/e2e-sdks
 JAVASCRIPT=(@aws-sdk/client-s3@3 @aws-sdk/lib-storage@3 @aws-sdk/s3-request-presigner@3
     @aws-sdk/s3-presigned-post@3)
 GO=(config@v1 feature/s3/manager@v1 service/s3@v1)
+PLAYWRIGHT='playwright>=1.50,<2'
 MINIO_CLIENT=github.com/minio/mc@v0.0.0-20250313080218-cf909e1063a9
 QUORATE_BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 
@@ -152,12 +153,27 @@ install_tables() {
     printf '%s' "${TABLES[*]}" >"$stamp"
 }
 
+# Playwright drives Debian's Chromium, and fetches no browser of its own.
+install_browser() {
+    [[ -n ${E2E_CHROMIUM:-} ]] || command -v chromium >/dev/null || install_packages chromium
+    if [[ ! -x "$VENV/bin/playwright" ]]; then
+        echo "e2e: installing $PLAYWRIGHT into $VENV"
+        "$VENV/bin/pip" install --quiet --disable-pip-version-check "$PLAYWRIGHT" ||
+            fail "pip cannot install $PLAYWRIGHT; its message stands above"
+    fi
+    [[ -d "$E2E_SDKS/axe/node_modules/axe-core" ]] && return 0
+    command -v npm >/dev/null || return 0
+    npm install --prefix "$E2E_SDKS/axe" --silent --no-audit --no-fund axe-core@4 ||
+        echo "e2e: npm cannot install axe; its test is skipped"
+}
+
 ARGUMENTS=("$@")
 install_debian
 install_python
 install_javascript
 install_go
 if wanted test_backups.py; then install_backups; fi
+if wanted test_console.py; then install_browser; fi
 if wanted test_mc.py test_image.py; then install_minio_client; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi

@@ -1,0 +1,646 @@
+"""The web console in a real Chromium. Those marked `lengthy` take minutes together, or want a quiet machine.
+
+E2E_CONSOLE_KEYS and E2E_CONSOLE_MIB say how large the large bucket and the large upload are; with E2E_HEAVY=1 they are
+1,000,000 keys and 1 GiB. E2E_CONSOLE_PICTURES names a folder for pictures of all pages."""
+
+import hashlib
+import http.client
+import json
+import os
+import pathlib
+import re
+import secrets
+import time
+import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import urllib3
+from openapi_schema_validator import OAS31Validator
+from openapi_spec_validator import validate
+from playwright.sync_api import expect, sync_playwright
+
+from browser import AXE, Line, Tab, launch
+from cluster import free_port, until
+from content import MIB, Stream, data
+from refusals import refused
+
+IS_HEAVY = os.environ.get("E2E_HEAVY") == "1"
+KEYS = int(os.environ.get("E2E_CONSOLE_KEYS", 1_000_000 if IS_HEAVY else 5_000))
+UPLOAD_BYTES = int(os.environ.get("E2E_CONSOLE_MIB", 1024 if IS_HEAVY else 320)) * MIB
+MARKUP = "<img src=x onerror=alert(1)>"
+PICTURE = b'<svg xmlns="http://www.w3.org/2000/svg" width="40" height="30" onload="alert(1)"><rect width="40" height="30"/></svg>'
+
+web = urllib3.PoolManager(retries=False)
+
+
+@pytest.fixture(scope="module")
+def chromium():
+    with sync_playwright() as playwright:
+        browser = launch(playwright)
+        yield browser
+        browser.close()
+
+
+@pytest.fixture
+def new_tab(chromium):
+    tabs = []
+
+    def make(url, **options):
+        tabs.append(Tab(chromium, url, **options))
+        return tabs[-1]
+
+    yield make
+    for tab in tabs:
+        tab.context.close()
+    assert [fault for tab in tabs for fault in tab.faults] == []
+
+
+@pytest.fixture
+def operator(new_tab, cluster):
+    return new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
+
+
+@pytest.fixture
+def owner(new_tab, cluster):
+    return new_tab(cluster.nodes[0].admin_url).as_owner(cluster.key)
+
+
+def at(page, **parameters):
+    return f"#/{page}?{urllib.parse.urlencode(parameters)}"
+
+
+def ask(node, path, session, method="GET", **more):
+    """A request with its path as it is written: other clients would resolve dots in it."""
+    connection = http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=30)
+    headers = {"authorization": f"Bearer {session}"} if session else {}
+    body = json.dumps(more["json"]) if "json" in more else None
+    connection.request(method, path, body, {**headers, "content-type": "application/json", **more.get("headers", {})})
+    answer = connection.getresponse()
+    answer.data = answer.read()
+    connection.close()
+    return answer
+
+
+def keys_of(s3, bucket):
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
+    return [found["Key"] for page in pages for found in page.get("Contents", [])]
+
+
+def put_many(clients, bucket, count, name):
+    def put(first):
+        for number in range(first, count, 12):
+            clients[first % len(clients)].put_object(Bucket=bucket, Key=name(number), Body=b"")
+
+    with ThreadPoolExecutor(12) as pool:
+        list(pool.map(put, range(12)))
+
+
+def test_from_the_s3_port_to_a_first_object_and_back(new_tab, cluster, s3, tmp_path):
+    node, body = cluster.nodes[0], "Grüße\n".encode() * 100
+    (tmp_path / "hello.txt").write_bytes(body)
+    tab = new_tab(node.admin_url)
+    began = time.monotonic()
+
+    tab.page.goto(node.endpoint)
+    tab.faults.clear()
+    tab.follow("Open the console")
+    tab.type("Admin token", "not the token")
+    tab.press("Sign in")
+    tab.sees("The admin token is wrong")
+    tab.type("Admin token", cluster.token)
+    tab.page.keyboard.press("Enter")
+    tab.follow("Buckets")
+    tab.press("Create a bucket")
+    tab.type("Name", "first-of-console")
+    tab.choose("Owner", cluster.key[0])
+    tab.sees(f"quorate bucket create first-of-console --level strong --n 3 --owner {cluster.key[0]}")
+    tab.confirm("Create")
+    tab.sees("This bucket is empty")
+    tab.upload(tmp_path / "hello.txt")
+    tab.follow("hello.txt")
+
+    print(f"first object after {time.monotonic() - began:.1f} s")
+    assert time.monotonic() - began < 60
+    stored = s3.get_object(Bucket="first-of-console", Key="hello.txt")
+    assert (stored["Body"].read(), stored["ContentType"]) == (body, "text/plain")
+    tab.sees("All 3 copies agree")
+    expect(tab.page.frame_locator("iframe").locator("pre")).to_contain_text("Grüße")
+    with tab.page.expect_download() as saved:
+        tab.press("Download")
+    assert (saved.value.suggested_filename, saved.value.path().read_bytes()) == ("hello.txt", body)
+    tab.press("Share a link")
+    tab.confirm("Make the link")
+    link = tab.page.get_by_role("dialog", name="The link").locator("code").inner_text()
+    assert link.startswith(node.endpoint) and "X-Amz-Expires=3600" in link
+    assert web.request("GET", link).data == body
+    assert web.request("GET", link.replace("hello", "other")).status == 403
+    tab.confirm("Done")
+    tab.follow("Show in the ring")
+    place = json.loads(node.cli("locate", "first-of-console", "hello.txt", "-o", "json").stdout)
+    expect(tab.page.get_by_label("Number")).to_have_value(str(place["partition"]))
+    expect(tab.page.get_by_role("definition").first).to_have_text("".join(it["name"] for it in place["replicas"]))
+
+
+def test_an_owner_reaches_the_bucket_of_another_by_no_address(new_tab, cluster, s3, bucket):
+    node, ann = cluster.nodes[0], cluster.create_key("ann-of-console")
+    s3.put_object(Bucket=bucket, Key="plans", Body=b"not for ann")
+    node.s3(ann).create_bucket(Bucket="of-ann")
+    tab = new_tab(node.admin_url).as_owner(ann)
+
+    expect(tab.page.get_by_role("table", name="Buckets").get_by_role("link")).to_have_text(["of-ann"])
+    for page in ("objects", "object", "settings"):
+        tab.go("#/cluster").sees("This page is for operators")
+        tab.go(at(page, bucket=bucket, key="plans")).sees(f"There is no bucket '{bucket}' that you may use")
+    source = {"x-amz-copy-source": f"{bucket}/plans"}
+    for method, path, more, status in [
+        ("GET", f"/console/api/buckets/{bucket}", {}, 404),
+        ("GET", f"/console/s3/{bucket}?list-type=2", {}, 403),
+        ("GET", f"/console/s3/{bucket}/plans", {}, 403),
+        ("GET", f"/console/s3/{bucket}%2Fplans", {}, 403),
+        ("GET", f"/console/s3/of-ann/../{bucket}/plans", {}, 404),
+        ("GET", "/console/s3/plans", {"headers": {"host": f"{bucket}.localhost"}}, 404),
+        ("PUT", "/console/s3/of-ann/copy", {"headers": source}, 403),
+        ("DELETE", f"/console/s3/{bucket}/plans", {}, 403),
+        ("GET", f"/console/download/{bucket}/plans", {}, 401),
+        ("GET", f"/console/download/{bucket}/plans?X-Amz-Signature=0", {}, 400),
+        ("GET", f"/console/admin/v1/buckets/{bucket}", {}, 403),
+        ("GET", "/console/s3/../admin/v1/keys", {}, 404),
+        ("GET", "/v1/keys", {}, 401),
+    ]:
+        answer = ask(node, path, tab.session, method, **more)
+        assert (answer.status, b"not for ann" in answer.data) == (status, False), path
+    link = ask(node, "/console/api/links", tab.session, "POST", json={"bucket": bucket, "key": "plans"})
+    assert ask(node, json.loads(link.data)["url"], None).status == 403
+
+    node.cli("key", "grant", ann[0], bucket, "--read")
+    tab.go(at("objects", bucket=bucket)).sees("plans")
+    expect(tab.page.get_by_role("button", name="Upload")).to_have_count(0)
+
+
+def test_sessions_end_and_nothing_is_served_without_one(new_tab, cluster, s3, bucket):
+    node, bob = cluster.nodes[0], cluster.create_key("bob-of-console")
+    paths = ["/console/api/buckets", "/console/admin/v1/keys", f"/console/s3/{bucket}"]
+    tab = new_tab(node.admin_url).as_operator(cluster.token)
+    session = tab.session
+
+    assert [ask(node, path, session).status for path in paths] == [200] * 3
+    assert tab.context.cookies() == []
+    assert cluster.token not in tab.page.evaluate("JSON.stringify([sessionStorage, localStorage])")
+    tab.press("Sign out")
+    tab.sees("Admin token")
+    for borne in (session, None, cluster.token):
+        assert [ask(node, path, borne).status for path in paths] == [401] * 3
+    wrong = {"access_key_id": bob[0], "secret_access_key": cluster.key[1]}
+    assert ask(node, "/console/api/session", None, "POST", json=wrong).status == 401
+    assert ask(node, "/", None).status == 401, "only browsers are led to the console"
+
+    tab.as_owner(bob)
+    node.cli("key", "rotate", bob[0])
+    tab.follow("Buckets")
+    tab.sees("Your session has ended")
+
+
+def test_no_object_becomes_a_document_of_the_console(owner, cluster, s3, bucket):
+    node = cluster.nodes[0]
+    told = {"ContentType": "text/html", "CacheControl": "public, max-age=999", "ContentDisposition": "inline"}
+    s3.put_object(Bucket=bucket, Key="page.html", Body=b"<script>alert(1)</script>", **told)
+    s3.put_object(Bucket=bucket, Key="picture.svg", Body=PICTURE)
+    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]})
+    link = ask(node, "/console/api/links", owner.session, "POST", json={"bucket": bucket, "key": "page.html"})
+    foreign = {"origin": "https://example.org"}
+
+    saved = ask(node, json.loads(link.data)["url"], None, headers=foreign)
+    read = ask(node, f"/console/s3/{bucket}/page.html", owner.session, headers=foreign)
+
+    assert (saved.headers["content-type"], saved.headers["content-disposition"]) == ("application/octet-stream", "attachment")
+    for answer in (saved, read):
+        assert answer.status == 200 and answer.headers["content-security-policy"].startswith("sandbox;")
+        assert answer.headers["cache-control"] == "no-store" and "access-control-allow-origin" not in answer.headers
+    frame = owner.page.frame_locator("iframe")
+    owner.go(at("object", bucket=bucket, key="page.html"))
+    expect(frame.locator("pre")).to_have_text("<script>alert(1)</script>")
+    owner.go(at("object", bucket=bucket, key="picture.svg"))
+    expect(frame.locator("img")).to_have_js_property("naturalWidth", 40)
+    assert frame.locator("img").evaluate("() => self.origin") == "null"
+    assert "TrustedHTML" in owner.page.evaluate("() => { try { document.body.innerHTML = '<p>' } catch (it) { return it.message } }")
+    owner.faults[:] = [fault for fault in owner.faults if "TrustedHTML" not in fault]
+
+
+def test_markup_in_names_is_text_everywhere(operator, cluster, s3, bucket, tmp_path):
+    tab, key = operator, f"{MARKUP}/{MARKUP}"
+    cluster.create_key(MARKUP)
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket=bucket, Key=key, Body=MARKUP, Metadata={"note": MARKUP}, ContentType=MARKUP)
+    s3.create_multipart_upload(Bucket=bucket, Key=f"{key}2")
+    (tmp_path / f"{MARKUP}3").write_text("x")
+
+    def is_text(where):
+        expect(where).to_contain_text(MARKUP)
+        expect(tab.page.locator("img:not([src='icon.svg'])")).to_have_count(0)
+
+    tab.follow("Credentials")
+    is_text(tab.page.get_by_role("table", name="Credentials"))
+    tab.go(at("objects", bucket=bucket)).follow(f"{MARKUP}/")
+    is_text(tab.page.get_by_role("navigation", name="Folders"))
+    is_text(tab.page.get_by_role("table", name="Unfinished uploads"))
+    tab.upload(tmp_path / f"{MARKUP}3")
+    is_text(tab.page.get_by_role("complementary", name="Uploads"))
+    tab.sees("1 of 1 file uploaded")
+    tab.press("Close")
+    tab.go(at("object", bucket=bucket, key=key))
+    is_text(tab.page.get_by_role("heading", level=1))
+    expect(tab.page.get_by_role("definition").filter(has_text=MARKUP)).to_have_count(3)
+    is_text(tab.page.frame_locator("iframe").locator("pre"))
+    tab.page.get_by_role("button", name="Delete").first.click()
+    is_text(tab.page.get_by_role("dialog"))
+    tab.sees(f"aws s3 rm 's3://{bucket}/{key}'")
+    tab.press("Cancel")
+    tab.follow("Show in the ring")
+    is_text(tab.page.locator(".command").filter(has_text="quorate locate"))
+
+
+def test_odd_keys_are_listed_saved_and_deleted(owner, s3, bucket):
+    keys = ["..", "a+b c%41?#&=", "ü\x01", "it's\r\n", "x/../y", "/rooted"]
+    for key in keys:
+        s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
+
+    for key in ("..", "a+b c%41?#&=", "x/../y"):
+        owner.go(at("object", bucket=bucket, key=key))
+        expect(owner.page.frame_locator("iframe").locator("pre")).to_have_text(key)
+        with owner.page.expect_download() as saved:
+            owner.press("Download")
+        assert saved.value.path().read_bytes() == key.encode()
+    owner.go(at("objects", bucket=bucket)).sees("a+b c%41?#&=")
+    owner.page.get_by_label("Choose all on this page").check()
+    owner.press("Delete 6")
+    owner.confirm("Delete")
+
+    owner.sees("This bucket is empty")
+    assert keys_of(s3, bucket) == []
+
+
+def test_dropped_folders_are_uploaded_and_replace_nothing_unasked(owner, s3, bucket, tree):
+    root, files = tree
+    s3.put_object(Bucket=bucket, Key="tree/a/one byte", Body=b"was here")
+    owner.go(at("objects", bucket=bucket)).sees("tree/")
+
+    owner.drop(root)
+
+    owner.sees("4 of 5 files uploaded")
+    assert s3.get_object(Bucket=bucket, Key="tree/a/one byte")["Body"].read() == b"was here"
+    owner.press("Replace tree/a/one byte")
+    owner.sees("5 of 5 files uploaded")
+    for name, body in files.items():
+        assert s3.get_object(Bucket=bucket, Key=f"tree/{name}")["Body"].read() == body, name
+
+
+def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
+    owner.go(at("settings", bucket=bucket, setting="versions")).choose("Versioning", "Enabled")
+    owner.press("Save")
+    owner.sees("Versions: saved")
+    for body in (b"old", b"newer"):
+        s3.put_object(Bucket=bucket, Key="a b", Body=body)
+    s3.delete_object(Bucket=bucket, Key="a b")
+
+    owner.follow("Objects")
+    owner.page.get_by_label("Show versions").click()
+    owner.follow("a b")
+    owner.sees("This key has no current object")
+    owner.press("Remove")
+    owner.confirm("Delete")
+    expect(owner.page.frame_locator("iframe").locator("pre")).to_have_text("newer")
+    owner.press("Restore", within=owner.row("Versions", "3 B"))
+    owner.confirm("Restore")
+
+    assert s3.get_object(Bucket=bucket, Key="a b")["Body"].read() == b"old"
+    owner.go(at("settings", bucket=bucket)).press("Delete all objects")
+    owner.type(f"Type {bucket} to go on", bucket)
+    owner.confirm("Delete")
+    owner.sees("0 objects")
+    owner.press("Delete the bucket")
+    owner.type(f"Type {bucket} to go on", bucket)
+    owner.confirm("Delete")
+    with refused("NoSuchBucket", status=404):
+        s3.list_objects_v2(Bucket=bucket)
+
+
+def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, bucket):
+    tab = operator
+    both = {"And": {"Prefix": "a/", "Tags": [{"Key": "k", "Value": "1"}], "ObjectSizeGreaterThan": 5}}
+    rule = {"ID": "kept", "Status": "Enabled", "Filter": both, "Expiration": {"Days": 30}}
+    s3.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": [rule]})
+    tab.go(at("settings", bucket=bucket))
+
+    def change(title, add=None, typed=(), chosen=(), is_asked=False):
+        tab.follow(title)
+        expect(tab.page.get_by_role("heading", name=title)).to_be_visible()
+        before = tab.page.get_by_label("Document").element_handle()
+        if add:
+            tab.press(add)
+        for label, value in dict(chosen).items():
+            tab.choose(label, value)
+        for label, text in dict(typed).items():
+            tab.type(label, text)
+        tab.press("Save")
+        if is_asked:
+            tab.confirm("Save")
+        tab.sees(f"{title}: saved")
+        before.wait_for_element_state("hidden")
+
+    change("Lifecycle", typed={"Keys that begin with": "b/", "Expire after days": "7"}, is_asked=True)
+    change("CORS", "Add a rule", {"Origins": "https://a.org, https://b.org", "Seconds to remember it": "60"})
+    change("Policy", "Add a statement", {"Who": "*"})
+    change("Tags", "Add a tag", {"Key": "team", "Value": "a b"})
+    change("Encryption", chosen={"Method": "AES256"})
+    change("Versions", chosen={"Versioning": "Enabled"})
+    change("Object lock", typed={"For days": "2"}, chosen={"Retention of new versions": "GOVERNANCE"}, is_asked=True)
+    change("Quota", typed={"Most bytes": "1.5GiB"})
+    change("Level and class", chosen={"Storage class": "STANDARD_IA"})
+
+    changed = {**rule, "Filter": {"And": {**both["And"], "Prefix": "b/"}}, "Expiration": {"Days": 7}}
+    assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [changed]
+    cors = {"AllowedMethods": ["GET"], "AllowedOrigins": ["https://a.org", "https://b.org"], "MaxAgeSeconds": 60}
+    assert s3.get_bucket_cors(Bucket=bucket)["CORSRules"] == [cors]
+    assert s3.get_bucket_tagging(Bucket=bucket)["TagSet"] == [{"Key": "team", "Value": "a b"}]
+    assert "AES256" in str(s3.get_bucket_encryption(Bucket=bucket))
+    lock = s3.get_object_lock_configuration(Bucket=bucket)["ObjectLockConfiguration"]
+    assert lock["Rule"] == {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}
+    told = json.loads(cluster.nodes[0].cli("bucket", "info", bucket, "-o", "json").stdout)
+    assert (told["public"], told["class"], told["quota"]["bytes"]) == (True, "STANDARD_IA", 1536 * MIB)
+
+    tab.follow("CORS")
+    expect(tab.page.get_by_label("Origins")).to_have_value("https://a.org, https://b.org")
+    tab.page.get_by_label("Document").fill(json.dumps({"CORSRules": [{**cors, "AllowedMethods": ["FETCH"]}]}))
+    expect(tab.page.get_by_label("Methods")).to_have_value("FETCH")
+    tab.press("Save")
+    expect(tab.page.get_by_role("alert")).to_contain_text("FETCH")
+    tab.press("Remove")
+    tab.confirm("Remove")
+    with refused("NoSuchCORSConfiguration", status=404):
+        s3.get_bucket_cors(Bucket=bucket)
+
+
+def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, cluster, s3, bucket):
+    tab, node, name = operator, cluster.nodes[0], f"app-{secrets.token_hex(3)}"
+    keyboard = tab.page.keyboard
+
+    def reach(target):
+        for _ in range(200):
+            if target.evaluate("it => it === document.activeElement"):
+                return keyboard.press("Enter")
+            keyboard.press("Tab")
+        raise AssertionError(f"{target} is not reached by keyboard")
+
+    def shown_key():
+        lines = tab.page.locator("dialog code").filter(has_text="AWS_SECRET").inner_text()
+        keyboard.press("Escape")
+        return tuple(re.search(f"{part}=(.*)", lines)[1] for part in ("KEY_ID", "ACCESS_KEY"))
+
+    reach(tab.page.get_by_role("link", name="Credentials"))
+    reach(tab.page.get_by_role("button", name="Create a credential"))
+    keyboard.type(f"{name}\n")
+    key = shown_key()
+    reach(tab.row("Credentials", name).get_by_role("button", name="Grant"))
+    tab.choose("Bucket", bucket)
+    reach(tab.top.get_by_role("button", name="Save"))
+    tab.sees(f"{bucket}: read")
+    assert key[1] not in tab.page.content()
+    node.s3(key).list_objects_v2(Bucket=bucket)
+    with refused("AccessDenied", status=403):
+        node.s3(key).put_object(Bucket=bucket, Key="k")
+
+    tab.press("Rotate", within=tab.row("Credentials", name))
+    tab.confirm("Rotate")
+    rotated = shown_key()
+    assert rotated[0] == key[0]
+    for other in cluster.nodes:
+        other.s3(rotated).list_objects_v2(Bucket=bucket)
+        with refused("SignatureDoesNotMatch", status=403):
+            other.s3(key).list_buckets()
+    tab.press("Delete", within=tab.row("Credentials", name))
+    tab.confirm("Delete")
+    with refused("InvalidAccessKeyId", status=403):
+        node.s3(rotated).list_buckets()
+
+
+def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
+    document = json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text())
+    validate(document)
+    for schema in document["components"]["schemas"].values():
+        if "properties" in schema:
+            schema["additionalProperties"] = False
+    s3.put_object(Bucket=bucket, Key="k", Body=data("k", 2 * MIB))
+    reads = {path: item["get"] for path, item in document["paths"].items() if "get" in item and path.startswith("/v1")}
+
+    for path, operation in reads.items():
+        query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
+        answer = ask(cluster.nodes[0], path.format(name=bucket, id=cluster.key[0]) + query, cluster.token)
+
+        # Nothing is staged, so there is no plan.
+        assert answer.status == 200 or path == "/v1/layout/plan", path
+        told = operation["responses"].get(str(answer.status), document["components"]["responses"]["Refusal"])
+        schema = {**told["content"]["application/json"]["schema"], "components": document["components"]}
+        OAS31Validator(schema).validate(json.loads(answer.data))
+
+
+@pytest.mark.lengthy
+def test_the_first_page_comes_within_200_ms(new_tab, cluster):
+    def first_page():
+        tab = new_tab(cluster.nodes[0].admin_url)
+        tab.page.goto(tab.url)
+        tab.sees("Admin token")
+        return tab.page.evaluate("""new Promise((told) => new PerformanceObserver((seen) => seen.getEntriesByName('first-contentful-paint')
+            .forEach((paint) => told(paint.startTime))).observe({type: 'paint', buffered: true}))""")
+
+    times = sorted(round(first_page()) for _ in range(7))
+
+    print(f"painted with an empty cache after {times} ms")
+    assert times[3] < 200
+
+
+@pytest.mark.lengthy
+def test_a_killed_node_shows_within_five_seconds(new_tab, new_cluster):
+    cluster = new_cluster()
+    tab = new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
+    expect(tab.row("Nodes", "n2")).to_contain_text("up")
+
+    cluster.nodes[1].kill()
+    began = time.monotonic()
+
+    tab.sees("NODE_DOWN", seconds=5)
+    print(f"the page said so after {time.monotonic() - began:.1f} s")
+    expect(tab.row("Nodes", "n2")).to_contain_text("down")
+    tab.sees("2 of 3")
+    cluster.nodes[0].kill()
+    tab.sees("The node that serves this page does not answer", seconds=5)
+    cluster.nodes[0].start()
+    tab.sees("Your session has ended")
+
+
+@pytest.mark.lengthy
+def test_an_upload_goes_on_after_a_broken_connection_and_a_closed_page(new_tab, cluster, s3, bucket, tmp_path):
+    path, stream, sent = tmp_path / "large.bin", Stream("large", UPLOAD_BYTES), hashlib.sha256()
+    with open(path, "wb") as file:
+        for start in range(0, UPLOAD_BYTES, MIB):
+            piece = stream.at(start, start + MIB)
+            sent.update(piece)
+            file.write(piece)
+    line = Line(cluster.nodes[0].admin_port, breaks_at=[UPLOAD_BYTES // 3, UPLOAD_BYTES * 3 // 4])
+    tab = new_tab(line.url).as_owner(cluster.key).go(at("objects", bucket=bucket))
+    patience = 30 + UPLOAD_BYTES // (4 * MIB)
+
+    tab.upload(path)
+    tab.sees("Trying again", seconds=patience)
+    line.mend()
+    until(lambda: tab.page.wait_for_timeout(50) or not line.breaks_at, patience, lambda: "the upload does not go on")
+    tab.page.goto("about:blank")
+    line.mend()
+    tab.go(at("objects", bucket=bucket))
+    expect(tab.row("Unfinished uploads", "large.bin")).to_be_visible()
+    tab.upload(path)
+    tab.sees("1 of 1 file uploaded", seconds=patience)
+
+    line.close()
+    path.unlink()
+    print(f"{line.sent // MIB} MiB were sent for {UPLOAD_BYTES // MIB} MiB")
+    assert line.sent < UPLOAD_BYTES + 2 * 3 * 16 * MIB, "only the parts that were under way are sent again"
+    stored = hashlib.sha256()
+    for piece in s3.get_object(Bucket=bucket, Key="large.bin")["Body"].iter_chunks(MIB):
+        stored.update(piece)
+    assert stored.digest() == sent.digest()
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
+
+
+@pytest.mark.lengthy
+def test_a_large_folder_is_browsed_without_waiting(owner, clients, bucket):
+    put_many(clients, bucket, KEYS, lambda number: f"many/{number:07}")
+    times = []
+
+    def shows(act, name):
+        began = time.monotonic()
+        act()
+        owner.page.locator("table").get_by_text(name, exact=True).wait_for()
+        times.append(round(time.monotonic() - began, 2))
+
+    shows(lambda: owner.go(at("objects", bucket=bucket)), "many/")
+    shows(lambda: owner.follow("many/"), "0000099")
+    shows(lambda: owner.press("Next"), "0000100")
+    shows(lambda: owner.press("Previous"), "0000000")
+    shows(lambda: owner.type("Names that begin with", f"{KEYS - 1:07}"[:-1]), f"{KEYS - 1:07}")
+
+    print(f"pages of {KEYS} keys came after {times} s")
+    assert max(times) < 2
+
+
+@pytest.mark.lengthy
+def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, clients, s3, bucket):
+    put_many(clients, bucket, 2100, lambda number: f"old/{number % 3}/{number}")
+    s3.put_object(Bucket=bucket, Key="older")
+
+    owner.go(at("objects", bucket=bucket)).page.get_by_label("Choose old/").check()
+    owner.press("Delete 1")
+    owner.press("Delete")
+
+    owner.sees("deleted so far")
+    owner.sees("2,100 objects deleted")
+    assert keys_of(s3, bucket) == ["older"]
+
+
+@pytest.mark.lengthy
+def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
+    cluster = new_cluster()
+    node = cluster.nodes[0]
+    cluster.more()
+    tab = new_tab(node.admin_url).as_operator(cluster.token)
+
+    tab.follow("Layout")
+    tab.press("Add", within=tab.row("Waiting nodes", "n4"))
+    tab.confirm("Stage")
+    expect(tab.row("Plan", "n4")).to_contain_text("+192")
+    tab.press("Commit")
+    tab.confirm("Commit")
+
+    expect(tab.row("Transfers", "n4")).to_be_visible()
+    tab.sees("Nothing moves.", seconds=240)
+    expect(tab.row("Members", "n4")).to_contain_text("192")
+    tab.follow("Ring")
+    expect(tab.row("Shares", "n4")).to_contain_text("25%")
+    tab.follow("Repair")
+    tab.press("Pause")
+    tab.confirm("Pause")
+    assert "REPAIR_PAUSED" in node.cli("status").stdout
+    tab.press("Prove now")
+    tab.confirm("Prove now")
+    tab.sees("has proven 256", seconds=120)
+
+
+@pytest.mark.lengthy
+def test_the_plots_count_the_requests_to_all_nodes(new_tab, new_cluster):
+    cluster = new_cluster()
+    other = cluster.nodes[1].s3()
+    other.create_bucket(Bucket="counted")
+    for number in range(20):
+        other.put_object(Bucket="counted", Key=str(number), Body=b"x" * 1000)
+    tab = new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
+
+    def counted():
+        return sum(it["bytes_in"] for it in json.loads(ask(cluster.nodes[0], "/v1/traffic", cluster.token).data)["samples"])
+
+    until(lambda: counted() >= 20_000, 45, lambda: f"{counted()} bytes were counted")
+    expect(tab.page.get_by_role("img", name=re.compile(r"Throughput .* at most [1-9]"))).to_be_visible()
+
+
+@pytest.mark.lengthy
+def test_the_port_of_its_own_serves_the_console_and_nothing_else(new_tab, new_cluster, tmp_path):
+    port, body = free_port(), data("tls", 20 * MIB)
+    cluster = new_cluster(1, more_config=f'[console]\ntls_listen = "127.0.0.1:{port}"')
+    cluster.nodes[0].s3().create_bucket(Bucket="over-tls")
+    (tmp_path / "k").write_bytes(body)
+    url = f"https://localhost:{port}"
+    trusting = urllib3.PoolManager(ca_certs=str(cluster.nodes[0].certificate))
+
+    tab = new_tab(url).as_owner(cluster.key)
+    tab.follow("over-tls")
+    tab.upload(tmp_path / "k")
+    tab.follow("k")
+    tab.press("Share a link")
+    tab.confirm("Make the link")
+
+    link = tab.page.get_by_role("dialog", name="The link").locator("code").inner_text()
+    assert link.startswith(cluster.nodes[0].tls_endpoint) and trusting.request("GET", link).data == body
+    for path in ("/metrics", "/v1/status"):
+        assert trusting.request("GET", url + path, headers={"authorization": f"Bearer {cluster.token}"}).status == 404
+
+
+@pytest.mark.lengthy
+@pytest.mark.skipif(not AXE.exists(), reason="axe needs npm to be installed")
+@pytest.mark.parametrize(("scheme", "width"), [("light", 1280), ("dark", 1280), ("light", 375)])
+def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket, scheme, width):
+    key = "a-long-name-" * 12
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]})
+    for name in (key, key, f"{key}/b"):
+        s3.put_object(Bucket=bucket, Key=name, Body=b"text")
+    tab = new_tab(cluster.nodes[0].admin_url, color_scheme=scheme, viewport={"width": width, "height": 860})
+    found = {}
+
+    def look(name, text):
+        tab.sees(text)
+        if folder := os.environ.get("E2E_CONSOLE_PICTURES"):
+            tab.page.screenshot(path=f"{folder}/{name}-{scheme}-{width}.png", full_page=True)
+        found[name] = tab.barriers() + ["too wide"] * (tab.page.evaluate("document.documentElement.scrollWidth") > width)
+
+    tab.go()
+    look("sign-in", "Admin token")
+    tab.as_operator(cluster.token)
+    for page, text in {
+        "cluster": "quorate status", "ring": "copies agree", "layout": "Members", "repair": "Workers", "buckets": "bucket list",
+        "objects": "aws s3 ls", "object": "quorate locate", "settings": "Origins", "credentials": "key list",
+    }.items():
+        tab.go(at(page, bucket=bucket, key=key, setting="cors"))
+        look(page, text)
+    tab.press("Create a credential")
+    look("dialog", "key create")
+
+    assert {name: barriers for name, barriers in found.items() if barriers} == {}
