@@ -13,6 +13,8 @@ from cluster import PATIENCE_SECONDS
 AXE = pathlib.Path(os.environ.get("E2E_SDKS", ".")) / "axe/node_modules/axe-core/axe.min.js"
 # It would ask its makers for updates otherwise.
 QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+# A name for this machine that Chromium takes for another one.
+AFAR = "console.test"
 
 expect.set_options(timeout=PATIENCE_SECONDS * 1000)
 
@@ -20,7 +22,7 @@ expect.set_options(timeout=PATIENCE_SECONDS * 1000)
 def launch(playwright):
     program = os.environ.get("E2E_CHROMIUM") or shutil.which("chromium")
     assert program, "there is no chromium: install it, or name another in E2E_CHROMIUM"
-    return playwright.chromium.launch(executable_path=program, args=QUIET)
+    return playwright.chromium.launch(executable_path=program, args=[*QUIET, f"--host-resolver-rules=MAP {AFAR} 127.0.0.1"])
 
 
 class Tab:

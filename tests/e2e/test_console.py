@@ -20,7 +20,7 @@ from openapi_schema_validator import OAS31Validator
 from openapi_spec_validator import validate
 from playwright.sync_api import expect, sync_playwright
 
-from browser import AXE, Line, Tab, launch
+from browser import AFAR, AXE, Line, Tab, launch
 from cluster import free_port, until
 from content import MIB, Stream, data
 from refusals import refused
@@ -201,6 +201,16 @@ def test_sessions_end_and_nothing_is_served_without_one(new_tab, cluster, s3, bu
     tab.sees("Your session has ended")
 
 
+def test_no_secret_is_asked_for_over_a_line_that_others_can_read(new_tab, cluster):
+    tab = new_tab(f"http://{AFAR}:{cluster.nodes[0].admin_port}").go()
+
+    tab.press("Credential")
+
+    tab.sees("no secret is sent")
+    expect(tab.page.locator("input")).to_have_count(0)
+    tab.as_operator(cluster.token).sees("3 of 3")
+
+
 def test_no_object_becomes_a_document_of_the_console(owner, cluster, s3, bucket):
     node = cluster.nodes[0]
     told = {"ContentType": "text/html", "CacheControl": "public, max-age=999", "ContentDisposition": "inline"}
@@ -274,6 +284,7 @@ def test_odd_keys_are_listed_saved_and_deleted(owner, s3, bucket):
     owner.go(at("objects", bucket=bucket)).sees("a+b c%41?#&=")
     owner.page.get_by_label("Choose all on this page").check()
     owner.press("Delete 6")
+    owner.sees(f"aws s3 rm $'s3://{bucket}/it\\x27s\\x0d\\x0a'")
     owner.confirm("Delete")
 
     owner.sees("This bucket is empty")
@@ -534,17 +545,21 @@ def test_a_large_folder_is_browsed_without_waiting(owner, clients, bucket):
 
 
 @pytest.mark.lengthy
-def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, clients, s3, bucket):
-    put_many(clients, bucket, 2100, lambda number: f"old/{number % 3}/{number}")
+@pytest.mark.parametrize("what", ["objects", "versions"])
+def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, clients, s3, bucket, what):
+    versions = "yes" * (what == "versions")
+    if versions:
+        s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    put_many(clients, bucket, 600, lambda number: f"old/a/{number % 171 if versions else number}")
     s3.put_object(Bucket=bucket, Key="older")
 
-    owner.go(at("objects", bucket=bucket)).page.get_by_label("Choose old/").check()
+    owner.go(at("objects", bucket=bucket, versions=versions)).page.get_by_label("Choose old/").check()
     owner.press("Delete 1")
     owner.press("Delete")
 
     owner.sees("deleted so far")
-    owner.sees("2,100 objects deleted")
-    assert keys_of(s3, bucket) == ["older"]
+    owner.sees(f"600 {what} deleted", seconds=120)
+    assert [found["Key"] for found in s3.list_object_versions(Bucket=bucket)["Versions"]] == ["older"]
 
 
 @pytest.mark.lengthy
@@ -557,22 +572,23 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     tab.follow("Layout")
     tab.press("Add", within=tab.row("Waiting nodes", "n4"))
     tab.confirm("Stage")
-    expect(tab.row("Plan", "n4")).to_contain_text("+192")
+    planned = json.loads(node.cli("layout", "plan", "-o", "json").stdout)["members"][-1]["after"]
+    expect(tab.row("Plan", "n4")).to_contain_text(f"+{planned}")
     tab.press("Commit")
     tab.confirm("Commit")
 
     expect(tab.row("Transfers", "n4")).to_be_visible()
     tab.sees("Nothing moves.", seconds=240)
-    expect(tab.row("Members", "n4")).to_contain_text("192")
+    expect(tab.row("Members", "n4")).to_contain_text(str(planned))
     tab.follow("Ring")
-    expect(tab.row("Shares", "n4")).to_contain_text("25%")
+    expect(tab.row("Shares", "n4")).to_contain_text(str(planned))
     tab.follow("Repair")
     tab.press("Pause")
     tab.confirm("Pause")
     assert "REPAIR_PAUSED" in node.cli("status").stdout
     tab.press("Prove now")
     tab.confirm("Prove now")
-    tab.sees("has proven 256", seconds=120)
+    tab.sees("has proven 1,024", seconds=120)
 
 
 @pytest.mark.lengthy

@@ -32,13 +32,18 @@ export function crumbs(bucket, prefix, more = {}) {
     h('a', { href: to('objects', { bucket, ...more }) }, bucket), folders.map(link));
 }
 
+/** One line about the bucket. */
+export function summary(bucket) {
+  const { level, n, holds } = bucket;
+  const parts = [level, counted(n, 'copy', 'copies'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`];
+  return h('p.note.badges.summary', null, parts.filter(Boolean).join(' · '), traits(bucket));
+}
+
 /** The bucket's name, what it holds, and the way to its other page. */
 export function bucketHeading(bucket, shown, ...controls) {
   const tab = (page, label) => h('a', { href: to(page, { bucket: bucket.name }), 'aria-current': page === shown && 'page' }, label);
-  const summary = [bucket.level, counted(bucket.n, 'copy', 'copies'), bucket.holds && `${counted(bucket.holds.objects, 'object')}, ${bytes(bucket.holds.bytes)}`];
   return [
-    h('div.heading', null, h('div', null, h('h1', { tabindex: -1 }, bucket.name),
-      h('p.note.badges', null, summary.filter(Boolean).join(' · '), traits(bucket))), actions(controls)),
+    h('div.heading', null, h('div', null, h('h1', { tabindex: -1 }, bucket.name), summary(bucket)), actions(controls)),
     h('nav.tabs', { 'aria-label': 'Bucket' }, tab('objects', 'Objects'), tab('settings', 'Settings')),
   ];
 }

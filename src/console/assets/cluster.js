@@ -3,6 +3,8 @@
 import { admin } from './api.js';
 
 const EVERY_MS = 1000;
+/** For a status the node asks all others, so large clusters are asked less often. */
+const MS_PER_NODE = 20;
 const PATIENCE_MS = 4000;
 
 export const HEALTH = {
@@ -26,7 +28,8 @@ export async function watchCluster(signal) {
       }
       changes.dispatchEvent(new Event('status'));
     }
-    await new Promise((resolve) => setTimeout(resolve, EVERY_MS));
+    const pause = Math.max(EVERY_MS, MS_PER_NODE * (latest.status?.nodes.length ?? 0));
+    await new Promise((resolve) => setTimeout(resolve, pause));
   }
   latest = {};
 }

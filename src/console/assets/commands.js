@@ -6,6 +6,10 @@ const KEPT = 'quorate.endpoint';
 
 /** `text` as one word of a shell, whatever it holds. */
 function word(text) {
+  // A terminal acts on control characters that are pasted, whatever quotes are around them.
+  if (/[\x00-\x1f\x7f]/.test(text)) {
+    return `$'${text.replace(/[\x00-\x1f\x7f'\\]/g, (it) => `\\x${it.charCodeAt(0).toString(16).padStart(2, '0')}`)}'`;
+  }
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 

@@ -40,7 +40,7 @@ function extents(kept) {
   if (!kept.extents_count) return note('Its bytes lie beside its head.');
   const share = ({ node, has }) => badge(`${node}: ${has}`, ['nothing', 'unknown'].includes(has) ? 'warn' : null);
   return [table('Extents', [
-    { title: 'Extent', kind: 'number', cell: (it) => bytes(it.bytes) },
+    { title: 'Extent', cell: (it) => bytes(it.bytes) },
     { title: 'Who has what', cell: (it) => h('span.badges', null, it.owners.map(share)) },
   ], kept.extents), kept.extents.length < kept.extents_count && note(`The first ${kept.extents.length} of ${counted(kept.extents_count, 'extent')}.`)];
 }

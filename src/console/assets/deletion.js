@@ -1,4 +1,4 @@
-// Deleting objects, versions and whole folders, a thousand at a time.
+// Deleting objects, versions and whole folders, a page at a time.
 
 import { s3Url, sh } from './commands.js';
 import { ask } from './dialog.js';
@@ -7,7 +7,8 @@ import { count, counted } from './format.js';
 import { call, list, request } from './s3.js';
 import { bar, toast } from './widgets.js';
 
-const BATCH = 1000;
+/** S3 takes a thousand at once, but then the progress would stand still for long. */
+const BATCH = 250;
 const NAMED_MAX = 5;
 /** Characters that XML cannot hold: keys with them are deleted one by one. */
 const NO_XML = /[^\t\n\r\x20-\ufffd]/;

@@ -102,7 +102,8 @@ function later(coming) {
 }
 
 export async function show(page) {
-  const { bucket: name, key = '', version } = page.parameters;
+  const { bucket: name, key, version } = page.parameters;
+  if (!key) throw new Error('the address names no key');
   const object = { bucket: name, key, version };
   const target = (query) => ({ bucket: name, key, query: { ...query, versionId: version } });
   const [bucket, head] = await Promise.all([loadBucket(name), request('HEAD', target()).catch((error) => ({ error }))]);

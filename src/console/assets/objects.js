@@ -1,11 +1,11 @@
 // The objects of a folder, a page at a time: so a folder of any size takes the same time and memory.
 
-import { bucketHeading, crumbs, loadBucket, may } from './bucket.js';
+import { bucketHeading, crumbs, loadBucket, may, summary } from './bucket.js';
 import { s3Url, sh } from './commands.js';
 import { askToDelete } from './deletion.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
-import { NONE, bytes, count, moment } from './format.js';
+import { bytes, count, moment } from './format.js';
 import { to } from './routes.js';
 import { call, decoded, list, request } from './s3.js';
 import { droppedFiles, enqueue, isUploading, uploadEvents } from './uploads.js';
@@ -71,9 +71,9 @@ class Listing {
     return table('Objects', [
       may(this.bucket, 'write') && { title: box('Choose all on this page', this.rows), kind: 'choice', cell: (row) => box(`Choose ${row.key}`, [row]) },
       { title: 'Name', kind: 'long', cell: (row) => this.link(row) },
-      { title: 'Size', kind: 'number', cell: (row) => bytes(row.size) },
-      { title: 'Class', kind: 'wide-only', cell: (row) => row.class ?? NONE },
-      { title: 'Modified', kind: 'number wide-only', cell: (row) => (row.modified ? moment(row.modified) : NONE) },
+      { title: 'Size', kind: 'number', cell: (row) => row.size != null && bytes(row.size) },
+      { title: 'Class', kind: 'wide-only', cell: (row) => row.class },
+      { title: 'Modified', kind: 'number wide-only', cell: (row) => row.modified && moment(row.modified) },
     ].filter(Boolean), this.rows);
   }
 
@@ -173,7 +173,7 @@ export async function show(page) {
   listing.onchange = () => {
     listing.load();
     showUnfinished();
-    loadBucket(bucket.name).then((now) => head[0].firstChild.lastChild.replaceWith(bucketHeading(now)[0].firstChild.lastChild), () => {});
+    loadBucket(bucket.name).then((now) => page.root.querySelector('.summary').replaceWith(summary(now)), () => {});
   };
   // What somebody is choosing from does not change under their hands.
   uploadEvents.addEventListener('stored', () => listing.chosen.size || listing.onchange(), { signal: page.signal });

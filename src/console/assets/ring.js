@@ -55,7 +55,7 @@ function legend({ nodes }) {
 /** The form for a key. It tells `found` of the key's partition. */
 function finder(buckets, { bucket, key }, found) {
   if (!buckets.length) return note('There is no bucket yet, so no key has a place.');
-  const result = h('div', { 'aria-live': 'polite' });
+  const result = h('div.stack.tight', { 'aria-live': 'polite' });
   const form = h('form.row', { onsubmit: (event) => event.preventDefault() },
     field({ label: 'Bucket', name: 'bucket', options: buckets.map((it) => it.name), value: bucket }),
     field({ label: 'Key', name: 'key', value: key, placeholder: 'photos/cat.jpg' }));

@@ -92,7 +92,10 @@ export function enqueue(wanted) {
 
 /** The tray. Uploads that the end of a session broke off stay in it for who signs in as the same again. */
 export function tray() {
-  if (whose !== session.name) uploads = [];
+  if (whose !== session.name) {
+    cancel(inState('queued', 'sending'));
+    uploads = [];
+  }
   whose = session.name;
   advance();
   return element;

@@ -32,7 +32,8 @@ export function facts(pairs) {
 export function table(label, columns, rows) {
   const title = (it) => (it.title ? it.title : h('span.unseen', null, 'Actions'));
   const head = h('tr', null, columns.map((it) => h('th', { scope: 'col', class: it.kind }, title(it))));
-  const body = rows.map((row) => h('tr', null, columns.map((it) => h('td', { class: it.kind }, it.cell(row)))));
+  const cell = (it, row) => h('td', { class: it.kind, 'data-title': typeof it.title === 'string' && it.title }, it.cell(row));
+  const body = rows.map((row) => h('tr', null, columns.map((it) => cell(it, row))));
   return h('div.scroll', { tabindex: 0, role: 'group', 'aria-label': label },
     h('table', { 'aria-label': label }, h('thead', null, head), h('tbody', null, body)));
 }
@@ -60,7 +61,7 @@ export function command(line) {
 }
 
 /** What to do next: a command, or advice. */
-export const advice = (next) => next && (next.startsWith('quorate ') ? command(next) : h('p', null, sentence(next)));
+export const advice = (next) => next && (next.startsWith('quorate ') ? command(next) : h('p.advice', null, sentence(next)));
 
 export function problem(error) {
   return h('div.notice.bad', { role: 'alert' }, h('p', null, sentence(error.message || error.code)), advice(error.next));
