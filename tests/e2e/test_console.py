@@ -87,10 +87,16 @@ def keys_of(s3, bucket):
     return [found["Key"] for page in pages for found in page.get("Contents", [])]
 
 
-def put_many(clients, bucket, count, name):
+def put_many(cluster, bucket, count, name):
+    """Without signatures: making them would take Python longer than the nodes take for the objects."""
+    cluster.nodes[0].s3().put_bucket_acl(Bucket=bucket, ACL="public-read-write")
+
     def put(first):
+        connection = http.client.HTTPConnection("127.0.0.1", cluster.nodes[first % 3].s3_port, timeout=60)
         for number in range(first, count, 12):
-            clients[first % len(clients)].put_object(Bucket=bucket, Key=name(number), Body=b"")
+            connection.request("PUT", f"/{bucket}/{name(number)}", b"")
+            answer = connection.getresponse()
+            assert (answer.read(), answer.status) == (b"", 200)
 
     with ThreadPoolExecutor(12) as pool:
         list(pool.map(put, range(12)))
@@ -461,8 +467,10 @@ def test_the_first_page_comes_within_200_ms(new_tab, cluster):
         tab = new_tab(cluster.nodes[0].admin_url)
         tab.page.goto(tab.url)
         tab.sees("Admin token")
-        return tab.page.evaluate("""new Promise((told) => new PerformanceObserver((seen) => seen.getEntriesByName('first-contentful-paint')
+        painted = tab.page.evaluate("""new Promise((told) => new PerformanceObserver((seen) => seen.getEntriesByName('first-contentful-paint')
             .forEach((paint) => told(paint.startTime))).observe({type: 'paint', buffered: true}))""")
+        tab.page.close()
+        return painted
 
     times = sorted(round(first_page()) for _ in range(7))
 
@@ -524,8 +532,8 @@ def test_an_upload_goes_on_after_a_broken_connection_and_a_closed_page(new_tab, 
 
 
 @pytest.mark.lengthy
-def test_a_large_folder_is_browsed_without_waiting(owner, clients, bucket):
-    put_many(clients, bucket, KEYS, lambda number: f"many/{number:07}")
+def test_a_large_folder_is_browsed_without_waiting(owner, cluster, bucket):
+    put_many(cluster, bucket, KEYS, lambda number: f"many/{number:07}")
     times = []
 
     def shows(act, name):
@@ -546,11 +554,11 @@ def test_a_large_folder_is_browsed_without_waiting(owner, clients, bucket):
 
 @pytest.mark.lengthy
 @pytest.mark.parametrize("what", ["objects", "versions"])
-def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, clients, s3, bucket, what):
+def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, cluster, s3, bucket, what):
     versions = "yes" * (what == "versions")
     if versions:
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    put_many(clients, bucket, 600, lambda number: f"old/a/{number % 171 if versions else number}")
+    put_many(cluster, bucket, 600, lambda number: f"old/a/{number % 171 if versions else number}")
     s3.put_object(Bucket=bucket, Key="older")
 
     owner.go(at("objects", bucket=bucket, versions=versions)).page.get_by_label("Choose old/").check()

@@ -78,7 +78,8 @@ function planCard({ layout, plan }, does) {
     { title: 'Afterwards', cell: (it) => share(it.after, `${it.name} afterwards`) },
     { title: 'Change', kind: 'number', cell: difference },
   ], plan.members),
-  note(`${count(plan.moved)} copies of partitions move${plan.bytes == null ? '' : `, about ${bytes(plan.bytes)}`}; the fewest that could are ${count(plan.minimum)}.`),
+  note(`${count(plan.moved)} copies of partitions move${plan.bytes == null ? '' : `, about ${bytes(plan.bytes)}`}; the fewest that could are ${count(plan.minimum)}.`,
+    plan.least_seconds > 0 && ` That takes at least ${span(plan.least_seconds)}.`),
   notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad'));
 }
 
