@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn every_section_has_keys() {
-        assert_eq!(sections().len(), 13);
+        assert_eq!(sections().len(), 14);
         for section in sections() {
             assert!(!keys_of(section).unwrap().is_empty(), "{section}");
         }
