@@ -465,10 +465,12 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
 def test_the_first_page_comes_within_200_ms(new_tab, cluster):
     def first_page():
         tab = new_tab(cluster.nodes[0].admin_url)
+        # Chromium is still starting the processes of the new tab, which is none of the page's time.
+        time.sleep(1.5)
         tab.page.goto(tab.url)
-        tab.sees("Admin token")
         painted = tab.page.evaluate("""new Promise((told) => new PerformanceObserver((seen) => seen.getEntriesByName('first-contentful-paint')
             .forEach((paint) => told(paint.startTime))).observe({type: 'paint', buffered: true}))""")
+        tab.sees("Admin token")
         tab.page.close()
         return painted
 
