@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 const DOCUMENT: &str = include_str!("../../docs/openapi-admin.json");
-/// A router does not tell its routes, so they are read from its source.
-const ROUTER: &str = include_str!("router.rs");
+/// A router does not tell its routes, so they are read from the files that have some.
+const ROUTER: &str = concat!(include_str!("router.rs"), include_str!("disks.rs"));
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
@@ -21,7 +21,7 @@ fn the_document_and_the_router_have_the_same_routes() {
     let mut routed = BTreeSet::new();
     for route in ROUTER.split(".route(").skip(1) {
         let (path, rest) = route.trim_start().trim_start_matches('"').split_once('"').unwrap();
-        let handlers = rest.split(';').next().unwrap();
+        let handlers = rest.lines().next().unwrap();
         let is_routed = |method: &&&str| {
             [' ', '.'].iter().any(|before| handlers.contains(&format!("{before}{method}(")))
         };
