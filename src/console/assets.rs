@@ -36,6 +36,7 @@ const ASSETS: &[Asset] = assets![
     "commands.js",
     "console.css",
     "copies.js",
+    "crc32.js",
     "credentials.js",
     "deletion.js",
     "dialog.js",

@@ -72,7 +72,10 @@ pub(super) async fn make(
     let mut target = "/".to_owned();
     let (start, host, life) = match &request.share {
         Some(share) => {
-            target.push_str(&percent::encode_path(&object));
+            match object.split('/').any(|segment| matches!(segment, "." | "..")) {
+                true => percent::encode_component(&mut target, &object),
+                false => target.push_str(&percent::encode_path(&object)),
+            }
             let endpoint = share.endpoint.trim_end_matches('/');
             (endpoint, share.host()?, Duration::from_secs(share.seconds))
         }

@@ -276,7 +276,7 @@ def test_markup_in_names_is_text_everywhere(operator, cluster, s3, bucket, tmp_p
     is_text(tab.page.locator(".command").filter(has_text="quorate locate"))
 
 
-def test_odd_keys_are_listed_saved_and_deleted(owner, s3, bucket):
+def test_odd_keys_are_listed_saved_and_deleted(owner, cluster, s3, bucket):
     keys = ["..", "a+b c%41?#&=", "ü\x01", "it's\r\n", "x/../y", "/rooted"]
     for key in keys:
         s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
@@ -287,6 +287,10 @@ def test_odd_keys_are_listed_saved_and_deleted(owner, s3, bucket):
         with owner.page.expect_download() as saved:
             owner.press("Download")
         assert saved.value.path().read_bytes() == key.encode()
+        wanted = {"bucket": bucket, "key": key, "share": {"endpoint": cluster.nodes[0].endpoint, "seconds": 60}}
+        link = ask(cluster.nodes[0], "/console/api/links", owner.session, "POST", json=wanted)
+        # As browsers do, this client resolves dots in a path.
+        assert web.request("GET", json.loads(link.data)["url"]).data == key.encode()
     owner.go(at("objects", bucket=bucket)).sees("a+b c%41?#&=")
     owner.page.get_by_label("Choose all on this page").check()
     owner.press("Delete 6")
@@ -312,12 +316,51 @@ def test_dropped_folders_are_uploaded_and_replace_nothing_unasked(owner, s3, buc
         assert s3.get_object(Bucket=bucket, Key=f"tree/{name}")["Body"].read() == body, name
 
 
+def test_a_writer_that_cannot_read_replaces_nothing_unasked(new_tab, cluster, s3, bucket, tmp_path):
+    node, writer = cluster.nodes[0], cluster.create_key("writer-of-console")
+    node.cli("key", "grant", writer[0], bucket, "--read", "--write")
+    (tmp_path / "k").write_bytes(b"new")
+    s3.put_object(Bucket=bucket, Key="k", Body=b"was here")
+    tab = new_tab(node.admin_url).as_owner(writer).go(at("objects", bucket=bucket))
+    tab.page.route("**/s3/*%2Fk", lambda it: it.fulfill(status=403) if it.request.method == "HEAD" else it.continue_())
+
+    tab.upload(tmp_path / "k")
+
+    tab.sees("There is an object of this name already")
+    assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"was here"
+
+
+def test_an_upload_that_goes_on_sends_again_what_has_changed(owner, s3, bucket, tmp_path):
+    path, body = tmp_path / "disk\x01", bytearray(data("disk", 17 * MIB))
+
+    def upload():
+        path.write_bytes(body)
+        os.utime(path, (0, 1_700_000_000))
+        owner.go(at("objects", bucket=bucket)).upload(path)
+
+    completions = re.compile(r"\?uploadId=")
+    owner.page.route(completions, lambda it: it.fulfill(status=400))
+    upload()
+    owner.sees("Failed:")
+    owner.page.unroute(completions)
+    owner.page.goto("about:blank")
+    body[5] ^= 1
+    parts = []
+    owner.page.on("request", lambda it: parts.extend(re.findall(r"partNumber=(\d+)", it.url)))
+
+    upload()
+
+    owner.sees("1 of 1 file uploaded")
+    assert s3.get_object(Bucket=bucket, Key=path.name)["Body"].read() == body
+    assert parts == ["1"]
+
+
 def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.go(at("settings", bucket=bucket, setting="versions")).choose("Versioning", "Enabled")
     owner.press("Save")
     owner.sees("Versions: saved")
     for body in (b"old", b"newer"):
-        s3.put_object(Bucket=bucket, Key="a b", Body=body)
+        s3.put_object(Bucket=bucket, Key="a b", Body=body, ServerSideEncryption="aws:kms")
     s3.delete_object(Bucket=bucket, Key="a b")
 
     owner.follow("Objects")
@@ -330,7 +373,8 @@ def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.press("Restore", within=owner.row("Versions", "3 B"))
     owner.confirm("Restore")
 
-    assert s3.get_object(Bucket=bucket, Key="a b")["Body"].read() == b"old"
+    until(lambda: s3.get_object(Bucket=bucket, Key="a b")["Body"].read() == b"old", 10, lambda: "it is not restored")
+    assert s3.head_object(Bucket=bucket, Key="a b")["ServerSideEncryption"] == "aws:kms"
     owner.go(at("settings", bucket=bucket)).press("Delete all objects")
     owner.type(f"Type {bucket} to go on", bucket)
     owner.confirm("Delete")
@@ -385,6 +429,13 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     assert lock["Rule"] == {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}
     told = json.loads(cluster.nodes[0].cli("bucket", "info", bucket, "-o", "json").stdout)
     assert (told["public"], told["class"], told["quota"]["bytes"]) == (True, "STANDARD_IA", 1536 * MIB)
+
+    tab.follow("Encryption")
+    tab.choose("Method", "")
+    tab.press("Save")
+    tab.confirm("Remove")
+    with refused("ServerSideEncryptionConfigurationNotFoundError", status=404):
+        s3.get_bucket_encryption(Bucket=bucket)
 
     tab.follow("CORS")
     expect(tab.page.get_by_label("Origins")).to_have_value("https://a.org, https://b.org")

@@ -71,4 +71,5 @@ export async function signOut() {
   // If the node does not hear of it, the session ends there once it is idle.
   await own('DELETE', 'session').catch(() => {});
   sessionStorage.removeItem(KEPT);
+  sessionEvents.dispatchEvent(new Event('ended'));
 }

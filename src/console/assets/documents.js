@@ -115,6 +115,7 @@ const DEFAULT = 'Rules.0.ApplyServerSideEncryptionByDefault';
 const encryption = {
   title: 'Encryption', about: 'How new objects are encrypted if their writers do not say. Those that are there stay as they are.',
   ...ofS3({ resource: 'encryption', root: 'ServerSideEncryptionConfiguration', put: 'put-bucket-encryption', flag: '--server-side-encryption-configuration', remove: 'delete-bucket-encryption' }),
+  isEmpty: (content) => !content.Rules?.[0]?.ApplyServerSideEncryptionByDefault?.SSEAlgorithm,
   fields: () => [
     { label: 'Method', path: `${DEFAULT}.SSEAlgorithm`, options: orNone([{ value: 'AES256', label: 'AES256: the cluster’s key' }, { value: 'aws:kms', label: 'aws:kms: a key by name' }]) },
     { label: 'Name of the key', path: `${DEFAULT}.KMSMasterKeyID`, placeholder: 'for aws:kms' }],

@@ -102,7 +102,7 @@ class Editor {
     const { bucket, setting, content } = this;
     // S3 takes no document without rules: having none is having no document.
     const isEmpty = setting.each ? !content[setting.each.list] || content[setting.each.list].length === 0 : !Object.keys(content).length;
-    if (isEmpty && setting.remove) return this.remove();
+    if ((isEmpty || setting.isEmpty?.(content)) && setting.remove) return this.remove();
     const run = () => setting.save(bucket, content);
     this.save.disabled = true;
     try {

@@ -37,12 +37,22 @@ async function share({ bucket, key, version }) {
   if (made) tell('The link', pasteable(made.result.url), note(`It expires at ${moment(made.result.until)}.`));
 }
 
-function restore(bucket, { key, version, class: kept }) {
-  const source = `${bucket}/${encodeURIComponent(key)}?versionId=${version}`;
+/** A copy is encrypted as its request says, not as its source is: these headers say it, and these flags. */
+const ENCRYPTION = [['x-amz-server-side-encryption', '--server-side-encryption'], ['x-amz-server-side-encryption-aws-kms-key-id', '--ssekms-key-id']];
+
+async function restore(bucket, { key, version, class: kept }) {
+  const head = await request('HEAD', { bucket, key, query: { versionId: version } }).catch((error) => toast(error.message, 'bad'));
+  if (!(head instanceof Response)) return undefined;
+  const encrypted = ENCRYPTION.map(([name, flag]) => ({ name, flag, value: head.headers.get(name) })).filter((it) => it.value);
+  const headers = {
+    'x-amz-copy-source': `${bucket}/${encodeURIComponent(key)}?versionId=${version}`, 'x-amz-storage-class': kept,
+    ...Object.fromEntries(encrypted.map((it) => [it.name, it.value])),
+  };
+  const flags = ['--storage-class', kept, ...encrypted.flatMap((it) => [it.flag, it.value])];
   return ask({
     title: 'Restore this version', text: 'A copy of it becomes the current version.', action: 'Restore',
-    line: () => sh`aws s3api copy-object --bucket ${bucket} --key ${key} --copy-source ${`${bucket}/${key}?versionId=${version}`} --storage-class ${kept}`,
-    run: () => call('PUT', { bucket, key, headers: { 'x-amz-copy-source': source, 'x-amz-storage-class': kept } }),
+    line: () => sh`aws s3api copy-object --bucket ${bucket} --key ${key} --copy-source ${`${bucket}/${key}?versionId=${version}`} ${flags}`,
+    run: () => call('PUT', { bucket, key, headers }),
   });
 }
 

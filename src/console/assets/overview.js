@@ -54,8 +54,10 @@ function use(node) {
   return h('span.meter', null, bar(node.used, node.capacity, `Use of ${node.name}`), `${bytes(node.used)} of ${bytes(node.capacity)}`);
 }
 
-function nodeTable(nodes, hints) {
-  const waiting = (node) => sum(hints.filter((it) => it.kept_for === node.name), (it) => it.rows);
+function nodeTable(nodes, report) {
+  const known = (node) => count(sum(report.hints.filter((it) => it.kept_for === node.name), (it) => it.rows));
+  // No node keeps hints for itself, and a silent one may keep some for all others.
+  const waiting = (node) => (!report ? NONE : `${report.unheard.some((name) => name !== node.name) ? '≥ ' : ''}${known(node)}`);
   const offset = ({ clock_offset_ms: ms }) => (ms == null ? NONE : `${ms > 0 ? '+' : ''}${ms} ms`);
   return card('Nodes', { line: 'quorate status' }, table('Nodes', [
     { title: 'Node', kind: 'name', cell: (node) => h('a', { href: to('ring', { node: node.node_id }) }, node.name) },
@@ -64,7 +66,7 @@ function nodeTable(nodes, hints) {
     { title: 'Use', cell: use },
     { title: 'Disk free', kind: 'number', cell: (node) => bytes(node.free) },
     { title: 'Owns', kind: 'number', cell: (node) => percent(node.owns) },
-    { title: 'Hints', kind: 'number', cell: (node) => count(waiting(node)) },
+    { title: 'Hints', kind: 'number', cell: waiting },
     { title: 'Clock', kind: 'number', cell: offset },
     { title: 'Up for', kind: 'number', cell: (node) => (node.liveness === 'up' ? span(node.uptime_seconds) : NONE) },
     { title: 'Address', cell: (node) => node.address },
@@ -74,7 +76,7 @@ function nodeTable(nodes, hints) {
 
 export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
-  let hints = [];
+  let hints = null;
   const draw = ({ status, error }) => {
     // What was healthy when the node last answered is not called so now.
     update(top, error ? problem(error) : health(status), status && figures(status));
@@ -85,6 +87,6 @@ export async function show(page) {
   draw({ status: await lastStatus() });
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.
-  page.every(5000, () => admin('GET', 'hints').then((report) => { ({ hints } = report); }, () => {}));
+  page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
   await page.every(5000, () => admin('GET', 'traffic').then(plots.draw, () => {}));
 }

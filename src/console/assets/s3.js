@@ -1,6 +1,7 @@
 // Requests to S3. The node signs them for the session.
 
 import { Failure, own, refusal, send } from './api.js';
+import { crc32 } from './crc32.js';
 import { h } from './dom.js';
 import { parse, write } from './xml.js';
 
@@ -24,20 +25,13 @@ export async function request(method, { headers, body, signal, ...target }) {
   return answer;
 }
 
-function crc32(data) {
-  let sum = ~0;
-  for (const byte of data) {
-    sum ^= byte;
-    for (let bit = 0; bit < 8; bit += 1) sum = (sum >>> 1) ^ (0xedb88320 & -(sum & 1));
-  }
-  return btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (~sum >>> shift) & 0xff)));
-}
+const inBase64 = (sum) => btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (sum >>> shift) & 0xff)));
 
 /** Sends the document `content` under `root`, if there is one, and returns that of the answer. */
 export async function call(method, { root, content, ...options }) {
   const body = root && new TextEncoder().encode(write(root, content));
   // S3 demands a checksum of this one; with others it could be taken for the object's.
-  const headers = { ...options.headers, ...(root === 'Delete' && { 'x-amz-checksum-crc32': crc32(body) }) };
+  const headers = { ...options.headers, ...(root === 'Delete' && { 'x-amz-checksum-crc32': inBase64(crc32(body)) }) };
   const text = await (await request(method, { ...options, headers, body })).text();
   if (!text.trim()) return {};
   const answer = parse(text.trim());

@@ -1,9 +1,10 @@
 // One file on its way into a bucket. A large one goes in parts, and each part is sent again until it has arrived.
 //
-// The browser remembers the id of an upload under the file's place, size and date. So the same file goes on with the
-// parts that are missing, also after the tab was closed.
+// The browser remembers the id of an upload under the file's place, size and date, and a checksum of each part that has
+// arrived. So the same file goes on with the parts that are missing or differ, also after the tab was closed.
 
 import { authorization, silence } from './api.js';
+import { crc32Of } from './crc32.js';
 import { address, call, failure, request } from './s3.js';
 
 const PART_BYTES = 16 * 2 ** 20;
@@ -29,7 +30,7 @@ async function inTurn(work) {
 }
 
 /** Puts `body` and resolves to its ETag. `fetch` would not tell how much of it is gone. */
-function put(target, body, signal, onprogress) {
+function put({ headers = {}, ...target }, body, signal, onprogress) {
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
     const sending = new XMLHttpRequest();
@@ -49,11 +50,12 @@ function put(target, body, signal, onprogress) {
     signal.addEventListener('abort', abort);
     sending.open('PUT', address(target));
     sending.setRequestHeader('authorization', authorization());
+    Object.entries(headers).forEach((header) => sending.setRequestHeader(...header));
     sending.send(body);
   });
 }
 
-const mayPass = (error) => error.status === 0 || [500, 502, 503, 504].includes(error.status) || error.code === 'RequestTimeout';
+const mayPass = ({ status, code }) => code === 'RequestTimeout' || (code !== 'Unreadable' && [0, 500, 502, 503, 504].includes(status));
 
 export class Upload {
   /** `queued`, `sending`, `exists`, `failed`, `done` or `cancelled`. */
@@ -67,6 +69,7 @@ export class Upload {
   constructor({ bucket, key, file }) {
     Object.assign(this, { bucket, key, file, target: { bucket: bucket.name, key }, mayReplace: bucket.versioning === 'Enabled' });
     this.keptAs = `quorate.upload ${JSON.stringify([bucket.name, key, file.size, file.lastModified])}`;
+    this.partsKeptAs = `${this.keptAs} parts`;
   }
 
   get sent() {
@@ -80,13 +83,22 @@ export class Upload {
     try {
       if (!this.mayReplace && await this.#exists()) this.state = 'exists';
       else {
-        await (this.file.size > PART_BYTES ? this.#sendInParts() : this.#send(0, this.file));
+        await (this.file.size > PART_BYTES ? this.#sendInParts() : this.#send(0, this.file, { headers: this.#condition }));
         this.state = 'done';
       }
     } catch (error) {
       this.#stop.abort();
-      if (this.state === 'sending') Object.assign(this, { state: 'failed', trouble: error });
+      if (this.state === 'sending') Object.assign(this, error.status === 412 ? { state: 'exists' } : { state: 'failed', trouble: error });
     }
+  }
+
+  /** Keeps an object that came since it was looked for, or that this credential cannot see, where the level can. */
+  get #condition() {
+    return !this.mayReplace && this.bucket.level === 'strong' ? { 'if-none-match': '*' } : {};
+  }
+
+  #forget() {
+    [this.keptAs, this.partsKeptAs].forEach((name) => localStorage.removeItem(name));
   }
 
   /** Stops it, and has its parts deleted. If that fails, the folder lists it as unfinished. */
@@ -94,7 +106,7 @@ export class Upload {
     this.state = 'cancelled';
     this.#stop.abort();
     const uploadId = localStorage.getItem(this.keptAs);
-    localStorage.removeItem(this.keptAs);
+    this.#forget();
     if (uploadId) request('DELETE', { ...this.target, query: { uploadId } }).catch(() => {});
   }
 
@@ -124,8 +136,8 @@ export class Upload {
     return this.#persist(() => request('HEAD', this.target).then(() => true, isSealed));
   }
 
-  #send(part, body, query) {
-    return this.#persist(() => inTurn(() => put({ ...this.target, query }, body, this.#stop.signal, (bytes) => this.#gone.set(part, bytes))));
+  #send(part, body, how) {
+    return this.#persist(() => inTurn(() => put({ ...this.target, ...how }, body, this.#stop.signal, (bytes) => this.#gone.set(part, bytes))));
   }
 
   /** The parts that an earlier try has stored, by number; null if that upload is no more. */
@@ -155,17 +167,25 @@ export class Upload {
       stored = new Map();
     }
     const size = Math.max(PART_BYTES, Math.ceil(file.size / PARTS_MAX));
-    const parts = Array.from({ length: Math.ceil(file.size / size) }, (_, at) => ({ PartNumber: at + 1, ETag: stored.get(at + 1)?.ETag }));
-    this.#gone = new Map([...stored].map(([number, part]) => [number, part.Size]));
-    const missing = parts.filter((part) => !part.ETag);
+    const parts = Array.from({ length: Math.ceil(file.size / size) }, (_, at) => ({ PartNumber: at + 1 }));
+    const [left, arrived] = [[...parts], JSON.parse(localStorage.getItem(this.partsKeptAs) ?? '{}')];
+    this.#gone = new Map();
     const sender = async () => {
-      for (let part = missing.shift(); part; part = missing.shift()) {
+      for (let part = left.shift(); part; part = left.shift()) {
         const { PartNumber: partNumber } = part;
-        part.ETag = await this.#send(partNumber, file.slice((partNumber - 1) * size, partNumber * size), { partNumber, uploadId });
+        const body = file.slice((partNumber - 1) * size, partNumber * size);
+        const [sum, known] = [await crc32Of(body), arrived[partNumber]];
+        const isThere = known?.sum === sum && known.etag === stored.get(partNumber)?.ETag;
+        part.ETag = isThere ? known.etag : await this.#send(partNumber, body, { query: { partNumber, uploadId } });
+        this.#stop.signal.throwIfAborted();
+        this.#gone.set(partNumber, body.size);
+        arrived[partNumber] = { sum, etag: part.ETag };
+        localStorage.setItem(this.partsKeptAs, JSON.stringify(arrived));
       }
     };
     await Promise.all(Array.from({ length: BODIES_MAX }, sender));
-    await this.#persist(() => call('POST', { ...target, query: { uploadId }, root: 'CompleteMultipartUpload', content: { Parts: parts } }));
-    localStorage.removeItem(this.keptAs);
+    const completion = { query: { uploadId }, headers: this.#condition, root: 'CompleteMultipartUpload', content: { Parts: parts } };
+    await this.#persist(() => call('POST', { ...target, ...completion }));
+    this.#forget();
   }
 }

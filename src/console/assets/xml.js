@@ -46,7 +46,9 @@ function read(element) {
 }
 
 /** The name of a document's root, and its content; null if `text` is no XML. */
-export function parse(text) {
+export function parse(told) {
+  // S3 repeats keys with characters that XML cannot hold. Nothing here relies on those: lists encode their keys.
+  const text = told.replaceAll(/&#x(?:[0-8bcef]|1[0-9a-f]|fff[ef]);|[\ufffe\uffff]/gi, '\ufffd');
   const parsed = new DOMParser().parseFromString(policy ? policy.createHTML(text) : text, 'application/xml');
   return parsed.querySelector('parsererror') ? null : { root: parsed.documentElement.localName, content: read(parsed.documentElement) };
 }
