@@ -107,6 +107,36 @@ def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
     must_be_whole(nodes[0].s3(), {f"with {pair} away": 3 * MIB for pair in [(1, 2), (0, 5), (3, 4)]})
 
 
+def test_fourteen_nodes_bear_the_loss_of_four(new_cluster):
+    cluster = new_cluster(14)
+    nodes, sizes = cluster.nodes, {"even": 10 * MIB, "odd": 7 * MIB + 12_345}
+    nodes[0].cli("bucket", "create", BUCKET, "--n", "9", "--owner", cluster.key[0])
+    for name, size in sizes.items():
+        put(nodes[0].s3(), name, size)
+    fragments = lambda name: {share["has"] for share in kept(nodes[0], name)[0]["owners"]}  # noqa: E731
+    for name in sizes:
+        assert [extent["code"] for extent in kept(nodes[0], name)] == ["10+4"]
+        until(lambda n=name: fragments(n) == {f"fragment {f}" for f in range(1, 15)}, 60, cluster.tails)
+
+    for lost in nodes[1:5]:
+        lost.kill()
+    must_be_whole(nodes[0].s3(), sizes)
+
+    for lost in nodes[5:7]:
+        lost.kill()
+    with pytest.raises(ClientError) as refused:
+        nodes[0].s3().get_object(Bucket=BUCKET, Key="even")
+    assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
+
+    for lost in nodes[1:7]:
+        lost.start(wait=None)
+    for lost in nodes[1:7]:
+        lost.wait("ready")
+    for lost in nodes[10:]:
+        lost.kill()
+    must_be_whole(nodes[1].s3(), sizes)
+
+
 def test_nodes_that_are_replaced_leave_their_fragments_to_others(six):
     first, second, third = six.nodes[:3]
     third.kill()
