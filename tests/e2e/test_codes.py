@@ -108,7 +108,7 @@ def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
 
 
 def test_fourteen_nodes_bear_the_loss_of_four(new_cluster):
-    cluster = new_cluster(14)
+    cluster = new_cluster(14, more_config=f'[classes.{CLASS}]\ncode = "10+4"')
     nodes, sizes = cluster.nodes, {"even": 10 * MIB, "odd": 7 * MIB + 12_345}
     nodes[0].cli("bucket", "create", BUCKET, "--n", "9", "--owner", cluster.key[0])
     for name, size in sizes.items():
@@ -132,6 +132,8 @@ def test_fourteen_nodes_bear_the_loss_of_four(new_cluster):
         lost.start(wait=None)
     for lost in nodes[1:7]:
         lost.wait("ready")
+    # As between the restarts of an upgrade: a node that was started counts once its peers have vouched for it.
+    until(lambda: nodes[1].cli("status", check=False).returncode == 0, 400, cluster.tails)
     for lost in nodes[10:]:
         lost.kill()
     must_be_whole(nodes[1].s3(), sizes)
