@@ -1,6 +1,7 @@
 //! The twin of a node's clocks: paused monotonic time, and a wall clock that can be wrong.
 #![expect(clippy::disallowed_methods, reason = "this file is a clock: others are sent to it")]
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,10 @@ const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// When the simulated world began: 2026-01-01 00:00:00 UTC.
 const BASE: UnixMillis = UnixMillis(1_767_225_600_000);
 
+std::thread_local! {
+    static LATEST: Cell<Option<WorldTime>> = const { Cell::new(None) };
+}
+
 /// The time that every part of one simulated world shares.
 #[derive(Clone, Copy, Debug)]
 pub struct WorldTime {
@@ -24,7 +29,15 @@ impl WorldTime {
     /// A time that begins now, on the paused clock of the runtime that the caller runs on.
     #[must_use]
     pub fn begin() -> Self {
-        Self { began: tokio::time::Instant::now() }
+        let time = Self { began: tokio::time::Instant::now() };
+        LATEST.set(Some(time));
+        time
+    }
+
+    /// The time of the world that this thread began last: for lines of the log, which belong to no world.
+    #[must_use]
+    pub fn of_this_thread() -> Option<Self> {
+        LATEST.get()
     }
 
     /// How long the world has been running.

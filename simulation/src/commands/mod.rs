@@ -5,12 +5,17 @@ mod mutations;
 mod seeds;
 mod sweep;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
+use quorate_simulation::clock::WorldTime;
 use quorate_simulation::scenario::{self, Scenario};
+use quorate_simulation::tasks::running_node;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::FormatTime;
 
 /// Deterministic simulation of a cluster: the same seed is the same run, everywhere.
 #[derive(Parser)]
@@ -34,11 +39,23 @@ enum Command {
     Mutations(mutations::Arguments),
 }
 
+/// Begins a line of the log as a line of the trace begins: with simulated seconds, and the node.
+struct WhenAndWhere;
+
+impl FormatTime for WhenAndWhere {
+    fn format_time(&self, line: &mut Writer<'_>) -> std::fmt::Result {
+        let when = WorldTime::of_this_thread().map(|time| time.elapsed()).unwrap_or_default();
+        let node = running_node().map(|node| node.short()).unwrap_or_default();
+        write!(line, "{:12.6} {node:8}", when.as_secs_f64())
+    }
+}
+
 /// Does what it was told.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(filter) = arguments.log {
-        let format = tracing_subscriber::fmt().without_time().with_writer(std::io::stderr);
-        format.with_env_filter(filter).init();
+        let format =
+            tracing_subscriber::fmt().with_timer(WhenAndWhere).with_writer(std::io::stderr);
+        format.with_ansi(std::io::stderr().is_terminal()).with_env_filter(filter).init();
     }
     let good = match arguments.command {
         None => seeds::run(&arguments.seeds)?,
