@@ -90,6 +90,9 @@ impl Layout {
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
         let Successor { members, lists, course } = next;
         let members = in_id_order(members)?;
+        if course.deciders.as_ref().is_some_and(|circle| circle.nodes.is_empty()) {
+            return Err(LayoutError::Unsound("nobody would decide the layout after it"));
+        }
         let width = lists.iter().map(Vec::len).max().unwrap_or(0).min(LIST_LENGTH_MAX);
         let place = |node: &NodeId| {
             let index = members.binary_search_by_key(node, |member| member.node).ok();

@@ -372,7 +372,9 @@ impl<'a> Way<'a> {
         if let Some(at) = now.iter().position(|node| !stays(node)) {
             match new.next() {
                 Some(other) => next[at] = other,
-                None => drop(next.remove(at)),
+                None if now.iter().any(stays) => drop(next.remove(at)),
+                // Nobody would be left to decide who comes next.
+                None => return None,
             }
             return Some(next);
         }
@@ -398,6 +400,7 @@ impl<'a> Way<'a> {
                 && self.layout.shift(partition).is_none_or(Shift::is_over)
         };
         let stays = |member: &Member| goal.member(member.node).is_some();
+        let deciders = self.layout.deciders();
         let lost = &self.lost;
         let is_free = |member: &Member| {
             let told = self.around.told.get(&member.node);
@@ -405,7 +408,8 @@ impl<'a> Way<'a> {
         };
         let mut going = self.layout.members().iter().filter(|member| !stays(member));
         if self.layout.partitions().iter().all(is_there)
-            && self.layout.deciders().shift.before.is_empty()
+            && deciders.shift.before.is_empty()
+            && deciders.nodes.iter().all(|node| goal.member(*node).is_some())
             && going.all(is_free)
         {
             self.next.members = goal.members().to_vec();

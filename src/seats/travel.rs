@@ -78,6 +78,8 @@ fn copies() -> impl Strategy<Value = BTreeSet<usize>> {
 fn assert_there(layout: &Layout, wanted: &BTreeSet<u8>) -> Result<(), TestCaseError> {
     prop_assert!(layout.course().goal.is_none(), "stuck at {:?}", layout.course());
     let there: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
+    let deciders = layout.deciders().nodes;
+    prop_assert!(!deciders.is_empty() && deciders.iter().all(|node| there.contains(node)));
     prop_assert_eq!(there, wanted.iter().copied().map(node).collect::<BTreeSet<_>>());
     Ok(())
 }
@@ -90,6 +92,7 @@ proptest! {
         before in names(1),
         after in names(1),
         copies in copies(),
+        late in names(0),
     ) {
         let first = Layout::first(
             ClusterId::from_bytes([7; 16]),
@@ -101,9 +104,27 @@ proptest! {
         let first = first.unwrap();
         let layout = committed(&first, &after, &nobody);
         prop_assert_eq!(layout.deciders(), first.deciders(), "newcomers know nothing yet");
+        // Some hear of the plan only when the others have done what they can.
+        let layout = travel(layout, &late, &copies, STEPS_MAX);
         let layout = travel(layout, &nobody, &copies, STEPS_MAX);
 
         assert_there(&layout, &after)?;
+    }
+
+    #[test]
+    fn founders_that_all_leave_decide_until_a_newcomer_can(before in names(1), newcomer in 10_u8..=12) {
+        let first = Layout::first(
+            ClusterId::from_bytes([7; 16]),
+            PartitionCount::new(PARTITIONS).unwrap(),
+            members(&before),
+        );
+        let (first, after, nobody) = (first.unwrap(), BTreeSet::from([newcomer]), BTreeSet::new());
+        let copies = BTreeSet::from([3]);
+
+        let layout = travel(committed(&first, &after, &nobody), &after, &copies, STEPS_MAX);
+
+        prop_assert_eq!(layout.deciders().nodes, first.deciders().nodes);
+        assert_there(&travel(layout, &nobody, &copies, STEPS_MAX), &after)?;
     }
 
     #[test]

@@ -487,6 +487,8 @@ impl Topology {
             if course.goal.is_none() {
                 course.origin = layout.members().to_vec();
             }
+            // One that was given up and is wanted again is waited for like any other.
+            course.lost.retain(|node| plan.goal.member(*node).is_none());
             course.goal = Some(Box::new(plan.goal));
             course.lost.extend(plan.lost);
             course.staged.clear();

@@ -50,11 +50,12 @@ impl Cluster {
         self.census.given_up.lock().clone()
     }
 
-    /// All machines whose disks are to hold what they should: those that nobody gave up.
+    /// All machines whose disks are to hold what they should: members, and those that nobody gave up.
     #[must_use]
     pub fn remaining(&self) -> Vec<NodeId> {
-        let given_up = self.given_up();
-        self.world.nodes().into_iter().filter(|node| !given_up.contains(node)).collect()
+        let (members, given_up) = (self.members(), self.given_up());
+        let remains = |node: &NodeId| members.contains(node) || !given_up.contains(node);
+        self.world.nodes().into_iter().filter(remains).collect()
     }
 
     /// Looks which layouts are in force.

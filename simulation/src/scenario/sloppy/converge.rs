@@ -125,9 +125,12 @@ fn owners_agree(
             }
         }
         if let Some(without) = owners.iter().find(|owner| !holders.iter().any(|h| h.0 == **owner)) {
-            let (node, value) = holders[0];
-            let (without, node) = (without.short(), node.short());
-            bail!("{without} lacks {table:?} {key:?}, of which {node} has {value:x?}");
+            let (_, value) = holders[0];
+            let holders: Vec<String> = holders.iter().map(|(node, _)| node.short()).collect();
+            let (without, version) = (without.short(), layout.version());
+            bail!(
+                "{without}, an owner in layout {version}, lacks {table:?} {key:?}, which {holders:?} have: {value:x?}"
+            );
         }
     }
     Ok(())
