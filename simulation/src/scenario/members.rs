@@ -59,8 +59,9 @@ pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
 fn draw_within(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     let inner = within(seed, names);
     let drawn = (inner.draw)(seed, span);
-    // An old disk that is put back harms nothing only where others remember better.
-    let least = if inner.name == "graves" { 3 } else { 1 };
+    let (fails, is_ruined) = (seed.of("fails").happens(750), seed.of("ruined").happens(200));
+    // A disk that is emptied, or an old one that is put back, harms nothing only where others remember better.
+    let least = if is_ruined || inner.name == "graves" { 3 } else { 1 };
     let mut plan = Plan {
         nodes: pick(seed.of("founders"), &[1, 3, 3, 3, 4, 5]).max(least),
         spares: pick(seed.of("spares"), &[1, 2, 3]),
@@ -71,7 +72,6 @@ fn draw_within(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
         faults: Vec::new(),
         ..drawn
     };
-    let (fails, is_ruined) = (seed.of("fails").happens(750), seed.of("ruined").happens(200));
     let (ruin, changes) = if is_ruined { (RUIN, GROWTH) } else { (&[][..], MEMBERS) };
     if fails {
         plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, ruin]);
