@@ -17,7 +17,7 @@
 //! - *A reader's source dies or its chunk is damaged.* The reader goes on at the same chunk with
 //!   the next owner.
 //! - *A client reads slowly, or not at all.* Its reader asks for no more than there is room for, so
-//!   that nothing of it is in the way of other transfers.
+//!   that nothing of it is in the way of other transfers; and what was read ahead for it is dropped.
 //! - *Bytes are missing, or rot, at an owner.* Its row of the extent is flagged in the same batch
 //!   that queues a fetch; the fetcher brings a good copy from whoever has one.
 //! - *Nothing names an extent any more.* Its row is made to say so, and whoever merges that
@@ -35,7 +35,9 @@ mod extent;
 mod extent_row;
 mod fetcher;
 mod holders;
+mod hot;
 mod lane;
+mod outbox;
 mod pace;
 mod push;
 mod reader;

@@ -17,12 +17,12 @@ const ASKED_MIN: u32 = 4;
 
 /// Up to which chunk to ask now, if `next` comes next and the chunks `left` were not asked for yet:
 /// not beyond their start while there is little room. If `next` is among them, waits for room.
-/// `None` if `sink` takes nothing any more.
-pub(super) async fn ask_up_to(next: u32, left: &Range<u32>, sink: &Sink<'_>) -> Option<u32> {
+pub(super) async fn ask_up_to(next: u32, left: &Range<u32>, sink: &Sink<'_>) -> u32 {
     let least = ASKED_MIN.min(left.end.saturating_sub(left.start));
-    let room = sink.room(if left.start <= next { least } else { 0 }).await?;
+    let is_idle = left.start <= next;
+    let room = sink.room(if is_idle { least } else { 0 }).await;
     let until = next.saturating_add(room).min(left.end);
-    Some(if until < left.start.saturating_add(least) { left.start } else { until })
+    if is_idle || until >= left.start.saturating_add(least) { until } else { left.start }
 }
 
 /// The side that reads.
@@ -43,15 +43,15 @@ impl Asker {
     }
 
     /// Looks whether `sink` has room for more behind `next`, which is to come next: then
-    /// [`Asker::tell`] is to be called. `None` if it takes nothing any more.
-    pub(super) async fn has_more_room(&mut self, next: u32, sink: &Sink<'_>) -> Option<bool> {
+    /// [`Asker::tell`] is to be called.
+    pub(super) async fn has_more_room(&mut self, next: u32, sink: &Sink<'_>) -> bool {
         if self.left.is_empty() {
-            return Some(false);
+            return false;
         }
-        let until = ask_up_to(next, &self.left, sink).await?;
+        let until = ask_up_to(next, &self.left, sink).await;
         let has_more = until != self.left.start;
         self.left.start = until;
-        Some(has_more)
+        has_more
     }
 
     /// Tells the peer of it. That may take as long as the peer reads nothing.
@@ -91,11 +91,12 @@ mod tests {
     use bytes::Bytes;
     use futures_util::FutureExt;
     use parking_lot::Mutex;
-    use tokio::sync::mpsc;
 
     use super::{Asker, ask_up_to, room_for};
+    use crate::blob::outbox::{Inbox, Outbox, ReadAhead, download};
     use crate::blob::reader::Sink;
     use crate::blob::wire::RoomUpTo;
+    use crate::env::OsClock;
     use crate::net::{BulkReceiver, BulkSender, PeerError};
 
     /// What a reader tells, in order; `None` is its end.
@@ -130,40 +131,53 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_reader_asks_for_no_more_than_its_client_leaves_room_for() {
-        let (deliver, mut client) = mpsc::channel(10);
-        let sink = Sink::Client(&deliver);
+    /// A download that may read so many chunks ahead, and whose client waits for the first.
+    fn awaited(ahead: u32) -> (Outbox, Inbox) {
+        let (outbox, mut client) =
+            download(&ReadAhead::new(ahead), Arc::new(OsClock::new()), u64::MAX);
+        assert!(client.next().now_or_never().is_none());
+        (outbox, client)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_asks_for_no_more_than_its_client_leaves_room_for() {
+        let (outbox, mut client) = awaited(9);
+        let sink = Sink::Client(&outbox);
         let told = Told::default();
-        assert_eq!(ask_up_to(0, &(0..18), &sink).now_or_never(), Some(Some(10)));
+        assert_eq!(ask_up_to(0, &(0..18), &sink).now_or_never(), Some(10));
         let asker = Asker::new(Box::new(told.clone()), 10..18).now_or_never();
         let mut asker = asker.unwrap();
-        let mut ask = |next| {
-            let has_more = asker.has_more_room(next, &sink).now_or_never()?;
+        let mut can_go_on = |next| {
+            let has_more = asker.has_more_room(next, &sink).now_or_never();
             if has_more == Some(true) {
-                asker.tell().now_or_never()?;
+                asker.tell().now_or_never().unwrap();
             }
-            Some(has_more.is_some())
+            has_more.is_some()
         };
 
         for next in 1..=10 {
-            deliver.try_send(Ok(Bytes::new())).unwrap();
-            let expected = if next < 10 { Some(true) } else { None };
-            assert_eq!(ask(next), expected, "the client has read nothing: {next}");
+            outbox.send(Bytes::new()).await;
+            assert_eq!(can_go_on(next), next < 10, "the client has read nothing: {next}");
         }
         assert!(told.take().is_empty());
 
-        for _ in 0..5 {
-            client.try_recv().unwrap().unwrap();
+        for _ in 0..6 {
+            client.next().await.unwrap().unwrap();
         }
-        assert_eq!(ask(10), Some(true));
+        assert!(can_go_on(10));
         assert_eq!(told.take(), [Some(15)]);
-        while client.try_recv().is_ok() {}
-        assert_eq!(ask(12), Some(true));
+        for _ in 0..4 {
+            client.next().await.unwrap().unwrap();
+        }
+        assert!(can_go_on(12));
         assert_eq!(told.take(), [None], "there is room for the rest");
+    }
 
-        drop(client);
-        assert_eq!(ask_up_to(0, &(0..1), &sink).now_or_never(), Some(None));
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_that_may_not_read_ahead_asks_for_one_chunk() {
+        let (outbox, _client) = awaited(0);
+
+        assert_eq!(ask_up_to(3, &(3..18), &Sink::Client(&outbox)).now_or_never(), Some(4));
     }
 
     #[test]

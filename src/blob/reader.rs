@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
-use tokio::sync::mpsc;
 
 use crate::codec::{Crc32c, encode_message};
 use crate::env::{deadline_in, timeout_at};
@@ -18,29 +18,18 @@ use crate::types::{ExtentId, NodeId};
 
 use super::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
 use super::lane::STALL_MAX;
+use super::outbox::{Outbox, download};
 use super::pace::{Asker, ask_up_to};
-use super::service::{BLOB_SERVICE, BlobError, Blobs, SHARE};
+use super::service::{BLOB_SERVICE, BlobError, Blobs, HOP_CHUNKS, SHARE};
 use super::wire::{BlobRequest, PieceHeader};
-
-/// Chunks that wait for the client or are on their way here: so many that a peer always has some
-/// to send, 2 Gbit/s at 8 ms.
-const AHEAD_CHUNKS: usize = 12;
-
-/// Chunks read from the local disk in one hop.
-const HOP_CHUNKS: u32 = 4;
-
-/// Room for chunks without which the local disk is not read: it is near, so little need wait.
-const ROOM_FOR_HOP: u32 = 8;
 
 /// Times that all owners are tried before a read gives up.
 const ROUNDS: usize = 2;
 
-type Delivery = mpsc::Sender<Result<Bytes, BlobError>>;
-
 /// Where checked chunks go.
 pub(super) enum Sink<'a> {
     /// To a client, cut to the range that it asked for.
-    Client(&'a Delivery),
+    Client(&'a Outbox),
     /// Into this node's log, whole and with their checksums.
     Log { segments: &'a Disks, extent: ExtentId, failure: Option<StoreError> },
 }
@@ -58,23 +47,22 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// For how many chunks there is room now, once that is `least`; `None` if it takes no more.
-    pub(super) async fn room(&self, least: u32) -> Option<u32> {
+    /// For how many chunks there is room, once that is `least`, or as much as it will get. It stays free.
+    pub(super) async fn room(&self, least: u32) -> u32 {
         match self {
-            Self::Client(deliver) => {
-                drop(deliver.reserve_many(least as usize).await.ok()?);
-                // Nobody else delivers, so it stays free.
-                Some(u32::try_from(deliver.capacity()).unwrap_or(u32::MAX))
-            }
+            Self::Client(outbox) => outbox.room(least).await,
             // The log makes room at the pace of the disk.
-            Self::Log { .. } => Some(u32::MAX),
+            Self::Log { .. } => u32::MAX,
         }
     }
 
     /// Takes a chunk; false if it takes no more.
     async fn take(&mut self, number: u32, crc: Crc32c, payload: Bytes, cut: Range<usize>) -> bool {
         match self {
-            Self::Client(deliver) => deliver.send(Ok(payload.slice(cut))).await.is_ok(),
+            Self::Client(outbox) => {
+                outbox.send(payload.slice(cut)).await;
+                true
+            }
             Self::Log { segments, extent, failure } => {
                 let appended = segments.append(*extent, SHARE, number, crc, payload).await;
                 *failure = appended.err();
@@ -94,7 +82,7 @@ pub(crate) struct Placed {
 impl Blobs {
     /// The bytes of `range` of a body that consists of `extents`, each placed by its own id.
     ///
-    /// The stream reads a few chunks ahead and stops when it is dropped.
+    /// The stream reads ahead as far as its pace calls for, and stops when it is dropped.
     #[must_use]
     pub fn read(
         &self,
@@ -107,7 +95,8 @@ impl Blobs {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
-        self.read_placed(placed.collect(), n, range)
+        let now = self.coordinator.site().clock.monotonic();
+        self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
     }
 
     /// The bytes of `range` of a body attached to the object that `routing` places.
@@ -119,7 +108,8 @@ impl Blobs {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        self.read_placed(vec![Placed { extent, routing }], n, range)
+        let read = || self.read_placed(vec![Placed { extent, routing }], n, range.clone());
+        self.hot.read(&[extent], &range, self.coordinator.site().clock.monotonic(), read)
     }
 
     fn read_placed(
@@ -128,27 +118,28 @@ impl Blobs {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let (deliver, chunks) = mpsc::channel(AHEAD_CHUNKS);
+        let clock = Arc::clone(&self.coordinator.site().clock);
+        let bytes = range.end.saturating_sub(range.start);
+        let (outbox, chunks) = download(&self.read_ahead, clock, bytes);
         let blobs = self.clone();
         let task = async move {
-            if let Err(error) = blobs.deliver(extents, n, range, &deliver).await {
-                // The client may be gone; then nobody wants the error.
-                drop(deliver.send(Err(error)).await);
-            }
+            let read =
+                |from: u64| blobs.deliver(&extents, n, range.start + from..range.end, &outbox);
+            outbox.fill(read).await;
         };
         let handle = self.coordinator.site().tasks.spawn("extent reader", task.boxed());
         Box::pin(futures_util::stream::unfold((chunks, handle), |(mut chunks, handle)| async {
-            let chunk = chunks.recv().await?;
+            let chunk = chunks.next().await?;
             Some((chunk, (chunks, handle)))
         }))
     }
 
     async fn deliver(
         &self,
-        extents: Vec<Placed>,
+        extents: &[Placed],
         n: usize,
         range: Range<u64>,
-        deliver: &Delivery,
+        outbox: &Outbox,
     ) -> Result<(), BlobError> {
         let mut start = 0;
         for placed in extents {
@@ -156,10 +147,8 @@ impl Blobs {
             let wanted = range.start.max(start)..range.end.min(end);
             if wanted.start < wanted.end {
                 let inside = wanted.start - start..wanted.end - start;
-                let mut sink = Sink::Client(deliver);
-                if !self.deliver_extent(&placed, n, inside, &mut sink).await? {
-                    return Ok(());
-                }
+                let mut sink = Sink::Client(outbox);
+                self.deliver_extent(placed, n, inside, &mut sink).await?;
             }
             start = end;
         }
@@ -245,10 +234,8 @@ impl Blobs {
         let clock = &*self.coordinator.site().clock;
         while let Some(first) = progress.next() {
             // A few chunks for each hop to the disk's threads; no more, or memory grows.
-            let until = (progress.last + 1).min(first + HOP_CHUNKS);
-            if sink.room(ROOM_FOR_HOP).await.is_none() {
-                return Ok(Delivered::SinkClosed);
-            }
+            let hop = HOP_CHUNKS.min(progress.last + 1 - first);
+            let until = first + sink.room(hop).await.min(hop);
             let read = self.segments.read_many(progress.extent.id, SHARE, first..until);
             let read = match patience.map(|patience| deadline_in(clock, patience)) {
                 Some(deadline) => {
@@ -292,9 +279,7 @@ impl Blobs {
         };
         let (extent, last, routing) = (placed.extent.id, progress.last, placed.routing.clone());
         let end = last.saturating_add(1);
-        let Some(room) = ask_up_to(first, &(first..end), sink).await else {
-            return Ok(Delivered::SinkClosed);
-        };
+        let room = ask_up_to(first, &(first..end), sink).await;
         let request = BlobRequest::Get { extent, first, last, room, routing };
         let header = encode_message(&request).map_err(|error| error.to_string())?;
         let clock = &*self.coordinator.site().clock;
@@ -304,10 +289,7 @@ impl Blobs {
         let BulkStream { sender, mut receiver } = opened.map_err(|error| error.to_string())?;
         let mut asker = Asker::new(sender, room..end).await;
         while let Some(expected) = progress.next() {
-            let Some(has_more_room) = asker.has_more_room(expected, sink).await else {
-                return Ok(Delivered::SinkClosed);
-            };
-            if has_more_room {
+            if asker.has_more_room(expected, sink).await {
                 let deadline = deadline_in(clock, STALL_MAX);
                 timeout_at(clock, deadline, asker.tell()).await.ok_or("it does not listen")?;
             }

@@ -10,11 +10,13 @@ use crate::membership::Liveness;
 use crate::net::{BulkStream, HandlerError, Message, ServiceId};
 use crate::replication::{Coordinator, Level, NewWrite, ReplicaPlan, ReplicationError, RowKey};
 use crate::store::{Disks, StoreError};
-use crate::types::{ExtentId, NodeId};
+use crate::types::{ByteCount, ExtentId, NodeId};
 
 use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin};
 use super::extent_row::ExtentRow;
+use super::hot::HotRanges;
 use super::lane::{LaneError, reply_of};
+use super::outbox::ReadAhead;
 use super::pace::room_for;
 use super::upkeep::{Upkeep, UpkeepSettings};
 use super::wanted::ExtentCompanion;
@@ -88,20 +90,36 @@ pub struct Blobs {
     pub(super) settings: UpkeepSettings,
     /// Places for attached bodies whose last owners are still waited for.
     pub(super) late: Arc<Semaphore>,
+    pub(super) read_ahead: Arc<ReadAhead>,
+    pub(super) hot: Arc<HotRanges>,
 }
 
 impl Blobs {
     /// Extents over `segments`, placed by `coordinator`'s layout; `companion` goes with the changes of their
-    /// rows there.
+    /// rows there. All downloads together read no more than `read_ahead` before their clients ask for it, and half as
+    /// much is kept of what many ask for.
     #[must_use]
     pub fn new(
         coordinator: Coordinator,
         segments: Disks,
         companion: Arc<ExtentCompanion>,
         settings: UpkeepSettings,
+        read_ahead: ByteCount,
     ) -> Self {
+        let chunks = u32::try_from(read_ahead.0 / CHUNK_BYTES as u64).unwrap_or(u32::MAX);
+        let hot = Arc::new(HotRanges::new(ByteCount(read_ahead.0 / 2)));
+        let read_ahead = ReadAhead::new(chunks);
         let late = Arc::new(Semaphore::new(LATE_BODIES_MAX));
-        Self { coordinator, segments, companion, upkeep: Arc::default(), settings, late }
+        Self {
+            coordinator,
+            segments,
+            companion,
+            upkeep: Arc::default(),
+            settings,
+            late,
+            read_ahead,
+            hot,
+        }
     }
 
     /// The way to the owners of rows.

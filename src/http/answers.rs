@@ -14,7 +14,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -31,6 +31,9 @@ use crate::env::{Clock, Monotonic};
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 /// Places are scarce if fewer than these are free.
 const FREE_PLACES_MIN: usize = 64;
+/// While so many bytes of an answer wait for the client, no more are made: each piece keeps all its memory until its
+/// last byte is written.
+const UNSENT_MAX: usize = 16 << 10;
 
 tokio::task_local! {
     /// Ends the stream of HTTP/2 that the running task serves.
@@ -132,14 +135,14 @@ struct Turn {
     written: u64,
     /// How long bytes had waited for the client by then, in all.
     waited: Duration,
-    /// Whoever waits until everything was written.
-    end: Option<Waker>,
+    /// Whoever waits until less is unsent.
+    waker: Option<Waker>,
 }
 
 impl Turn {
     fn new(now: Monotonic) -> Self {
         let (unsent, awaits_server, written, waited) = (0, false, 0, Duration::ZERO);
-        Self { unsent, awaits_server, moved: now, written, waited, end: None }
+        Self { unsent, awaits_server, moved: now, written, waited, waker: None }
     }
 
     /// Notes that something was made or written.
@@ -164,10 +167,10 @@ impl Progress {
         turn.moves(self.clock.monotonic());
         turn.unsent = turn.unsent.saturating_sub(bytes);
         turn.written += bytes as u64;
-        let end = if turn.unsent == 0 { turn.end.take() } else { None };
+        let waker = if turn.unsent < UNSENT_MAX { turn.waker.take() } else { None };
         drop(turn);
-        if let Some(end) = end {
-            end.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 
@@ -190,13 +193,13 @@ impl Progress {
         self.reset.is_none() || turn.unsent == 0
     }
 
-    /// Ready once the answer may end.
-    fn poll_end(&self, context: &Context<'_>) -> Poll<()> {
+    /// Ready once so much was written that `may_go_on`.
+    fn poll_written(&self, context: &Context<'_>, may_go_on: impl Fn(&Turn) -> bool) -> Poll<()> {
         let mut turn = self.turn.lock();
-        if self.may_end(&turn) {
+        if may_go_on(&turn) {
             return Poll::Ready(());
         }
-        turn.end = Some(context.waker().clone());
+        turn.waker = Some(context.waker().clone());
         Poll::Pending
     }
 }
@@ -218,6 +221,7 @@ impl http_body::Body for Answer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
         if !self.ended {
+            ready!(self.progress.poll_written(context, |turn| turn.unsent < UNSENT_MAX));
             let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) else {
                 self.progress.turn.lock().awaits_server = true;
                 return Poll::Pending;
@@ -228,7 +232,7 @@ impl http_body::Body for Answer {
             }
             self.ended = true;
         }
-        self.progress.poll_end(context).map(|()| None)
+        self.progress.poll_written(context, |turn| self.progress.may_end(turn)).map(|()| None)
     }
 
     fn is_end_stream(&self) -> bool {

@@ -30,7 +30,7 @@ use crate::store::{
     Batch, Disk, Durability, Family, FolderDisk, FolderMounts, MetaOptions, MetaStore, RocksMeta,
     connections_within, raise_descriptor_limit,
 };
-use crate::types::Zone;
+use crate::types::{ByteCount, Zone};
 
 use super::addresses::addresses;
 use super::beginning::Begin;
@@ -325,6 +325,7 @@ fn settings(config: &Config, secret: &ClusterSecret) -> NodeSettings {
             attached_max: config.store.attached_max,
             bodies_max: bodies_max(config),
         },
+        read_ahead: ByteCount(config.limits.body_bytes.0 / 4),
         auth_stale_max: config.cluster.auth_stale_max,
         patience: Patience { answer: config.limits.request_deadline / 3, ..Patience::default() },
         segment_size: config.store.segment_size,

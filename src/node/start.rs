@@ -54,6 +54,8 @@ pub struct NodeSettings {
     pub secret: [u8; 32],
     /// Sizes and bounds of the catalogue.
     pub limits: CatalogLimits,
+    /// What all downloads together read before their clients ask for it.
+    pub read_ahead: ByteCount,
     /// How long it authorises requests from its own copies of buckets and credentials while it is cut off from
     /// most members.
     pub auth_stale_max: Duration,
@@ -71,6 +73,17 @@ pub struct NodeSettings {
     pub collection: CollectionSettings,
     /// What its configuration says of storage classes.
     pub classes: ClassSettings,
+}
+
+impl NodeSettings {
+    fn blobs(
+        &self,
+        coordinator: &Coordinator,
+        disks: Disks,
+        extents: Arc<ExtentCompanion>,
+    ) -> Blobs {
+        Blobs::new(coordinator.clone(), disks, extents, self.upkeep, self.read_ahead)
+    }
 }
 
 /// The seams that a node needs before it has an identity.
@@ -209,8 +222,7 @@ impl Node {
             peers: peers as Arc<dyn PeerView>,
             patience: settings.patience,
         });
-        let blobs =
-            Blobs::new(coordinator.clone(), copies.segments, copies.extents, settings.upkeep);
+        let blobs = settings.blobs(&coordinator, copies.segments, copies.extents);
         let contents = Arc::new(BucketContents::new(coordinator.clone()));
         let stale_max = settings.auth_stale_max;
         let directory = Directory::new(coordinator.clone(), copies.directory, contents, stale_max)?;

@@ -294,7 +294,7 @@ class Cluster:
             signature_version=options.pop("signature_version", "s3v4"),
             connect_timeout=5,
             read_timeout=options.pop("read_timeout", 60),
-            max_pool_connections=32,
+            max_pool_connections=options.pop("max_pool_connections", 32),
             proxies={},
             **options,
         )

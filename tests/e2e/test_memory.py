@@ -1,5 +1,6 @@
 """How much memory a node takes: little at rest, and no more for a big object."""
 
+import os
 import time
 
 import boto3.s3.transfer
@@ -36,3 +37,20 @@ def test_an_object_of_five_gibibytes_takes_no_more_memory_than_a_small_one(new_c
     print(f"5 GiB: up {up:.1f} s, down {down:.1f} s, most resident: {watch}")
     assert same
     assert max(watch.most) < BUSY_MAX, str(watch)
+
+
+def test_clients_that_read_nothing_hold_little_memory_and_get_all_when_they_go_on(new_cluster):
+    cluster = new_cluster(3, more_config='[limits]\nbody_bytes = "32MiB"\n')
+    node, body = cluster.nodes[0], os.urandom(24 * MIB)
+    s3 = node.s3(max_pool_connections=200)
+    s3.create_bucket(Bucket="films")
+    s3.put_object(Bucket="films", Key="k", Body=body)
+    before = node.rss_bytes()
+
+    paused = [s3.get_object(Bucket="films", Key="k")["Body"] for _ in range(200)]
+    time.sleep(2)
+
+    assert node.metric("quorate_read_ahead_bytes") <= 8 * MIB
+    assert node.rss_bytes() - before < 200 * MIB // 2, "a chunk or two for each, not a dozen"
+    assert s3.get_object(Bucket="films", Key="k")["Body"].read() == body
+    assert paused[0].read() == paused[-1].read() == body

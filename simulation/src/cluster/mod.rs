@@ -307,6 +307,8 @@ impl Cluster {
             disks: self.folders(),
             secret: [7; 32],
             limits: self.options.limits,
+            // So little that some downloads have to do without.
+            read_ahead: ByteCount::mib(1),
             auth_stale_max: Duration::from_secs(24 * 3_600),
             patience: self.options.patience,
             segment_size: self.options.segment_size,

@@ -106,14 +106,18 @@ impl Blobs {
     ) -> Result<bool, BlobError> {
         let gathering = Arc::new(Gathering::begin(self, placed, code)?);
         let mut progress = Progress::new(placed.extent, range);
-        let chunks = progress.chunks();
-        let mut windows = windows(code, gathering.stripes.around(&chunks)).into_iter();
-        let mut ahead = VecDeque::new();
+        let (mut unasked, mut ahead) = (progress.chunks(), VecDeque::new());
         loop {
-            while ahead.len() < WINDOWS
-                && let Some(stripes) = windows.next()
-            {
-                ahead.push_back(gathering.begin_window(stripes, chunks.clone()));
+            while ahead.len() < WINDOWS && !unasked.is_empty() {
+                let end = window_end(code, unasked.start).min(unasked.end);
+                let room = sink.room(if ahead.is_empty() { end - unasked.start } else { 0 }).await;
+                let until = progress.chunks().start.saturating_add(room).min(end);
+                // Part of a window is asked for only if the client would have nothing else.
+                if until < end && !ahead.is_empty() {
+                    break;
+                }
+                ahead.push_back(gathering.begin_window(unasked.start..until));
+                unasked.start = until;
             }
             let Some((data, _task)) = ahead.pop_front() else { return Ok(true) };
             let stopping = || gathering.unreadable("the node stops".to_owned());
@@ -127,9 +131,20 @@ impl Blobs {
     }
 }
 
+/// Stripes that are asked for together.
+fn window_stripes(code: Code) -> u32 {
+    u32::try_from(WINDOW_CHUNKS / code.data()).unwrap_or(1).max(1)
+}
+
+/// The first chunk behind the window that `chunk` lies in.
+fn window_end(code: Code, chunk: u32) -> u32 {
+    let chunks = window_stripes(code) * u32::try_from(code.data()).unwrap_or(1);
+    (chunk / chunks + 1).saturating_mul(chunks)
+}
+
 /// These stripes, as many at once as are asked for together.
 pub(super) fn windows(code: Code, stripes: Range<u32>) -> Vec<Range<u32>> {
-    let step = u32::try_from(WINDOW_CHUNKS / code.data()).unwrap_or(1).max(1);
+    let step = window_stripes(code);
     let begin = (stripes.start..stripes.end).step_by(step as usize);
     begin.map(|first| first..first.saturating_add(step).min(stripes.end)).collect()
 }
@@ -157,24 +172,19 @@ impl Gathering {
     /// the way of all other transfers.
     fn begin_window(
         self: &Arc<Self>,
-        stripes: Range<u32>,
         chunks: Range<u32>,
     ) -> (oneshot::Receiver<Result<Vec<Checked>, BlobError>>, TaskHandle) {
         let (tell, told) = oneshot::channel();
         let gathering = Arc::clone(self);
         // The reader may be gone; then nobody wants it.
-        let work = async move { drop(tell.send(gathering.data(stripes, chunks).await)) };
+        let work = async move { drop(tell.send(gathering.data(chunks).await)) };
         (told, self.blobs.coordinator.site().tasks.spawn("stripes", work.boxed()))
     }
 
-    /// Those of these chunks of data that lie in some stripes, in order.
-    async fn data(
-        &self,
-        stripes: Range<u32>,
-        chunks: Range<u32>,
-    ) -> Result<Vec<Checked>, BlobError> {
-        let places = chunks.map(|chunk| self.stripes.place(chunk));
-        let places: Vec<(u32, u8)> = places.filter(|(at, _)| stripes.contains(at)).collect();
+    /// These chunks of data, in order.
+    async fn data(&self, chunks: Range<u32>) -> Result<Vec<Checked>, BlobError> {
+        let stripes = self.stripes.around(&chunks);
+        let places: Vec<(u32, u8)> = chunks.map(|chunk| self.stripes.place(chunk)).collect();
         let wanted = places.iter().map(|(_, fragment)| *fragment).collect();
         let fragments = self.fetch(stripes.clone(), &wanted).await?;
         let found = places.into_iter().map(|(stripe, fragment)| {
