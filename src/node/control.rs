@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -20,6 +21,7 @@ use crate::directory::settings::{BucketSettings, Quota, Rights, SettingsChange};
 use crate::directory::{
     BucketName, BucketRecord, CreateBucket, Credential, DirectoryError, OwnerId,
 };
+use crate::env::Monotonic;
 use crate::membership::Liveness;
 use crate::replication::Level;
 use crate::ring::PartitionCount;
@@ -30,6 +32,9 @@ use crate::types::{Key, NodeId, Zone};
 use super::start::Node;
 use super::traffic::Traffic;
 
+/// For so long after its start a node is not ready without its vote.
+const VOTE_AWAITED: Duration = Duration::from_secs(5);
+
 /// A node as the admin API sees it.
 pub(super) struct Control {
     pub(super) node: Arc<Node>,
@@ -39,6 +44,7 @@ pub(super) struct Control {
     pub(super) others: usize,
     /// Whether what there is to be from the start is there.
     pub(super) has_begun: AtomicBool,
+    pub(super) started: Monotonic,
     pub(super) traffic: Traffic,
 }
 
@@ -109,6 +115,16 @@ impl Control {
         self.no_member().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
             stopped.or_else(|| self.node.directory.unready())
+        })
+    }
+
+    /// Who restarts one node after the other must not go on before this one counts in majorities again. If its peers
+    /// are away it serves what it can without.
+    fn awaits_vote(&self) -> Option<String> {
+        let is_new = self.node.seams.clock.monotonic().since(self.started) < VOTE_AWAITED;
+        let awaits = is_new && !*self.node.membership.confirmed().borrow();
+        awaits.then(|| {
+            "the other members have not yet vouched for this node's data folder".to_owned()
         })
     }
 
@@ -269,7 +285,9 @@ impl ClusterControl for Control {
     fn unready(&self) -> Option<String> {
         let begins = || !self.has_begun.load(Ordering::Relaxed);
         let reason = "the root credential and the first buckets are being made";
-        self.obstacle().or_else(|| begins().then(|| reason.to_owned()))
+        self.obstacle()
+            .or_else(|| begins().then(|| reason.to_owned()))
+            .or_else(|| self.awaits_vote())
     }
 
     async fn ring(&self) -> Result<RingReport, AdminError> {

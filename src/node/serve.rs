@@ -358,6 +358,7 @@ fn control(config: &Config, node: &Arc<Node>) -> anyhow::Result<Arc<Control>> {
         default_level: config.s3.default_level,
         others: others.count(),
         has_begun: AtomicBool::new(false),
+        started: node.seams.clock.monotonic(),
         traffic: Traffic::of(node),
     }))
 }
