@@ -36,6 +36,8 @@ const BACKGROUND_JOBS: i32 = 2;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// Bytes of one piece of an index or filter.
 const METADATA_BLOCK: usize = 4 << 10;
+/// If half of so many rows in a row are deletions, their file is compacted.
+const CROWD_ROWS: usize = 2_048;
 /// How RocksDB begins to say that a checksum or format is wrong.
 const CORRUPTION: &str = "Corruption: ";
 /// What is to be done about tables that are damaged.
@@ -439,6 +441,8 @@ fn family_options(of: Family, cache: &Cache, options: MetaOptions) -> Options {
     family.set_write_buffer_size(options.write_buffers.as_usize());
     // Each family takes whole blocks. Those of a dozen busy ones must not fill the buffers.
     family.set_arena_block_size((options.write_buffers.as_usize() / 32).min(1 << 20));
+    // A scan steps over what was deleted until a compaction drops it: files that have crowds of that come first.
+    family.add_compact_on_deletion_collector_factory(CROWD_ROWS, CROWD_ROWS / 2, 0.0);
     if of == Family::Leaves {
         family.set_merge_operator_associative("sum of 128 bits", add_up);
     }

@@ -44,7 +44,12 @@ fn handed() -> HandedRow {
 fn requests_to_replicas() {
     let scan = ScanRequest {
         table: TableId::Kv,
-        slices: vec![SliceRequest { routing: bytes("r"), from: bytes("f"), limit: 1_000 }],
+        slices: vec![SliceRequest {
+            routing: bytes("r"),
+            from: bytes("f"),
+            limit: 1_000,
+            takes_runs: true,
+        }],
         prefix: bytes("p"),
         delimiter: Some(bytes("/")),
         want: Want::Record,

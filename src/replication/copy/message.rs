@@ -191,4 +191,7 @@ pub(crate) struct SliceRequest {
     pub(crate) from: Bytes,
     /// At most so many rows and prefixes.
     pub(crate) limit: u32,
+    /// Whether tombstones are not to count, and those behind `limit` entries are to be told as runs.
+    #[serde(default)]
+    pub(crate) takes_runs: bool,
 }

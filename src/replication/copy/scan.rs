@@ -15,6 +15,9 @@ pub(crate) enum ScanItem {
     Row { sort: Bytes, digest: [u8; 16], tombstone: Tombstone, record: Option<Bytes> },
     /// At least one live row begins with `prefix`; `witness` is the first of them.
     Prefix { prefix: Bytes, witness: Bytes, digest: [u8; 16] },
+    /// From `first` on, rows that say that their keys are gone follow each other; `digest` is of all their keys and
+    /// records. Owners that tell the same of them need tell no more.
+    Run { first: Bytes, digest: [u8; 16] },
 }
 
 /// Whether a row says that its key is gone.
@@ -32,6 +35,7 @@ impl ScanItem {
         match self {
             Self::Row { sort, .. } => sort,
             Self::Prefix { prefix, .. } => prefix,
+            Self::Run { first, .. } => first,
         }
     }
 
@@ -47,8 +51,7 @@ impl ScanItem {
                     ..
                 },
             ) => sort == other_sort && digest == other_digest && tombstone == other_tombstone,
-            (Self::Prefix { .. }, Self::Prefix { .. }) => self == other,
-            _ => false,
+            _ => self == other,
         }
     }
 }
@@ -69,6 +72,11 @@ impl SliceRows {
             && self.items.iter().zip(&other.items).all(|(one, other)| one.agrees_with(other))
     }
 
+    /// Its runs of tombstones, in order.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &ScanItem> {
+        self.items.iter().filter(|item| matches!(item, ScanItem::Run { .. }))
+    }
+
     /// Whether each live row comes with its record.
     pub(crate) fn is_whole(&self) -> bool {
         let lacks = |item: &ScanItem| {
@@ -80,6 +88,7 @@ impl SliceRows {
 
 const ROW: u8 = 0;
 const PREFIX: u8 = 1;
+const RUN: u8 = 2;
 const GONE: u8 = 1;
 
 fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
@@ -145,6 +154,11 @@ fn encode_item(buffer: &mut BytesMut, item: &ScanItem) {
             put_bytes(buffer, witness);
             buffer.put_slice(digest);
         }
+        ScanItem::Run { first, digest } => {
+            buffer.put_u8(RUN);
+            put_bytes(buffer, first);
+            buffer.put_slice(digest);
+        }
     }
 }
 
@@ -192,6 +206,7 @@ fn decode_item(input: &mut Bytes) -> Option<ScanItem> {
             let witness = take_bytes(input)?;
             Some(ScanItem::Prefix { prefix, witness, digest: take_digest(input)? })
         }
+        RUN => Some(ScanItem::Run { first: take_bytes(input)?, digest: take_digest(input)? }),
         _ => None,
     }
 }
@@ -215,6 +230,8 @@ mod tests {
             ),
             (bytes(), bytes(), any::<[u8; 16]>())
                 .prop_map(|(prefix, witness, digest)| ScanItem::Prefix { prefix, witness, digest }),
+            (bytes(), any::<[u8; 16]>())
+                .prop_map(|(first, digest)| ScanItem::Run { first, digest }),
         ]
     }
 
@@ -257,6 +274,7 @@ mod tests {
                 (_, ScanItem::Prefix { digest, .. } | ScanItem::Row { digest, .. }) if change == 2 => {
                     digest[0] ^= 1;
                 }
+                (_, ScanItem::Run { digest, .. }) => digest[0] ^= 1,
                 (_, ScanItem::Row { tombstone, .. }) => {
                     *tombstone = match tombstone {
                         Tombstone::Live => Tombstone::Gone,

@@ -18,6 +18,12 @@ const SCAN_BYTES_MAX: usize = 2 << 20;
 /// What an item takes besides its keys and record.
 const ITEM_BYTES: usize = 32;
 
+/// Tombstones in one run. Those of a run that owners differ in are asked for again, one by one.
+const RUN_ROWS_MAX: usize = 256;
+
+/// Bytes of their keys and records. All owners must end a run at the same row, whatever else they are asked.
+const RUN_BYTES_MAX: usize = 256 << 10;
+
 /// Scans one slice. Blocks.
 pub(in crate::replication) fn scan_slice(
     meta: &dyn MetaStore,
@@ -30,20 +36,12 @@ pub(in crate::replication) fn scan_slice(
     let from = stored_key(partition, &slice.routing, &slice.from.clone().max(scan.prefix.clone()));
     let whole = stored_key(partition, &slice.routing, &scan.prefix);
     let range = KeyRange { start: from.to_vec(), end: KeyRange::prefix(whole.to_vec()).end };
-    let mut walk = SliceWalk {
-        scan,
-        schema,
-        limit: slice.limit as usize,
-        passed: 0,
-        bytes: 0,
-        bytes_max: SCAN_BYTES_MAX / scan.slices.len().max(1),
-        items: Vec::new(),
-        next: None,
-    };
+    let bytes_max = SCAN_BYTES_MAX / scan.slices.len().max(1);
+    let mut walk = SliceWalk::new(scan, schema, slice, bytes_max);
     meta.scan(scan.table.family(), &range, &mut |key, value| {
         walk.visit(&base, key.get(base.len()..).unwrap_or_default(), value)
     })?;
-    Ok(SliceRows { items: walk.items, next: walk.next })
+    Ok(walk.end())
 }
 
 impl Replica {
@@ -78,16 +76,80 @@ struct SliceWalk<'a> {
     scan: &'a ScanRequest,
     schema: &'a dyn Schema,
     limit: usize,
+    takes_runs: bool,
     passed: usize,
     bytes: usize,
     bytes_max: usize,
     items: Vec<ScanItem>,
+    /// Items that count towards the limit.
+    counted: usize,
+    run: Run,
     next: Option<Bytes>,
 }
 
-impl SliceWalk<'_> {
+/// Tombstones that were passed since the last item.
+#[derive(Default)]
+struct Run {
+    first: Bytes,
+    rows: usize,
+    /// Their keys and records, each behind its length.
+    text: Vec<u8>,
+}
+
+impl<'a> SliceWalk<'a> {
+    fn new(
+        scan: &'a ScanRequest,
+        schema: &'a dyn Schema,
+        slice: &SliceRequest,
+        bytes_max: usize,
+    ) -> Self {
+        let (limit, takes_runs) = (slice.limit as usize, slice.takes_runs);
+        let (items, run, next) = <_>::default();
+        Self {
+            scan,
+            schema,
+            limit,
+            takes_runs,
+            passed: 0,
+            bytes: 0,
+            bytes_max,
+            items,
+            counted: 0,
+            run,
+            next,
+        }
+    }
+
+    fn end(mut self) -> SliceRows {
+        self.end_run();
+        SliceRows { items: self.items, next: self.next }
+    }
+
+    fn add_to_run(&mut self, sort: &[u8], record: &[u8]) {
+        if self.run.rows == 0 {
+            self.run.first = Bytes::copy_from_slice(sort);
+        }
+        for part in [sort, record] {
+            self.run.text.extend_from_slice(&(part.len() as u64).to_le_bytes());
+            self.run.text.extend_from_slice(part);
+        }
+        self.run.rows += 1;
+        if self.run.rows == RUN_ROWS_MAX || self.run.text.len() >= RUN_BYTES_MAX {
+            self.end_run();
+        }
+    }
+
+    fn end_run(&mut self) {
+        if std::mem::take(&mut self.run.rows) > 0 {
+            let (first, digest) = (std::mem::take(&mut self.run.first), digest_of(&self.run.text));
+            self.run.text.clear();
+            self.bytes += first.len() + ITEM_BYTES;
+            self.items.push(ScanItem::Run { first, digest });
+        }
+    }
+
     fn visit(&mut self, base: &[u8], sort: &[u8], value: &[u8]) -> Visit {
-        let full = self.items.len() >= self.limit || self.bytes >= self.bytes_max;
+        let full = self.counted >= self.limit || self.bytes >= self.bytes_max;
         if full || self.passed >= ROWS_PASSED_MAX {
             self.next = Some(Bytes::copy_from_slice(sort));
             return Visit::Stop;
@@ -99,10 +161,17 @@ impl SliceWalk<'_> {
             Presence::Gone => true,
         };
         let record = record_in(value);
-        if let Some(prefix) = self.common_prefix(sort) {
-            if gone {
+        let prefix = self.common_prefix(sort);
+        match (gone, &prefix) {
+            (true, Some(_)) => return Visit::Next,
+            (true, None) if self.items.len() >= self.limit => {
+                self.add_to_run(sort, record);
                 return Visit::Next;
             }
+            _ => self.end_run(),
+        }
+        self.counted += usize::from(!gone || !self.takes_runs);
+        if let Some(prefix) = prefix {
             self.bytes += sort.len() + prefix.len() + ITEM_BYTES;
             let mut seek = base.to_vec();
             seek.extend_from_slice(&prefix);
@@ -147,9 +216,9 @@ mod tests {
     use bytes::Bytes;
     use serde::{Deserialize, Serialize};
 
-    use super::{SliceWalk, Visit};
+    use super::{SliceRows, SliceWalk, Visit};
     use crate::codec::{Format, encode_format};
-    use crate::replication::copy::message::{ScanRequest, Shown, Want};
+    use crate::replication::copy::message::{ScanRequest, Shown, SliceRequest, Want};
     use crate::replication::copy::stored::{RowFlags, stored_value};
     use crate::replication::copy::table::{Presence, Record, SchemaOf, TableId};
     use crate::replication::copy::version::Version;
@@ -185,36 +254,71 @@ mod tests {
         }
     }
 
+    fn digests() -> ScanRequest {
+        ScanRequest {
+            table: TableId::Objects,
+            slices: Vec::new(),
+            prefix: Bytes::new(),
+            delimiter: None,
+            want: Want::Digest,
+            shown: Shown::Ordinary,
+        }
+    }
+
+    fn entries(limit: u32) -> SliceRequest {
+        SliceRequest { routing: Bytes::new(), from: Bytes::new(), limit, takes_runs: true }
+    }
+
     #[test]
     fn answers_with_records_and_with_digests_end_at_the_same_tombstone() {
         let record = encode_format(&Gone { version: Version::unminted() }).unwrap();
         let flags = RowFlags { presence: Presence::Gone, missing: false, n: 3 };
         let (row, schema) = (stored_value(flags, &record), SchemaOf::<Gone>::new());
 
-        let [records, digests] = [Want::Record, Want::Digest].map(|want| {
-            let scan = ScanRequest {
-                table: TableId::Objects,
-                slices: Vec::new(),
-                prefix: Bytes::new(),
-                delimiter: None,
-                want,
-                shown: Shown::Ordinary,
-            };
-            let mut walk = SliceWalk {
-                scan: &scan,
-                schema: &schema,
-                limit: 100,
-                passed: 0,
-                bytes: 0,
-                bytes_max: 1_000,
-                items: Vec::new(),
-                next: None,
-            };
+        let [with_records, with_digests] = [Want::Record, Want::Digest].map(|want| {
+            let scan = ScanRequest { want, ..digests() };
+            let mut walk = SliceWalk::new(&scan, &schema, &entries(100), 1_000);
             let is_whole = (0..100).all(|key| walk.visit(b"", &[key], &row) == Visit::Next);
             assert!(!is_whole, "the bound of bytes ends it");
             (walk.items, walk.next)
         });
 
-        assert_eq!(records, digests);
+        assert_eq!(with_records, with_digests);
+    }
+
+    /// What an owner tells of rows that are tombstones where their letter is `-` or `=`.
+    fn told(rows: &str, slice: &SliceRequest) -> SliceRows {
+        let (scan, schema) = (digests(), SchemaOf::<Gone>::new());
+        let mut walk = SliceWalk::new(&scan, &schema, slice, 1 << 20);
+        let visit = |(key, letter): (u16, u8)| {
+            let presence = if b"-=".contains(&letter) { Presence::Gone } else { Presence::Live };
+            let row = stored_value(RowFlags { presence, missing: false, n: 3 }, &[letter]);
+            walk.visit(b"", &key.to_be_bytes(), &row) == Visit::Next
+        };
+        let is_whole = (0..).zip(rows.bytes()).all(visit);
+        assert_eq!(is_whole, walk.next.is_none());
+        walk.end()
+    }
+
+    #[test]
+    fn a_crowd_of_tombstones_takes_few_items_that_differ_where_the_rows_do() {
+        let crowd = "-".repeat(610);
+        let rows = told(&format!("{crowd}a--b"), &entries(10));
+        let other = told(&format!("{}={}a--b", &crowd[..300], &crowd[301..]), &entries(10));
+
+        let runs: Vec<&[u8]> = rows.runs().map(|run| &run.position()[..]).collect();
+        assert_eq!(runs, [10_u16, 266, 522, 611].map(u16::to_be_bytes));
+        assert_eq!((rows.items.len(), &rows.next), (10 + 4 + 2, &None));
+        let alike: Vec<bool> =
+            rows.runs().zip(other.runs()).map(|(one, other)| one == other).collect();
+        assert_eq!(alike, [true, false, true, true]);
+    }
+
+    #[test]
+    fn who_knows_no_runs_is_told_none() {
+        let rows = told(&"-".repeat(600), &SliceRequest { takes_runs: false, ..entries(10) });
+
+        assert_eq!((rows.runs().count(), rows.items.len()), (0, 10));
+        assert_eq!(rows.next.unwrap()[..], 10_u16.to_be_bytes());
     }
 }

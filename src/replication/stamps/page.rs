@@ -13,7 +13,7 @@ use super::scan::{ScanEntry, ScanPage};
 /// Requests for one slice before the page ends short: a page over endless tombstones.
 const TURNS_MAX: usize = 16;
 
-/// Rows asked of a slice at least.
+/// Rows asked of a slice at least, unless it is the first time and the page has fewer.
 const ROWS_ASKED_MIN: usize = 64;
 
 /// So many times a slice is asked for twice as many rows as before.
@@ -46,7 +46,7 @@ impl Decided {
                 } => {
                     self.ready.push(ScanEntry::Row { sort, record });
                 }
-                ScanItem::Row { .. } => {}
+                ScanItem::Row { .. } | ScanItem::Run { .. } => {}
                 ScanItem::Prefix { prefix, .. } => {
                     past = next_prefix(&prefix);
                     self.ready.push(ScanEntry::Prefix(prefix));
@@ -76,12 +76,12 @@ fn not_within(bound: Option<Bytes>, past: Option<Vec<u8>>) -> Option<Bytes> {
 }
 
 /// How many rows a slice is asked for, turn by turn. They grow, because a common prefix may be in all
-/// slices, and tombstones come in crowds.
+/// slices, and owners may differ in a crowd of tombstones.
 pub(super) fn limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
     let fraction = max / slices.max(1);
-    // A page of few entries may have to pass many tombstones to find them.
-    let first = (fraction + fraction / 4 + 8).max(ROWS_ASKED_MIN);
-    (0..TURNS_MAX).map(move |turn| first << turn.min(DOUBLED_MAX))
+    let share = (fraction + fraction / 4 + 8).max(ROWS_ASKED_MIN);
+    let first = share.min(max.saturating_add(1));
+    std::iter::once(first).chain((1..TURNS_MAX).map(move |turn| share << turn.min(DOUBLED_MAX)))
 }
 
 /// The slices that keep the page from being complete, to be asked for `limit` rows each. None if it is
@@ -108,7 +108,7 @@ pub(super) fn lagging(slices: &[&Decided], max: usize, limit: usize) -> Vec<usiz
     }
     // Those that hold the page back most, together with all that are about as far behind: they would hold
     // it back next. Who has all that the page lacks never does.
-    let enough = (max + 1 - found).min(limit / 4);
+    let enough = (max + 1 - found).min(limit.div_ceil(4));
     let is_behind = |slice: &Decided| slice.from.is_some() && slice.ahead(bound) < enough;
     (0..slices.len()).filter(|&index| is_behind(slices[index])).collect()
 }

@@ -2,7 +2,7 @@
 //!
 //! Each slice is asked for a fraction of the page; slices that run out are asked again. Per slice
 //! one owner sends rows and the others of the quorum send digests; where they differ, the key is
-//! read by itself before it is shown or hidden.
+//! read by itself before it is shown or hidden. Crowds of tombstones are compared by one digest for many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,6 +88,10 @@ pub struct ScanPage {
 /// A scan waits so many times as long as a read before it asks somebody else.
 const SCAN_HEDGE: u32 = 5;
 
+/// Owners that differ in runs so often are asked for no more of them: each time they pass many rows in vain. To get past
+/// one row in which they differ takes fewer turns.
+const DOUBTS_MAX: u8 = 3;
+
 /// One slice on its way through a page.
 struct Slice {
     routing: Bytes,
@@ -95,6 +99,8 @@ struct Slice {
     decided: Decided,
     /// Who is asked no more for this page, as others can stand in: it failed, or said nothing for long.
     away: BTreeSet<NodeId>,
+    /// How often its owners differed in a run of tombstones.
+    doubts: u8,
 }
 
 /// What an owner is asked to send.
@@ -199,6 +205,7 @@ impl Scanning<'_> {
                 plan,
                 decided: Decided::since(query.from.clone().max(query.prefix.clone())),
                 away: BTreeSet::new(),
+                doubts: 0,
             });
         }
         let mut served = Served { level: query.level, degraded: false };
@@ -345,6 +352,7 @@ impl Scanning<'_> {
                     routing: slices[index].routing.clone(),
                     from: slices[index].decided.from.clone().unwrap_or_default(),
                     limit: u32::try_from(limit).unwrap_or(u32::MAX),
+                    takes_runs: slices[index].doubts < DOUBTS_MAX,
                 })
                 .collect(),
             prefix: query.prefix.clone(),
@@ -375,14 +383,17 @@ impl Scanning<'_> {
             slice.decided.take(told.answers.swap_remove(whole));
             return Ok(());
         }
+        let in_doubt = told.first_run_in_doubt();
+        slice.doubts += u8::from(in_doubt.is_some());
         let all = told.answers.iter().chain(&told.guests);
-        let bound: Option<Bytes> = all.filter_map(|rows| rows.next.clone()).min();
+        let bound: Option<Bytes> = all.filter_map(|rows| rows.next.clone()).chain(in_doubt).min();
         let quorum = told.answers.len();
         let owners = told.answers.into_iter().flat_map(|rows| rows.items).map(|item| (item, true));
         let guests = told.guests.into_iter().flat_map(|rows| rows.items).map(|item| (item, false));
         let mut items: BTreeMap<(Bytes, bool), Group> = BTreeMap::new();
         for (item, of_owner) in owners.chain(guests) {
-            if bound.as_ref().is_none_or(|bound| item.position() < bound) {
+            let is_run = matches!(item, ScanItem::Run { .. });
+            if !is_run && bound.as_ref().is_none_or(|bound| item.position() < bound) {
                 let is_prefix = matches!(item, ScanItem::Prefix { .. });
                 let group = items.entry((item.position().clone(), is_prefix)).or_default();
                 group.owners += usize::from(of_owner);
@@ -426,6 +437,17 @@ impl Told {
             return None;
         }
         self.answers.iter().position(SliceRows::is_whole)
+    }
+
+    /// Where the first run of tombstones begins of which not all tell the same. Every answer has single rows before
+    /// its runs, so asking again from there gets further.
+    fn first_run_in_doubt(&self) -> Option<Bytes> {
+        let all = || self.answers.iter().chain(&self.guests);
+        let doubted = all().filter_map(|rows| {
+            let mut runs = rows.runs().enumerate();
+            runs.find(|(place, run)| all().any(|other| other.runs().nth(*place) != Some(run)))
+        });
+        doubted.map(|(_, run)| run.position().clone()).min()
     }
 
     fn heard(&self, owner: NodeId) -> bool {
