@@ -88,6 +88,36 @@ pub(super) enum DirectoryRequest {
         table: TableId,
         after: Bytes,
     },
+    /// The row of this sort key.
+    Row {
+        table: TableId,
+        sort: String,
+    },
+}
+
+impl DirectoryRequest {
+    /// The table and the sort key of the row that this change is about; `None` if it may be several.
+    fn changed_row(&self, reply: &DirectoryReply) -> Option<(TableId, String)> {
+        match (self, reply) {
+            (
+                Self::CreateBucket(CreateBucket { name, .. })
+                | Self::SetBucket { name, .. }
+                | Self::SetVersioning { name, .. }
+                | Self::SetLock { name, .. }
+                | Self::ChangeSettings { name, .. }
+                | Self::DeleteBucket { name, .. },
+                _,
+            ) => Some((TableId::Buckets, name.to_string())),
+            (Self::CreateCredential { .. }, DirectoryReply::Credential { access_key_id })
+            | (
+                Self::DeleteCredential { access_key_id }
+                | Self::SetQuota { access_key_id, .. }
+                | Self::SetSecret { access_key_id, .. },
+                _,
+            ) => Some((TableId::Credentials, access_key_id.clone())),
+            _ => None,
+        }
+    }
 }
 
 /// The answer to a [`DirectoryRequest`].
@@ -158,7 +188,7 @@ impl Directory {
             Some(answered) => {
                 let reply = answered?;
                 // To the one that decided, this node may still seem to be away: its client must find the change.
-                if let Err(error) = self.exchange_all(decider).await {
+                if let Err(error) = self.fetch_change(decider, request.changed_row(&reply)).await {
                     tracing::debug!(%decider, %error, "a change is not here yet");
                 }
                 reply
@@ -168,6 +198,20 @@ impl Directory {
             DirectoryReply::Failed { error } => Err(error),
             reply => Ok(reply),
         }
+    }
+
+    /// Merges the row that `decider` has changed; all that it holds, if it is of a release that cannot tell one row.
+    async fn fetch_change(
+        &self,
+        decider: NodeId,
+        row: Option<(TableId, String)>,
+    ) -> Result<bool, DirectoryError> {
+        if let Some((table, sort)) = row
+            && let Ok(true) = self.exchange_row(decider, table, sort).await
+        {
+            return Ok(true);
+        }
+        self.exchange_all(decider).await
     }
 
     /// Makes a change in a task of its own: a client that goes away must not leave a bucket
@@ -242,6 +286,10 @@ impl Directory {
             DirectoryRequest::Rows { table, after } => {
                 let page = move |held: FullTable| held.page(&after);
                 let rows = self.full_table(table, page).await?;
+                return Ok(DirectoryReply::Rows { rows });
+            }
+            DirectoryRequest::Row { table, sort } => {
+                let rows = self.one_row(table, sort).await?.page(&Bytes::new());
                 return Ok(DirectoryReply::Rows { rows });
             }
         }

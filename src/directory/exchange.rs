@@ -125,6 +125,18 @@ impl Directory {
         viewed.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
+    /// What this member holds of one row of a table.
+    pub(super) async fn one_row(
+        &self,
+        table: TableId,
+        sort: String,
+    ) -> Result<FullTable, ReplicationError> {
+        let rows = self.coordinator.replica().rows().clone();
+        let work = move || FullCopyRows::read_one(&rows, table, sort.as_bytes()).map(FullTable);
+        let read = blocking(&self.coordinator.site().tasks, work).await;
+        read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+    }
+
     /// The sum of a table as it is now.
     pub(super) async fn sum_of(&self, table: TableId) -> Result<TableSum, ReplicationError> {
         let edition = self.coordinator.replica().rows().edition(table.family());
@@ -219,6 +231,23 @@ impl Directory {
             rows.rows.retain(|row| !own.has(row, &rows.undecided));
             merged &= self.merge_rows(peer, table, rows).await?;
         }
+    }
+
+    /// As [`Directory::exchange_all`], of one row.
+    pub(super) async fn exchange_row(
+        &self,
+        peer: NodeId,
+        table: TableId,
+        sort: String,
+    ) -> Result<bool, DirectoryError> {
+        let request = DirectoryRequest::Row { table, sort: sort.clone() };
+        let DirectoryReply::Rows { mut rows } = ask(&self.coordinator, peer, &request).await?
+        else {
+            return Err(no_answer(peer));
+        };
+        let own = self.one_row(table, sort).await?;
+        rows.rows.retain(|row| !own.has(row, &rows.undecided));
+        self.merge_rows(peer, table, rows).await
     }
 
     /// Whether `peer` holds the same of a table.

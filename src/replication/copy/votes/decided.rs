@@ -40,13 +40,30 @@ impl FullCopyRows {
     /// # Errors
     /// If storage fails or votes are damaged.
     pub fn read(held: &Rows, table: TableId) -> Result<Self, ReplicationError> {
+        Self::read_within(held, table, |start| KeyRange::prefix(start.to_vec()))
+    }
+
+    /// As [`FullCopyRows::read`], of the row that has this sort key.
+    ///
+    /// # Errors
+    /// If storage fails or votes are damaged.
+    pub fn read_one(held: &Rows, table: TableId, sort: &[u8]) -> Result<Self, ReplicationError> {
+        Self::read_within(held, table, |start| KeyRange {
+            start: [start, sort].concat(),
+            end: Some([start, sort, &[0]].concat()),
+        })
+    }
+
+    /// `range` tells the keys that are wanted by what stands before their sort keys.
+    fn read_within(
+        held: &Rows,
+        table: TableId,
+        range: impl Fn(&[u8]) -> KeyRange,
+    ) -> Result<Self, ReplicationError> {
         let first = Partition(0).as_u32().to_be_bytes();
         // An empty routing key stands before the sort key.
         let (rows, votes) = (Bytes::copy_from_slice(&first), votes_key(table, &first));
-        let ranges = [
-            (table.family(), KeyRange::prefix(rows.to_vec())),
-            (Family::Votes, KeyRange::prefix(votes.to_vec())),
-        ];
+        let ranges = [(table.family(), range(&rows)), (Family::Votes, range(&votes))];
         let (mut copy, mut damaged) = (Self::default(), None);
         held.meta().scan_together(&ranges, &mut |family, key, value| {
             if family != Family::Votes {
