@@ -48,7 +48,7 @@ enum Token {
 
 /// A text to compare others with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Pattern(Vec<Token>);
+pub(super) struct Pattern(Box<[Token]>);
 
 impl Pattern {
     pub(super) fn read(
@@ -78,7 +78,13 @@ impl Pattern {
             }
             rest = after;
         }
-        Ok(Self(tokens))
+        // Every node keeps every policy, and one may have a thousand of these.
+        for token in &mut tokens {
+            if let Token::Text(text) = token {
+                text.shrink_to_fit();
+            }
+        }
+        Ok(Self(tokens.into()))
     }
 
     /// The same in small letters.
