@@ -1,5 +1,6 @@
 //! The seam to one data folder's files. Calls block; callers go through `env::blocking`.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::error::StoreError;
@@ -107,6 +108,9 @@ pub trait DiskFile: Send + Sync + 'static {
     /// [`StoreError::Stopped`]: what was written since the last sync may be lost for good, and
     /// trying again would not tell (a failed fsync clears the error on Linux).
     fn sync(&self) -> Result<(), StoreError>;
+
+    /// Says that these bytes, which were synced, need not stay in memory. It is advice, and changes nothing.
+    fn uncache(&self, _bytes: Range<u64>) {}
 
     /// The length in bytes.
     ///

@@ -2,13 +2,15 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, IoSlice};
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{Access, FlockOperation};
+use rustix::fs::{Access, Advice, FlockOperation};
 
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
@@ -190,6 +192,12 @@ impl DiskFile for FolderFile {
 
     fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
+    }
+
+    fn uncache(&self, bytes: Range<u64>) {
+        let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
+        // A file system that takes no advice keeps them.
+        let _taken = rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
     }
 
     fn length(&self) -> Result<u64, StoreError> {

@@ -1,6 +1,7 @@
 //! Open segment files, so that a read does not open one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -70,6 +71,12 @@ impl SegmentFiles {
         let file = self.disk.open(&number.file_name(), Create::MustExist)?;
         self.open.lock().put(number, Arc::clone(&file), self.open_max);
         Ok(file)
+    }
+
+    /// Lets the system reuse the memory of these bytes of a segment, if it is open.
+    pub(super) fn uncache(&self, number: SegmentNumber, bytes: Range<u64>) {
+        let file = self.open.lock().files.get(&number).map(|(_, file)| Arc::clone(file));
+        file.inspect(|file| file.uncache(bytes));
     }
 
     /// The file of a segment that is about to be begun.

@@ -81,6 +81,7 @@
 //! 6. The row of an extent in `Family::Fresh` is written with the rows of a seal, never with those
 //!    of a compaction.
 
+mod cached;
 mod compaction;
 mod disks;
 mod files;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use super::cached::{left_after, outdated_by};
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, Source};
 use super::index::{
@@ -79,6 +80,8 @@ struct Active {
     file: Arc<dyn DiskFile>,
     /// Where the next record goes; nothing lies behind it.
     end: u64,
+    /// The segment that was written before, since the node's start.
+    former: Option<SegmentNumber>,
 }
 
 pub(super) struct Writer {
@@ -130,9 +133,12 @@ impl Writer {
     ) -> Result<Self, StoreError> {
         let active = match recovered.active {
             None => None,
-            Some(Place { segment, offset }) => {
-                Some(Active { number: segment, file: files.existing(segment)?, end: offset })
-            }
+            Some(Place { segment, offset }) => Some(Active {
+                number: segment,
+                file: files.existing(segment)?,
+                end: offset,
+                former: None,
+            }),
         };
         Ok(Self {
             options,
@@ -406,7 +412,11 @@ impl Writer {
             Err(error @ StoreError::Full { .. }) => return Err(error),
             Err(error) => return Err(stop(&mut self.stopped, error)),
         }
-        self.active = Some(Active { number, file, end: HEADER_LENGTH });
+        if let Some(Active { end, former: Some(former), .. }) = self.active {
+            self.files.uncache(former, left_after(end, self.options.segment_size.0));
+        }
+        let former = self.active.as_ref().map(|active| active.number);
+        self.active = Some(Active { number, file, end: HEADER_LENGTH, former });
         self.next = number.next();
         self.ledger.begun(number);
         Ok(())
@@ -439,6 +449,9 @@ impl Writer {
             records.iter().flat_map(|(header, payload)| [header.as_slice(), payload]).collect();
         let written = active.file.write_at(active.end, &buffers);
         let Err(error) = written else {
+            if let Some(former) = active.former {
+                self.files.uncache(former, outdated_by(active.end..active.end + length));
+            }
             active.end += length;
             self.headroom.used(length);
             self.ledger.grew(active.number, length);
