@@ -43,7 +43,7 @@ static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::Lazy
 const BATCH: usize = 64;
 
 /// A pause in which more extents gather, so that their rows share a commit.
-const GATHER: Duration = Duration::from_millis(20);
+const GATHER: Duration = Duration::from_millis(200);
 
 /// After an extent could not be registered.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
