@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate::blob::UpkeepSettings;
 use quorate::catalog::{CatalogError, NewObject, WriteCondition};
 use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
@@ -14,7 +15,7 @@ use quorate::replication::Level;
 use quorate::ring::{Partition, PartitionCount};
 use quorate::store::Family;
 use quorate::topology::{Dangers, StageRequest, Wish};
-use quorate::types::{Key, NodeId};
+use quorate::types::{ByteCount, Key, NodeId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
@@ -35,9 +36,13 @@ struct Lab {
 
 impl Lab {
     async fn founded(seed: u64, machines: u8, founders: u8) -> Self {
+        Self::with(seed, ClusterOptions { nodes: machines, ..ClusterOptions::default() }, founders)
+            .await
+    }
+
+    async fn with(seed: u64, options: ClusterOptions, founders: u8) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
-        let options =
-            ClusterOptions { nodes: machines, partitions: PARTITIONS, ..ClusterOptions::default() };
+        let options = ClusterOptions { partitions: PARTITIONS, ..options };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         let founding: Vec<NodeId> = (1..=founders).map(World::node_id).collect();
         founding.iter().for_each(|node| cluster.start(*node));
@@ -147,8 +152,12 @@ impl Lab {
 
     /// Heads of objects on a machine.
     fn heads(&self, number: u8) -> usize {
+        self.rows_in(number, Family::Objects)
+    }
+
+    fn rows_in(&self, number: u8, table: Family) -> usize {
         let rows = self.cluster.rows(World::node_id(number));
-        rows.keys().filter(|(family, _)| *family == Family::Objects).count()
+        rows.keys().filter(|(family, _)| *family == table).count()
     }
 
     fn end(self) {
@@ -220,6 +229,27 @@ fn a_cluster_of_one_grows_to_three() {
         for number in 0..22 {
             lab.is_there(3, number).await;
         }
+        lab.end();
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
+    simulate(async {
+        // Fetches then take longer than all that rows need.
+        let upkeep = UpkeepSettings { fetch_rate: ByteCount::kib(4), ..UpkeepSettings::default() };
+        let lab = Lab::with(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1).await;
+        for number in 0..40 {
+            lab.put(1, number).await;
+        }
+        lab.start(2).await;
+
+        lab.change(1, vec![Wish::Add { node: id(2) }]).await;
+
+        let extents = |number| lab.rows_in(number, Family::Extents);
+        assert!(extents(1) > 0);
+        assert_eq!((extents(2), lab.rows_in(2, Family::Fetches)), (extents(1), 0));
         lab.end();
     })
     .unwrap();

@@ -90,6 +90,12 @@ type Laters = BTreeMap<ExtentId, Later>;
 enum Fetched {
     /// The bytes are here, or are not wanted any more.
     Settled(u64),
+    Not(Unfetched),
+}
+
+/// Why bytes did not come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unfetched {
     /// Nobody had a good copy within reach.
     Failed,
     /// Everybody was asked, and nobody has a good copy.
@@ -168,20 +174,20 @@ impl Blobs {
             from = page.1;
         }
         MISSING.set(i64::try_from(queued).unwrap_or(i64::MAX));
-        self.upkeep.nowhere.lock().retain(|extent| seen.contains_key(extent));
+        self.upkeep.unfetched.lock().retain(|extent, _| seen.contains_key(extent));
         *later = seen;
         self.settle_fragments().await;
         Ok(())
     }
 
-    fn note_whether_nowhere(&self, extent: ExtentId, fetched: &Fetched) {
-        let mut nowhere = self.upkeep.nowhere.lock();
-        if matches!(fetched, Fetched::Nowhere) {
-            if nowhere.insert(extent) {
-                tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
-            }
-        } else {
-            nowhere.remove(&extent);
+    fn note_fetched(&self, extent: ExtentId, fetched: &Fetched) {
+        let mut unfetched = self.upkeep.unfetched.lock();
+        let Fetched::Not(why) = *fetched else {
+            unfetched.remove(&extent);
+            return;
+        };
+        if unfetched.insert(extent, why) != Some(why) && why == Unfetched::Nowhere {
+            tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
         }
     }
 
@@ -202,6 +208,24 @@ impl Blobs {
         partition: Partition,
         few: usize,
     ) -> Result<bool, ReplicationError> {
+        self.lacks(partition, few, |why| why != Some(Unfetched::Nowhere)).await
+    }
+
+    /// Whether bytes of a partition are queued that this node has not even tried to fetch.
+    ///
+    /// # Errors
+    /// If storage fails.
+    pub async fn has_yet_to_fetch(&self, partition: Partition) -> Result<bool, ReplicationError> {
+        self.lacks(partition, 0, |why| why.is_none()).await
+    }
+
+    /// Whether more than `few` queued extents of a partition count, by what became of their last fetch.
+    async fn lacks(
+        &self,
+        partition: Partition,
+        few: usize,
+        counts: fn(Option<Unfetched>) -> bool,
+    ) -> Result<bool, ReplicationError> {
         let upkeep = Arc::clone(&self.upkeep);
         let rows = self.coordinator.replica().rows();
         let lacks = rows.scan_with(move |meta| {
@@ -209,8 +233,8 @@ impl Blobs {
             let range = KeyRange::prefix(partition.to_be_bytes().to_vec());
             meta.scan(Family::Fetches, &range, &mut |key, _| {
                 let wanted = Wanted::parse(key).map(|wanted| wanted.extent);
-                let is_had = |extent| !upkeep.nowhere.lock().contains(&extent);
-                lacking += usize::from(wanted.is_none_or(is_had));
+                let last = |extent| upkeep.unfetched.lock().get(&extent).copied();
+                lacking += usize::from(counts(wanted.and_then(last)));
                 if lacking > few { Visit::Stop } else { Visit::Next }
             })?;
             Ok(lacking > few || lacks_unflagged(meta)?)
@@ -236,7 +260,7 @@ impl Blobs {
             }
             let Some((extent, fetched)) = under_way.next().await else { return Ok(()) };
             let fetched = fetched?;
-            self.note_whether_nowhere(extent, &fetched);
+            self.note_fetched(extent, &fetched);
             if !matches!(fetched, Fetched::Settled(_)) {
                 FAILED.inc();
                 let wait = later.get(&extent).map_or(BACKOFF_MIN, |later| later.wait * 2);
@@ -258,11 +282,11 @@ impl Blobs {
             }
             Some(Err(error)) => {
                 tracing::warn!(extent = %wanted.extent, %error, "an extent cannot be fetched");
-                Fetched::Failed
+                Fetched::Not(Unfetched::Failed)
             }
             None => {
                 self.segments.abandon(wanted.extent, SHARE);
-                Fetched::Failed
+                Fetched::Not(Unfetched::Failed)
             }
         };
         if let Fetched::Settled(bytes) = fetched {
@@ -291,7 +315,11 @@ impl Blobs {
             if let Err(error) = self.bring(&placed, &row).await {
                 tracing::debug!(extent = %wanted.extent, %error, "no good copy within reach");
                 let nowhere = matches!(error, BlobError::Nowhere { .. });
-                return Ok(if nowhere { Fetched::Nowhere } else { Fetched::Failed });
+                return Ok(Fetched::Not(if nowhere {
+                    Unfetched::Nowhere
+                } else {
+                    Unfetched::Failed
+                }));
             }
             FETCHED.inc();
             probe::sometimes("an extent is fetched");

@@ -16,6 +16,7 @@ use crate::types::{ByteCount, ExtentId};
 
 use super::extent::{ExtentRecord, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
+use super::fetcher::Unfetched;
 use super::service::Blobs;
 
 /// Rows that reads asked to be looked at, at once.
@@ -45,8 +46,8 @@ impl Default for UpkeepSettings {
 pub(super) struct Upkeep {
     /// Extents whose rows were purged before their bytes were registered here.
     pub(super) outlived: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
-    /// Queued extents that nobody had when they were fetched last.
-    pub(super) nowhere: Mutex<BTreeSet<ExtentId>>,
+    /// Queued extents that did not come when they were fetched last.
+    pub(super) unfetched: Mutex<BTreeMap<ExtentId, Unfetched>>,
     /// Extents whose rows are being looked at.
     looking: Mutex<BTreeSet<ExtentId>>,
     /// Extents that are being written here. The log does not tell one fragment from another.

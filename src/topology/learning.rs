@@ -23,7 +23,8 @@ const FRESH: Duration = Duration::from_secs(5);
 /// Rows that a pass may bring, if the rest can wait until the node has its seat: it merges all owners then.
 const FEW_ROWS: u64 = 1_000;
 
-/// Extents whose bytes may come later: whoever leaves keeps them until they are here.
+/// Extents whose bytes may come later, of those that were written since the first pass, or that nobody can send now:
+/// whoever leaves keeps them until they are here.
 const FEW_EXTENTS: usize = 4;
 
 const AGAIN: Duration = Duration::from_millis(200);
@@ -47,6 +48,7 @@ impl Topology {
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let wanted: BTreeMap<Partition, NodeId> = self.to_learn(&layout).collect();
         self.way.lock().learned.retain(|partition, _| wanted.contains_key(partition));
+        self.way.lock().met.retain(|partition| wanted.contains_key(partition));
         if wanted.is_empty() || self.repair.progress().paused {
             return next.within(IDLE);
         }
@@ -122,13 +124,19 @@ impl Topology {
         partition: Partition,
         from: NodeId,
     ) -> Result<Learned, ReplicationError> {
+        let bytes_are_coming = || Ok(Learned::NotYet("bytes are on their way".to_owned()));
+        if self.blobs.has_yet_to_fetch(partition).await? {
+            return bytes_are_coming();
+        }
         let standings = Arc::clone(self.coordinator.replica().standings());
         standings.floors.forget_purged(partition).await?;
         let Some(met) = self.repair.meet(partition, from).await? else {
             return Ok(Learned::NotYet("some rows were not taken in".to_owned()));
         };
-        if self.blobs.lacks_more_than(partition, FEW_EXTENTS).await? {
-            return Ok(Learned::NotYet("bytes are on their way".to_owned()));
+        // A few in each of a thousand partitions may be all that there is.
+        let is_first = self.way.lock().met.insert(partition);
+        if self.blobs.lacks_more_than(partition, if is_first { 0 } else { FEW_EXTENTS }).await? {
+            return bytes_are_coming();
         }
         if met.pulled > FEW_ROWS {
             return Ok(Learned::NotYet("much was written meanwhile".to_owned()));

@@ -62,6 +62,8 @@ pub(super) struct Answer {
 /// How far this node is with partitions that are on their way. None of it is needed after a start.
 #[derive(Default)]
 pub(super) struct Way {
+    /// Partitions that it is to own, and whose rows it has got once.
+    pub(super) met: BTreeSet<Partition>,
     /// Partitions that it is to own, and when all of each was here last.
     pub(super) learned: BTreeMap<Partition, crate::env::Monotonic>,
     /// Partitions that it owns still, and the epoch for which it merged what the others held before.
