@@ -1,5 +1,7 @@
 //! DeleteObjects: up to 1,000 keys at once, each with its own verdict.
 
+use std::collections::BTreeMap;
+
 use futures_util::{StreamExt as _, stream};
 
 use crate::catalog::{Deletion, Removal, VersionId, WriteCondition};
@@ -51,6 +53,12 @@ pub(super) struct Victim {
     refusal: Option<S3Error>,
 }
 
+/// What became of one.
+struct Deleted {
+    victim: Victim,
+    result: Result<Removal, S3Error>,
+}
+
 impl DeleteObjects {
     pub(crate) fn parse(_request: &Request) -> Result<Self, S3Error> {
         Ok(Self)
@@ -63,11 +71,12 @@ impl DeleteObjects {
         }
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let (victims, quiet) = parse(&document)?;
-        let deleted = stream::iter(victims).map(|victim| delete(&call, victim));
-        let mut deleted = deleted.buffered(CONCURRENCY);
+        let deleted = stream::iter(by_key(victims)).map(|victims| delete_in_turn(&call, victims));
+        let deleted = deleted.buffer_unordered(CONCURRENCY).flat_map(stream::iter);
+        let deleted: BTreeMap<usize, Deleted> = deleted.collect().await;
         let mut xml = Xml::document("DeleteResult");
         let mut worst = None;
-        while let Some((victim, result)) = deleted.next().await {
+        for Deleted { victim, result } in deleted.into_values() {
             match result {
                 Ok(removal) => {
                     let served = removal.served;
@@ -110,9 +119,23 @@ fn name(xml: &mut Xml, victim: &Victim) {
     }
 }
 
-async fn delete(call: &Call, victim: Victim) -> (Victim, Result<Removal, S3Error>) {
-    let result = try_delete(call, &victim).await;
-    (victim, result)
+/// The victims of each key, by their places in the document.
+fn by_key(victims: Vec<Victim>) -> Vec<BTreeMap<usize, Victim>> {
+    let mut keys: BTreeMap<String, BTreeMap<usize, Victim>> = BTreeMap::new();
+    for (place, victim) in victims.into_iter().enumerate() {
+        keys.entry(victim.key.clone()).or_default().insert(place, victim);
+    }
+    keys.into_values().collect()
+}
+
+/// Deletes what is named of one key one after the other: at once, each would begin anew for the others.
+async fn delete_in_turn(call: &Call, victims: BTreeMap<usize, Victim>) -> BTreeMap<usize, Deleted> {
+    let mut deleted = BTreeMap::new();
+    for (place, victim) in victims {
+        let result = try_delete(call, &victim).await;
+        deleted.insert(place, Deleted { victim, result });
+    }
+    deleted
 }
 
 async fn try_delete(call: &Call, victim: &Victim) -> Result<Removal, S3Error> {
@@ -156,7 +179,7 @@ fn victim(object: &Element) -> Result<Victim, S3Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::{by_key, parse};
     use crate::catalog::{Likeness, WriteCondition};
 
     #[test]
@@ -171,6 +194,17 @@ mod tests {
         assert!(victims[0].condition.is_always() && victims[0].refusal.is_none());
         let seen = Likeness { etag: Some("x".into()), ..Likeness::default() };
         assert_eq!(victims[1].condition, WriteCondition::Like(seen));
+    }
+
+    #[test]
+    fn what_is_named_of_one_key_is_deleted_in_its_order() {
+        let objects = ["b", "a", "b", "b"].map(|key| format!("<Object><Key>{key}</Key></Object>"));
+        let (victims, _) =
+            parse(format!("<Delete>{}</Delete>", objects.concat()).as_bytes()).unwrap();
+
+        let turns = by_key(victims).into_iter().map(|victims| victims.into_keys().collect());
+
+        assert_eq!(turns.collect::<Vec<Vec<usize>>>(), [vec![1], vec![0, 2, 3]]);
     }
 
     #[test]
