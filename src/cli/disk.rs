@@ -6,11 +6,12 @@ use clap::Subcommand;
 
 use crate::admin::{DiskChange, DiskInfo, DisksReport};
 use crate::env::{Clock, OsClock};
+use crate::node::config::parse_duration;
 use crate::store::DiskCondition;
 
 use super::Output;
 use super::client::AdminClient;
-use super::report::Report;
+use super::report::{Exit, Report};
 use super::table::{Table, or_dash};
 
 const PATH: &str = "/v1/disks";
@@ -27,6 +28,9 @@ pub(super) enum DiskCommand {
         /// Return once no disk retires any more
         #[arg(long)]
         wait: bool,
+        /// How long to wait at most, for instance 2h (exit code 3: that was too short)
+        #[arg(long, requires = "wait", value_parser = parse_duration)]
+        timeout: Option<Duration>,
         /// Let it take bytes again instead
         #[arg(long, conflicts_with = "wait")]
         cancel: bool,
@@ -38,6 +42,9 @@ pub(super) enum DiskCommand {
         /// Return once all that the old disk had is there again
         #[arg(long)]
         wait: bool,
+        /// How long to wait at most, for instance 2h (exit code 3: that was too short)
+        #[arg(long, requires = "wait", value_parser = parse_duration)]
+        timeout: Option<Duration>,
     },
 }
 
@@ -47,15 +54,24 @@ pub(super) async fn run(
     command: DiskCommand,
     output: Output,
 ) -> anyhow::Result<Report> {
-    let (change, wait) = match command {
+    let (change, wait, timeout) = match command {
         DiskCommand::List => return Report::of(output, &admin.get(PATH).await?, render),
-        DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false),
-        DiskCommand::Retire { disk, wait, .. } => (DiskChange::Retire(disk), wait),
-        DiskCommand::Replace { folder, wait } => (DiskChange::Replace(folder), wait),
+        DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
+        DiskCommand::Retire { disk, wait, timeout, .. } => {
+            (DiskChange::Retire(disk), wait, timeout)
+        }
+        DiskCommand::Replace { folder, wait, timeout } => {
+            (DiskChange::Replace(folder), wait, timeout)
+        }
     };
     let mut report: DisksReport = admin.post(PATH, &change).await?;
+    let clock = OsClock::new();
+    let deadline = timeout.map(|timeout| clock.monotonic() + timeout);
     while wait && report.disks.iter().any(|disk| disk.state == DiskCondition::Retiring) {
-        OsClock::new().sleep(LOOK_EVERY).await;
+        if deadline.is_some_and(|deadline| clock.monotonic() >= deadline) {
+            return Ok(Report::of(output, &report, render)?.exit(Exit::Warn));
+        }
+        clock.sleep(LOOK_EVERY).await;
         report = admin.get(PATH).await?;
     }
     Report::of(output, &report, render)
