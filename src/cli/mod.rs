@@ -202,6 +202,10 @@ fn next_step(error: &anyhow::Error) -> Option<&str> {
     (!next.is_empty()).then_some(next.as_str())
 }
 
+/// A busy thread looks for sockets that are ready after so many turns of tasks. Those that hash or encrypt a chunk take
+/// half a millisecond each, so with tokio's 61 a small request may wait 30 ms at every hop.
+const TASKS_BETWEEN_LOOKS: u32 = 4;
+
 fn execute(cli: Cli) -> anyhow::Result<Report> {
     // The server uses all cores. A client is leaner on one thread, and a benchmark must leave
     // the cores to what it measures.
@@ -209,6 +213,7 @@ fn execute(cli: Cli) -> anyhow::Result<Report> {
         Command::Server(_) => tokio::runtime::Builder::new_multi_thread(),
         _ => tokio::runtime::Builder::new_current_thread(),
     };
+    builder.event_interval(TASKS_BETWEEN_LOOKS);
     let runtime = builder.enable_all().build().context("the runtime cannot start")?;
     runtime.block_on(Box::pin(dispatch(cli)))
 }
