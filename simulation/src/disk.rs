@@ -401,6 +401,7 @@ impl DiskFile for SimFile {
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.disk.state.lock();
         survived(self.disk.step(&state, "disk: sync")?)?;
+        crate::work::count(|done| done.syncs += 1);
         let synced = state.check_sync();
         self.with(&mut state, |file| match &synced {
             Ok(()) => file.sync(),

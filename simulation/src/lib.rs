@@ -29,4 +29,5 @@ pub mod scenario;
 pub mod shrink;
 pub mod tasks;
 pub mod trace;
+pub mod work;
 pub mod world;

@@ -18,6 +18,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::power::{Power, Step};
+use crate::work;
 
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
@@ -128,6 +129,7 @@ impl MetaStore for MemMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let state = self.state.read_recursive();
         alive(&state, &self.power)?;
+        work::count(|done| done.rows_read += 1);
         Ok(state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned())
     }
 
@@ -176,6 +178,7 @@ impl MetaStore for MemMeta {
             return Err(off());
         }
         if durability == Durability::Synced {
+            work::count(|done| done.syncs += 1);
             state.unsynced.clear();
         }
         Ok(())
@@ -190,6 +193,7 @@ impl MetaStore for MemMeta {
         if self.power.step("rows: sync") != Step::Done {
             return Err(off());
         }
+        work::count(|done| done.syncs += 1);
         state.unsynced.clear();
         Ok(())
     }
@@ -217,6 +221,7 @@ fn show(
         if *of != family || ended {
             return;
         }
+        work::count(|done| done.rows_read += 1);
         from = match visit(key, value) {
             Visit::Stop => return,
             Visit::Seek(target) if target.as_slice() > key.as_ref() => {
@@ -228,6 +233,7 @@ fn show(
 }
 
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
+    work::count(|done| done.rows_written += 1);
     match operation {
         Operation::Put { family, key, value } => {
             (*family, key.clone(), rows.insert((*family, key.clone()), value.clone()))

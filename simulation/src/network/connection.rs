@@ -186,6 +186,10 @@ impl SimNetwork {
         way: Way,
         bytes: usize,
     ) -> Result<(), Gone> {
+        crate::work::count(|done| {
+            done.messages += 1;
+            done.bytes_sent += bytes as u64;
+        });
         let (from, to) = connection.ends(way);
         let mut pause = self.options.retransmit;
         loop {
