@@ -33,7 +33,8 @@ CLUSTER := config/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
-	bench benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
+	bench benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
+	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
 help: ## List every target
@@ -97,13 +98,13 @@ node-kill: ## Kill one node of the local cluster, as a crash would (I=2)
 node-start: ## Start one node of the local cluster again (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 bench: ## Measure the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
-benchmarks: release ## Measure what docs/benchmarks.md says, on a fresh local cluster
-	config/benchmarks.sh
+benchmarks: release fault-deps ## Measure Quorate side by side with those of minio, weed and garage that are on the path
+	config/benchmarks.py
 
 benchmark-kept: release ## Measure copies against an erasure code and encryption, on a local cluster of six
 	config/kept-benchmark.sh
@@ -116,6 +117,9 @@ benchmark-repair: release ## Measure what repair costs, on a local cluster of th
 
 benchmark-scale: release ## Measure whether requests stay as cheap as a bucket grows (KEYS=1000000, VERSIONS=10000)
 	config/scale-benchmark.sh
+
+benchmark-strain: release ## Measure deleted keys, slow clients, many buckets, a herd, bulk beside small, and a move
+	config/strain-benchmark.py
 
 e2e: build ## Run the clients' tests against clusters of their own (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)

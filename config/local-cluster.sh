@@ -60,9 +60,11 @@ healthy() {
     curl --noproxy '*' -fsS -m 2 -o /dev/null "http://127.0.0.1:$(port "$1" 1)/health/$2" 2>/dev/null
 }
 
-# Writes the configuration of node $1 of $2.
+# Writes the configuration of node $1 of $2, in the zone of node $3 if that is given. MORE_CONFIG is added to it.
 configure() {
-    local i=$1 n=$2 dir peers="" j zones=(a b c)
+    local i=$1 n=$2 dir peers="" j zones=(a b c) zone
+    zone="zone = \"zone-${zones[$(((i - 1) % 3))]}\""
+    [[ -z "${3:-}" ]] || zone=$(grep '^zone = ' "$(folder "$3")/quorate.toml")
     dir=$(folder "$i")
     mkdir -p "$dir/data"
     for ((j = 1; j <= n; j++)); do
@@ -72,7 +74,7 @@ configure() {
 # Node $i of a local cluster; written by config/local-cluster.sh. Every key: config/quorate.toml
 [node]
 name = "n$i"
-zone = "zone-${zones[$(((i - 1) % 3))]}"
+$zone
 capacity = "10GiB"
 data_dir = "$dir/data"
 
@@ -94,6 +96,7 @@ listen = "127.0.0.1:$(port "$i" 4)"
 [admin]
 listen = "127.0.0.1:$(port "$i" 1)"
 token_file = "$LOCAL/admin-token"
+${MORE_CONFIG:-}
 TOML
 }
 
@@ -216,13 +219,17 @@ explain() {
     say "Next: make cluster-status, make node-kill I=2, make node-new, make cluster-stop, make cluster-clean"
 }
 
-# One more node, which waits to be added.
+# One more node, which waits to be added. If a member is down, the new one is in its zone: it may replace it.
 new_node() {
     with_env
-    local i
+    local i j members down=""
+    members=$("$BIN" layout show 2>/dev/null || true)
+    for j in $(known_nodes); do
+        if ! running "$j" >/dev/null && grep -qw "n$j" <<<"$members"; then down=$j; fi
+    done
     i=$(($(known_nodes | tail -n 1) + 1))
     ((i <= NODES_MAX)) || fail "there are $NODES_MAX nodes already"
-    configure "$i" "$i"
+    configure "$i" "$i" "$down"
     start_node "$i"
     wait_live "$i"
     wait_healthy "$i" ready
@@ -231,6 +238,7 @@ new_node() {
     say "Paste:"
     say "  source .local/cluster.env"
     say "  ${BIN#"$ROOT"/} node add n$i"
+    [[ -z "$down" ]] || say "or, in place of the node that is down:" "${BIN#"$ROOT"/} node replace n$down n$i"
 }
 
 start() {
