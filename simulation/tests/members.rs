@@ -256,6 +256,34 @@ fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
 }
 
 #[test]
+fn a_newcomer_whose_plan_is_cancelled_while_it_copies_keeps_nothing() {
+    for cancelled_after in (0..2_400).step_by(300) {
+        simulate(async {
+            let lab = Lab::founded(6, 2, 1).await;
+            for number in 0..10 {
+                lab.put(1, number).await;
+            }
+            lab.start(2).await;
+            let (network, topology) = (lab.cluster.world().network(), lab.node(1).topology.clone());
+            let slow = network.usual_quality().slow(Duration::from_millis(100));
+            network.set_quality(World::node_id(2), World::node_id(1), slow);
+            let request = StageRequest { wishes: vec![Wish::Add { node: id(2) }] };
+            topology.stage(&request).await.unwrap();
+            topology.commit(Dangers::Accepted).await.unwrap();
+
+            lab.sleep(cancelled_after).await;
+            topology.cancel().await.unwrap();
+
+            lab.cluster.settle(Duration::from_secs(300)).await.unwrap();
+            let kept = [Family::Objects, Family::Extents].map(|table| lab.rows_in(2, table));
+            assert_eq!((lab.members(1).len(), kept), (1, [0, 0]), "after {cancelled_after} ms");
+            lab.end();
+        })
+        .unwrap();
+    }
+}
+
+#[test]
 fn a_killed_node_is_replaced() {
     simulate(async {
         let lab = Lab::founded(3, 4, 3).await;

@@ -297,7 +297,17 @@ impl Blobs {
         Ok(fetched)
     }
 
+    /// Waits for the fetches that are under way, and registers what they brought.
+    ///
+    /// # Errors
+    /// As [`Blobs::register_now`].
+    pub async fn register_what_is_fetched(&self) -> Result<(), ReplicationError> {
+        drop(self.upkeep.fetching.write().await);
+        self.register_now().await
+    }
+
     async fn fetch(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
+        let _fetching = self.upkeep.fetching.read().await;
         let replica = self.coordinator.replica();
         let held = replica.fetch(&wanted.row, wanted.partition, Want::Record).await?;
         let Some(record) = held.record else {

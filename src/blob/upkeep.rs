@@ -48,6 +48,8 @@ pub(super) struct Upkeep {
     pub(super) outlived: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Queued extents that did not come when they were fetched last.
     pub(super) unfetched: Mutex<BTreeMap<ExtentId, Unfetched>>,
+    /// Shared by the fetches that are under way.
+    pub(super) fetching: tokio::sync::RwLock<()>,
     /// Extents whose rows are being looked at.
     looking: Mutex<BTreeSet<ExtentId>>,
     /// Extents that are being written here. The log does not tell one fragment from another.

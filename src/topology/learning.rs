@@ -45,6 +45,7 @@ impl Topology {
 
     async fn learn(&self) -> Next {
         let next = Next::called(&self.news[1]);
+        let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let wanted: BTreeMap<Partition, NodeId> = self.to_learn(&layout).collect();
         self.way.lock().learned.retain(|partition, _| wanted.contains_key(partition));

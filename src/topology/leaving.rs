@@ -142,14 +142,27 @@ impl Topology {
         if (!goes && now.since(since) < LATE) || self.repair.progress().paused {
             return Ok(false);
         }
+        // Rows that were asked for under a plan that is over may still be on their way.
+        drop(self.copying.write().await);
+        if self.hand_on_all(layout).await? > 0 {
+            return Ok(false);
+        }
+        // Bytes that were being fetched for a row that is gone now get a row of their own.
+        self.blobs.register_what_is_fetched().await?;
+        let is_swept = self.hand_on_all(layout).await? == 0;
+        if is_swept {
+            self.way.lock().swept = Some(Swept { plan: last_plan(layout), at: now });
+        }
+        Ok(is_swept)
+    }
+
+    /// Hands on what is here of partitions that this node does not keep; how many rows are left.
+    async fn hand_on_all(&self, layout: &Layout) -> Result<usize, ReplicationError> {
         let mut left = 0;
         for partition in layout.partitions().iter().filter(|it| !self.keeps(layout, *it)) {
             left += self.repair.hand_on(partition).await?;
         }
-        if left == 0 {
-            self.way.lock().swept = Some(Swept { plan: last_plan(layout), at: now });
-        }
-        Ok(left == 0)
+        Ok(left)
     }
 
     /// Whether this node owns rows of a partition, or is to.

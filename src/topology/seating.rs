@@ -31,6 +31,7 @@ impl Topology {
 
     async fn take_seats(&self) -> Next {
         let next = Next::called(&self.news[0]);
+        let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let taken = self.take_seats_of(&layout).await;
         if let Err(error) = &taken {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, RwLock};
 
 use crate::blob::Blobs;
 use crate::codec::{decode_message, encode_message};
@@ -86,6 +86,9 @@ pub struct Topology {
     pub(super) hints: Arc<Hints>,
     pub(super) membership: Arc<Membership>,
     pub(super) way: Arc<Mutex<Way>>,
+    /// Shared by all that copies rows to this node, from before it looks at the layout. Who has had it alone knows that
+    /// nothing comes any more for an earlier one.
+    pub(super) copying: Arc<RwLock<()>>,
     /// Called when another layout is in force.
     pub(super) news: [Arc<Notify>; 4],
 }
@@ -100,7 +103,7 @@ impl Topology {
         hints: &Arc<Hints>,
         membership: &Arc<Membership>,
     ) -> Self {
-        let (way, news) = <_>::default();
+        let (way, copying, news) = <_>::default();
         Self {
             coordinator: blobs.coordinator().clone(),
             directory: directory.clone(),
@@ -109,6 +112,7 @@ impl Topology {
             hints: Arc::clone(hints),
             membership: Arc::clone(membership),
             way,
+            copying,
             news,
         }
     }
