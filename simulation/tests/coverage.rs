@@ -64,12 +64,14 @@ fn every_bug_that_can_be_planted_is_in_the_table_once() {
 fn every_test_that_finds_a_bug_is_where_the_table_says() {
     for entry in TABLE {
         let Finder::Test(TestName { target, name }) = entry.finder else { continue };
+        let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let main = format!("tests/{target}/main.rs");
         let (file, name) = match name.split_once("::") {
             Some((module, name)) => (format!("tests/{target}/{module}.rs"), name),
+            None if package.join(&main).exists() => (main, name),
             None => (format!("tests/{target}.rs"), name),
         };
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(&file);
-        let text = fs::read_to_string(path).unwrap_or_default();
+        let text = fs::read_to_string(package.join(&file)).unwrap_or_default();
 
         assert!(text.contains(&format!("fn {name}()")), "{name} is not in {file}");
     }
