@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use quorate::store::{DiskCondition, DiskFolders};
+use quorate::node::Node;
+use quorate::store::{DiskCondition, DiskFolders, Family};
 use quorate::types::NodeId;
 
 use super::{Cluster, LOOK_AGAIN};
@@ -60,7 +61,7 @@ impl Cluster {
         node.seams.tasks.spawn("operator", Box::pin(work)).detach();
     }
 
-    /// Waits until nothing is left on disks that are out or retire.
+    /// Waits until nothing is left on disks that are out or retire, of what can be had.
     ///
     /// # Errors
     /// If something is after `patience`.
@@ -69,7 +70,13 @@ impl Cluster {
         for node in self.all_up(patience).await? {
             let disks = node.blobs.segments();
             while !disks.to_empty().is_empty() {
-                if self.world.time().elapsed() >= until {
+                let is_late = self.world.time().elapsed() >= until;
+                // Bytes that no head names are freed after the purge lag only.
+                let may_keep_orphans = is_late && self.options.repair.purge_lag > patience;
+                if may_keep_orphans && self.lacks_only_what_nobody_has(&node).await? {
+                    break;
+                }
+                if is_late {
                     let mut left = disks.facts();
                     left.retain(|disk| disk.condition > DiskCondition::Retired);
                     bail!("after {patience:?} {} has not emptied {left:?}", node.settings.name);
@@ -78,6 +85,20 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Whether all that is left on a node's disks was asked of everybody in vain: the one copy of a put that failed may
+    /// have been there. If a head names it, the reads of the audit fail.
+    async fn lacks_only_what_nobody_has(&self, node: &Node) -> anyhow::Result<bool> {
+        for partition in node.coordinator.layout()?.partitions().iter() {
+            if node.blobs.lacks_to_be_had(partition).await? {
+                return Ok(false);
+            }
+        }
+        let (disks, rows) = (node.blobs.segments(), self.rows(node.coordinator.site().node));
+        let queued = rows.keys().filter(|(family, _)| *family == Family::Fetches).count();
+        let left: u64 = disks.facts().iter().filter_map(|disk| disk.extents_left).sum();
+        Ok(disks.to_empty().iter().all(|disk| disk.is_out) && (1..=queued as u64).contains(&left))
     }
 }
 
