@@ -44,6 +44,14 @@ impl Cluster {
         latest.map_or_else(|| self.founders(), named)
     }
 
+    /// How many of the members own anything: gateways are in no quorum of a partition.
+    #[must_use]
+    pub fn storage_nodes(&self) -> usize {
+        self.count_members();
+        let founding = usize::from(self.options.nodes - self.options.gateways);
+        self.census.latest.lock().as_ref().map_or(founding, |layout| layout.storage_nodes())
+    }
+
     /// Nodes that were removed while they seemed to be down. What they hold is nobody's concern.
     #[must_use]
     pub fn given_up(&self) -> BTreeSet<NodeId> {

@@ -153,7 +153,7 @@ pub async fn suffer(cluster: &Arc<Cluster>, plan: &Plan) {
 pub fn heal_core(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Vec<NodeId> {
     let members = cluster.members();
     let mut core = members.clone();
-    let copies = usize::from(plan.copies).min(members.len());
+    let copies = usize::from(plan.copies).min(cluster.storage_nodes());
     let spared = copies - (copies / 2 + 1);
     for number in 0..spared {
         let place = seed.of("left out").with(number as u64).between(0, core.len() as u64 - 1);
