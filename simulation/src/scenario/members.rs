@@ -59,7 +59,9 @@ pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
 fn draw_within(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     let inner = within(seed, names);
     let drawn = (inner.draw)(seed, span);
-    let (fails, is_ruined) = (seed.of("fails").happens(750), seed.of("ruined").happens(200));
+    // At sloppy levels the disk that is ruined may be the only one that acknowledged a write.
+    let is_ruined = inner.name != "sloppy" && seed.of("ruined").happens(200);
+    let fails = seed.of("fails").happens(750);
     // A disk that is emptied, or an old one that is put back, harms nothing only where others remember better.
     let least = if is_ruined || inner.name == "graves" { 3 } else { 1 };
     let mut plan = Plan {
