@@ -442,12 +442,15 @@ impl Told {
     /// Where the first run of tombstones begins of which not all tell the same. Every answer has single rows before
     /// its runs, so asking again from there gets further.
     fn first_run_in_doubt(&self) -> Option<Bytes> {
-        let all = || self.answers.iter().chain(&self.guests);
-        let doubted = all().filter_map(|rows| {
-            let mut runs = rows.runs().enumerate();
-            runs.find(|(place, run)| all().any(|other| other.runs().nth(*place) != Some(run)))
-        });
-        doubted.map(|(_, run)| run.position().clone()).min()
+        let all = self.answers.iter().chain(&self.guests);
+        let mut runs: Vec<_> = all.map(SliceRows::runs).collect();
+        loop {
+            let next: Vec<Option<&ScanItem>> = runs.iter_mut().map(Iterator::next).collect();
+            let first = next.iter().flatten().map(|run| run.position()).min()?;
+            if next.iter().any(|run| *run != next[0]) {
+                return Some(first.clone());
+            }
+        }
     }
 
     fn heard(&self, owner: NodeId) -> bool {
