@@ -210,10 +210,13 @@ fn execute(cli: Cli) -> anyhow::Result<Report> {
     // The server uses all cores. A client is leaner on one thread, and a benchmark must leave
     // the cores to what it measures.
     let mut builder = match cli.command {
-        Command::Server(_) => tokio::runtime::Builder::new_multi_thread(),
+        Command::Server(_) => {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder.event_interval(TASKS_BETWEEN_LOOKS);
+            builder
+        }
         _ => tokio::runtime::Builder::new_current_thread(),
     };
-    builder.event_interval(TASKS_BETWEEN_LOOKS);
     let runtime = builder.enable_all().build().context("the runtime cannot start")?;
     runtime.block_on(Box::pin(dispatch(cli)))
 }
