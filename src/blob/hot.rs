@@ -24,7 +24,7 @@ use super::service::BlobError;
 /// What is asked for so often within [`PERIOD`] is hot.
 const HOT_FROM: u32 = 8;
 
-/// After this time all is counted anew, and what was not hot in it is let go.
+/// The first read after this time begins to count anew, and lets go what was not hot in it.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Ranges that are counted in one period.

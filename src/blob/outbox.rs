@@ -20,7 +20,7 @@ use crate::store::StoreError;
 use super::extent::CHUNK_BYTES;
 use super::service::BlobError;
 
-/// The most that one download is lent: so much that a peer always has chunks to send, 4 Gbit/s at 8 ms.
+/// The most that one download is lent: twice what a stream may have in flight, so a peer always has chunks to send.
 const LOAN_MAX: u32 = 16;
 
 /// What a client takes in this time is read ahead for it.

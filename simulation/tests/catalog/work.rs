@@ -1,4 +1,5 @@
-//! What requests cost, in counted work: none may get dearer by a tenth unnoticed, nor with what lies around it.
+//! What requests cost, in counted work: none may get dearer by a tenth unnoticed, and what lies around it stays off
+//! the network.
 
 use std::future::Future;
 use std::sync::Arc;
