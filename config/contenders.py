@@ -43,9 +43,9 @@ def output(*command, **options):
 
 def enter_own_network(packet_bytes):
     """Runs this program anew in a network namespace, whose one link has packets of that size."""
-    if "IN_OWN_NETWORK" not in os.environ:
-        command = ["unshare", "--map-root-user", "--net", sys.executable, *sys.argv]
-        os.execvpe(command[0], command, {**os.environ, "IN_OWN_NETWORK": "1"})
+    # No link is up in a new namespace. The machine's own links must never be changed.
+    if output("ip", "link", "show", "up").strip():
+        os.execvp("unshare", ["unshare", "--map-root-user", "--net", sys.executable, *sys.argv])
     output("ip", "link", "set", "lo", "up", "mtu", str(packet_bytes))
     output("ip", "address", "add", OWN_ADDRESS, "dev", "lo")
 

@@ -44,8 +44,8 @@ class Cluster:
     def tell(self, *command):
         return contenders.output(self.program, *command, env=self.environment)
 
-    def bench(self, arguments, nodes=slice(None)):
-        where = [f"--endpoint={endpoint}" for endpoint in self.running.endpoints[nodes]]
+    def bench(self, arguments):
+        where = [f"--endpoint={endpoint}" for endpoint in self.running.endpoints]
         pids = map(str, self.running.pids)
         return json.loads(self.tell("bench", *arguments.split(), "--bucket", BUCKET, "-o", "json", *where, "--pid", *pids))
 
