@@ -147,7 +147,8 @@ def test_disks_are_added_retired_moved_and_missed_on_a_node_that_has_the_only_co
 
     restart(node, c, b, node.folder / "elsewhere")
     assert [one["state"] for one in listed(node)] == ["ok", "ok", "tables", "ok"]
-    node.cli("disk", "retire", f"{b}/", "--wait")
+    assert node.cli("disk", "retire", f"{b}/", "--wait", "--timeout", "0s").returncode == 3
+    assert node.cli("disk", "retire", f"{b}/", "--wait").returncode == 0
     assert disk(node, b)["state"] == "retired" and [file.name for file in b.iterdir()] == ["disk.json"]
     reads(node, bodies)
 
