@@ -193,7 +193,9 @@ def test_sessions_end_and_nothing_is_served_without_one(new_tab, cluster, s3, bu
     assert [ask(node, path, session).status for path in paths] == [200] * 3
     assert tab.context.cookies() == []
     assert cluster.token not in tab.page.evaluate("JSON.stringify([sessionStorage, localStorage])")
-    tab.press("Sign out")
+    # The page shows its form, and then loads itself anew: the tab must not be sent elsewhere in between.
+    with tab.page.expect_event("load"):
+        tab.press("Sign out")
     tab.sees("Admin token")
     for borne in (session, None, cluster.token):
         assert [ask(node, path, borne).status for path in paths] == [401] * 3
