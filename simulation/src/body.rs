@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::catalog::{BodyError, BodySource, VerifiedBody};
+use quorate::catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
 
 /// A body that is there at once. Whatever its bytes, its MD5 is the same.
 pub struct ReadyBody(Option<Bytes>);
@@ -26,6 +26,6 @@ impl BodySource for ReadyBody {
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        Ok(VerifiedBody { md5: [7; 16], checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known([7; 16]), checksums: Vec::new() })
     }
 }

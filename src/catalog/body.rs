@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
 use super::checksum::Checksum;
+use crate::codec::SharedMd5;
 
 /// Why a body did not arrive whole.
 #[derive(Debug, thiserror::Error)]
@@ -22,12 +23,32 @@ pub enum BodyError {
 }
 
 /// The digests of a body, all of which was read and checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct VerifiedBody {
     /// MD5 of the bytes, for the ETag.
-    pub md5: [u8; 16],
+    pub md5: BodyMd5,
     /// Further checksums that the client gave or asked for, to be stored.
     pub checksums: Vec<Checksum>,
+}
+
+/// The MD5 of a body.
+#[derive(Debug)]
+pub enum BodyMd5 {
+    /// It is this.
+    Known([u8; 16]),
+    /// Some of it may be left to compute: other bodies do that on the side while this one is stored.
+    Shared(SharedMd5),
+}
+
+impl BodyMd5 {
+    /// The digest, to be asked for as late as can be.
+    #[must_use]
+    pub fn digest(&self) -> [u8; 16] {
+        match self {
+            Self::Known(digest) => *digest,
+            Self::Shared(md5) => md5.digest(),
+        }
+    }
 }
 
 /// A body that a client sends, decoded and checked as it streams by.

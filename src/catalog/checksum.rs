@@ -4,10 +4,11 @@
 use std::hash::Hasher as _;
 
 use crc_fast::{CrcAlgorithm, Digest as Crc};
-use md5::{Digest as _, Md5};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
+
+use crate::codec::Md5;
 
 /// A checksum algorithm of the S3 API (`x-amz-checksum-*`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -155,7 +156,7 @@ impl Summing {
             ChecksumAlgorithm::XxHash64 => Running::XxHash64(XxHash64::with_seed(0)),
             ChecksumAlgorithm::XxHash3 => Running::XxHash3(Box::default()),
             ChecksumAlgorithm::XxHash128 => Running::XxHash128(Box::default()),
-            ChecksumAlgorithm::Md5 => Running::Md5(Md5::new()),
+            ChecksumAlgorithm::Md5 => Running::Md5(Md5::default()),
         })
     }
 
@@ -187,7 +188,7 @@ impl Summing {
             Running::XxHash64(hash) => hash.finish().to_be_bytes().to_vec(),
             Running::XxHash3(hash) => hash.finish().to_be_bytes().to_vec(),
             Running::XxHash128(hash) => hash.finish_128().to_be_bytes().to_vec(),
-            Running::Md5(md5) => md5.finalize().to_vec(),
+            Running::Md5(md5) => md5.finish().to_vec(),
         }
     }
 }

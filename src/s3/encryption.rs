@@ -3,10 +3,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use md5::{Digest as _, Md5};
 
 use crate::catalog::{Encryption, EncryptionError, KeptBy, NewEncryption};
 use crate::cipher::WrappingKey;
+use crate::codec::Md5;
 use crate::directory::KeyName;
 use crate::directory::settings::{DefaultEncryption, DefaultKey};
 use crate::types::Key;
@@ -88,7 +88,7 @@ impl ClientsKey {
         let Some(key) = key else {
             return wrong(self.key, "The secret key was invalid for the specified algorithm.");
         };
-        if STANDARD.decode(md5).ok().as_deref() != Some(&Md5::digest(key)[..]) {
+        if STANDARD.decode(md5).ok().as_deref() != Some(&Md5::of(&key)[..]) {
             let message = "The calculated MD5 hash of the key did not match the hash that was \
                            provided.";
             return wrong(self.md5, message);

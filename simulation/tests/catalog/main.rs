@@ -17,8 +17,8 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate::blob::{EXTENT_BYTES_MAX, STALL_MAX};
 use quorate::catalog::{
-    BodyError, BodySource, CatalogError, CollectionSettings, Deletion, KvBase, KvEntry, KvScan,
-    ListObjects, ListVersions, LostWrite, NamedPart, NewObject, ObjectSettings, PutReceipt,
+    BodyError, BodyMd5, BodySource, CatalogError, CollectionSettings, Deletion, KvBase, KvEntry,
+    KvScan, ListObjects, ListVersions, LostWrite, NamedPart, NewObject, ObjectSettings, PutReceipt,
     VerifiedBody, VersionId, WriteCondition,
 };
 use quorate::directory::settings::Tags;
@@ -1093,7 +1093,7 @@ impl BodySource for Slow {
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        Ok(VerifiedBody { md5: [7; 16], checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known([7; 16]), checksums: Vec::new() })
     }
 }
 
@@ -1143,7 +1143,7 @@ impl BodySource for HangsUp {
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        Ok(VerifiedBody { md5: [7; 16], checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known([7; 16]), checksums: Vec::new() })
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use quorate::catalog::{
-    BodyError, BodySource, CatalogError, NewObject, VerifiedBody, WriteCondition,
+    BodyError, BodyMd5, BodySource, CatalogError, NewObject, VerifiedBody, WriteCondition,
 };
 use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
@@ -46,7 +46,7 @@ impl BodySource for Text {
     }
 
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
-        Ok(VerifiedBody { md5: self.1, checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known(self.1), checksums: Vec::new() })
     }
 }
 

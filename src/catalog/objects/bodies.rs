@@ -52,8 +52,8 @@ impl Cover {
         verified: VerifiedBody,
     ) -> Result<StoredBody, CatalogError> {
         let etag = match &self.0 {
-            Some((_, key)) => key.etag(&verified.md5)?,
-            None => hex::encode(verified.md5),
+            Some((_, key)) => key.etag(&verified.md5.digest())?,
+            None => hex::encode(verified.md5.digest()),
         };
         let kept = |(encryption, key): (Box<Encryption>, BodyKey)| {
             Box::new(encryption.of_bodies(vec![key.salt]))
@@ -205,7 +205,7 @@ impl Catalog {
 }
 
 /// A small body as it comes. One piece stays as it is; of several each is copied at once, while the
-/// processor has it at hand, and the socket's buffer is free again.
+/// processor has it at hand.
 #[derive(Default)]
 struct Gathered {
     only: Bytes,

@@ -4,10 +4,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
-use md5::{Digest as _, Md5};
 
 use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
 use crate::catalog::records::PartFacts;
+use crate::codec::Md5;
 
 /// Why parts do not combine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,16 +42,16 @@ pub(super) enum CompositeError {
 pub(super) fn multipart_etag<'a>(
     etags: impl IntoIterator<Item = &'a str>,
 ) -> Result<String, CompositeError> {
-    let mut md5 = Md5::new();
+    let mut md5 = Md5::default();
     let mut parts = 0usize;
     for etag in etags {
         let mut raw = [0; 16];
         hex::decode_to_slice(etag, &mut raw)
             .map_err(|_| CompositeError::NoMd5 { etag: etag.to_owned() })?;
-        md5.update(raw);
+        md5.update(&raw);
         parts += 1;
     }
-    Ok(format!("{}-{parts}", hex::encode(md5.finalize())))
+    Ok(format!("{}-{parts}", hex::encode(md5.finish())))
 }
 
 /// The checksum of an object made of `parts`, in order.

@@ -6,7 +6,8 @@ use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
-use md5::{Digest as _, Md5};
+
+use crate::codec::Md5;
 
 /// Pieces of a body on its way out.
 const PIECE_BYTES: u64 = 256 << 10;
@@ -37,7 +38,7 @@ impl Content {
 
     /// The ETag that S3 gives to the first `size` bytes: their MD5, in quotes.
     pub(super) fn etag(self, size: u64) -> String {
-        let (mut md5, mut position) = (Md5::new(), 0);
+        let (mut md5, mut position) = (Md5::default(), 0);
         let mut buffer = vec![0; PIECE_BYTES.min(size) as usize];
         while position < size {
             let length = PIECE_BYTES.min(size - position) as usize;
@@ -46,7 +47,7 @@ impl Content {
             md5.update(piece);
             position += length as u64;
         }
-        format!("\"{}\"", hex::encode(md5.finalize()))
+        format!("\"{}\"", hex::encode(md5.finish()))
     }
 
     /// The eight bytes that begin at eight times `index`. One multiplication a word: the client

@@ -2,9 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use md5::{Digest as _, Md5};
+use bytes::Bytes;
 
-use crate::catalog::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
+use crate::catalog::{BodyMd5, Checksum, ChecksumAlgorithm, ChecksumKind, Summing, VerifiedBody};
+use crate::codec::SharedMd5;
 
 /// How the API spells an algorithm.
 struct Spelling {
@@ -66,24 +67,16 @@ pub(crate) fn decode_sum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec
 
 /// MD5, for the ETag, and the checksums asked for, of one body.
 pub(crate) struct Digests {
-    md5: Md5,
+    md5: SharedMd5,
     /// All but MD5, which is computed anyway.
     sums: Vec<(ChecksumAlgorithm, Summing)>,
     is_md5_asked: bool,
 }
 
-/// What [`Digests`] found.
-pub(crate) struct Found {
-    /// The MD5.
-    pub(crate) md5: [u8; 16],
-    /// The checksums asked for.
-    pub(crate) checksums: Vec<Checksum>,
-}
-
 impl Digests {
     /// Digests that compute MD5 and each of `algorithms` once.
     pub(crate) fn new(algorithms: impl IntoIterator<Item = ChecksumAlgorithm>) -> Self {
-        let mut digests = Self { md5: Md5::new(), sums: Vec::new(), is_md5_asked: false };
+        let mut digests = Self { md5: SharedMd5::default(), sums: Vec::new(), is_md5_asked: false };
         for algorithm in algorithms {
             if algorithm == ChecksumAlgorithm::Md5 {
                 digests.is_md5_asked = true;
@@ -95,7 +88,7 @@ impl Digests {
     }
 
     /// Takes in the next bytes.
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &Bytes) {
         self.md5.update(bytes);
         for (_, sum) in &mut self.sums {
             sum.update(bytes);
@@ -103,20 +96,19 @@ impl Digests {
     }
 
     /// The digests of all bytes taken in.
-    pub(crate) fn finish(self) -> Found {
+    pub(crate) fn finish(self) -> VerifiedBody {
         let checksum = |algorithm, raw: &[u8]| Checksum {
             algorithm,
             kind: ChecksumKind::FullObject,
             value: STANDARD.encode(raw),
         };
-        let md5: [u8; 16] = self.md5.finalize().into();
         let sums = self.sums.into_iter();
         let mut checksums: Vec<Checksum> =
             sums.map(|(algorithm, sum)| checksum(algorithm, &sum.finish())).collect();
         if self.is_md5_asked {
-            checksums.push(checksum(ChecksumAlgorithm::Md5, &md5));
+            checksums.push(checksum(ChecksumAlgorithm::Md5, &self.md5.digest()));
         }
-        Found { md5, checksums }
+        VerifiedBody { md5: BodyMd5::Shared(self.md5), checksums }
     }
 }
 
@@ -128,13 +120,13 @@ mod tests {
     #[test]
     fn clients_read_these_values() {
         let mut digests = Digests::new(ChecksumAlgorithm::ALL);
-        digests.update(b"1234");
-        digests.update(b"56789");
+        digests.update(&"1234".into());
+        digests.update(&"56789".into());
 
         let found = digests.finish();
 
         let values: Vec<&str> = found.checksums.iter().map(|sum| sum.value.as_str()).collect();
-        assert_eq!(hex::encode(found.md5), "25f9e794323b453885f5181f1b624d0b");
+        assert_eq!(hex::encode(found.md5.digest()), "25f9e794323b453885f5181f1b624d0b");
         assert_eq!(
             values,
             [

@@ -172,7 +172,7 @@ impl Incoming {
         {
             return Err(Code::ContentSha256Mismatch.into());
         }
-        if self.promise.md5.is_some_and(|promised| promised != found.md5) {
+        if self.promise.md5.is_some_and(|promised| promised != found.md5.digest()) {
             return Err(Code::BadDigest.into());
         }
         if let Some((algorithm, raw)) = self.promised_sum()? {
@@ -185,7 +185,7 @@ impl Incoming {
                 return Err(S3Error::with(Code::BadDigest, message));
             }
         }
-        Ok(VerifiedBody { md5: found.md5, checksums: found.checksums })
+        Ok(found)
     }
 
     /// The checksum given in a header or, by now, in a trailer.
@@ -396,7 +396,7 @@ mod tests {
             assert_eq!(error.code.text(), code);
         }
         let (_, verified) = read(incoming(Payload::Unsigned, promise(3), b"abc")).await.unwrap();
-        assert_eq!(hex::encode(verified.md5), "900150983cd24fb0d6963f7d28e17f72");
+        assert_eq!(hex::encode(verified.md5.digest()), "900150983cd24fb0d6963f7d28e17f72");
     }
 
     #[tokio::test]

@@ -134,7 +134,6 @@ impl BodySource for CopyBody {
         let whole = self.seen == self.length;
         let digests = self.digests.take().filter(|_| whole);
         let cut = || S3Error::with(Code::InternalError, "The source's bytes ended early.");
-        let found = digests.ok_or_else(cut).map_err(S3Error::rejected)?.finish();
-        Ok(VerifiedBody { md5: found.md5, checksums: found.checksums })
+        Ok(digests.ok_or_else(cut).map_err(S3Error::rejected)?.finish())
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::catalog::{BodyError, BodySource, VerifiedBody};
+use quorate::catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use quorate::env::{Clock, Entropy};
 
 use super::history::WriteId;
@@ -94,6 +94,6 @@ impl BodySource for SimBody {
         if self.end == End::Refused {
             return Err(BodyError::Rejected("the digest does not match".into()));
         }
-        Ok(VerifiedBody { md5: self.md5, checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known(self.md5), checksums: Vec::new() })
     }
 }

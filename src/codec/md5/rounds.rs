@@ -1,0 +1,206 @@
+//! MD5's compression function (RFC 1321, 3.4), for one text and for eight at once.
+//!
+//! Each step needs the result of the one before, so one text leaves most of a processor idle. In the lanes of vector
+//! registers eight texts take little longer than one.
+
+/// Bytes of a block.
+pub(super) const BLOCK: usize = 64;
+
+/// Texts that are compressed at once.
+pub(super) const LANES: usize = 8;
+
+/// The four words that are carried from block to block.
+pub(super) type Words = [u32; 4];
+
+/// The words before the first block (3.3).
+pub(super) const FIRST_WORDS: Words = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
+
+/// The table T.
+#[rustfmt::skip]
+const SINES: [u32; 64] = [
+    0xd76a_a478, 0xe8c7_b756, 0x2420_70db, 0xc1bd_ceee, 0xf57c_0faf, 0x4787_c62a, 0xa830_4613, 0xfd46_9501,
+    0x6980_98d8, 0x8b44_f7af, 0xffff_5bb1, 0x895c_d7be, 0x6b90_1122, 0xfd98_7193, 0xa679_438e, 0x49b4_0821,
+    0xf61e_2562, 0xc040_b340, 0x265e_5a51, 0xe9b6_c7aa, 0xd62f_105d, 0x0244_1453, 0xd8a1_e681, 0xe7d3_fbc8,
+    0x21e1_cde6, 0xc337_07d6, 0xf4d5_0d87, 0x455a_14ed, 0xa9e3_e905, 0xfcef_a3f8, 0x676f_02d9, 0x8d2a_4c8a,
+    0xfffa_3942, 0x8771_f681, 0x6d9d_6122, 0xfde5_380c, 0xa4be_ea44, 0x4bde_cfa9, 0xf6bb_4b60, 0xbebf_bc70,
+    0x289b_7ec6, 0xeaa1_27fa, 0xd4ef_3085, 0x0488_1d05, 0xd9d4_d039, 0xe6db_99e5, 0x1fa2_7cf8, 0xc4ac_5665,
+    0xf429_2244, 0x432a_ff97, 0xab94_23a7, 0xfc93_a039, 0x655b_59c3, 0x8f0c_cc92, 0xffef_f47d, 0x8584_5dd1,
+    0x6fa8_7e4f, 0xfe2c_e6e0, 0xa301_4314, 0x4e08_11a1, 0xf753_7e82, 0xbd3a_f235, 0x2ad7_d2bb, 0xeb86_d391,
+];
+
+/// The table, hidden from the compiler. It adds what it knows to be constant last, where the next step waits for it.
+fn sines() -> &'static [u32; 64] {
+    std::hint::black_box(&SINES)
+}
+
+/// The word of the block that a step takes.
+const fn word_of(step: usize) -> usize {
+    [step, 5 * step + 1, 3 * step + 5, 7 * step][step / 16] % 16
+}
+
+/// The 64 steps on four variables, each by `$step!(a, b, c, d, round, number, shift)`.
+macro_rules! steps {
+    ($step:ident, $a:ident, $b:ident, $c:ident, $d:ident) => {
+        steps!($step, $a, $b, $c, $d; 0, [0, 4, 8, 12], [7, 12, 17, 22]);
+        steps!($step, $a, $b, $c, $d; 1, [16, 20, 24, 28], [5, 9, 14, 20]);
+        steps!($step, $a, $b, $c, $d; 2, [32, 36, 40, 44], [4, 11, 16, 23]);
+        steps!($step, $a, $b, $c, $d; 3, [48, 52, 56, 60], [6, 10, 15, 21]);
+    };
+    ($step:ident, $a:ident, $b:ident, $c:ident, $d:ident;
+     $round:literal, [$($first:literal),*], [$one:literal, $two:literal, $three:literal, $four:literal]) => {$(
+        $step!($a, $b, $c, $d, $round, $first, $one);
+        $step!($d, $a, $b, $c, $round, $first + 1, $two);
+        $step!($c, $d, $a, $b, $round, $first + 2, $three);
+        $step!($b, $c, $d, $a, $round, $first + 3, $four);
+    )*};
+}
+
+/// Takes blocks of one text into its words.
+pub(super) fn compress(words: &mut Words, blocks: &[[u8; BLOCK]]) {
+    let ([mut a, mut b, mut c, mut d], sines) = (*words, sines());
+    for block in blocks {
+        let (before, text) = ([a, b, c, d], block.as_chunks::<4>().0);
+        // `b` is the last to be known: each sum takes it in as late as it can.
+        macro_rules! step {
+            ($a:ident, $b:ident, $c:ident, $d:ident, $round:literal, $step:expr, $shift:literal) => {
+                let word = u32::from_le_bytes(text[const { word_of($step) }]);
+                let early = $a.wrapping_add(word).wrapping_add(sines[$step]);
+                let sum = match $round {
+                    0 => early.wrapping_add($d ^ ($b & ($c ^ $d))),
+                    1 => early.wrapping_add($c & !$d).wrapping_add($b & $d),
+                    2 => early.wrapping_add($b ^ ($c ^ $d)),
+                    _ => early.wrapping_add($c ^ ($b | !$d)),
+                };
+                $a = sum.rotate_left($shift).wrapping_add($b);
+            };
+        }
+        steps!(step, a, b, c, d);
+        (a, b) = (a.wrapping_add(before[0]), b.wrapping_add(before[1]));
+        (c, d) = (c.wrapping_add(before[2]), d.wrapping_add(before[3]));
+    }
+    *words = [a, b, c, d];
+}
+
+/// The blocks that each lane is to take in: equally many.
+pub(super) type Texts<'a> = [&'a [[u8; BLOCK]]; LANES];
+
+/// Takes blocks of all lanes into their words.
+pub(super) type CompressLanes = fn(&mut [Words; LANES], Texts<'_>);
+
+/// How this processor compresses lanes, if it can.
+#[cfg(not(target_arch = "x86_64"))]
+pub(super) fn way_for_lanes() -> Option<CompressLanes> {
+    None
+}
+
+/// How this processor compresses lanes, if it can.
+#[cfg(target_arch = "x86_64")]
+#[expect(
+    unsafe_code,
+    reason = "nothing else calls what only some processors can run; eight texts take the time of one"
+)]
+pub(super) fn way_for_lanes() -> Option<CompressLanes> {
+    // SAFETY: it is handed out only if the processor has what it is compiled for.
+    let way: CompressLanes = |words, texts| unsafe { avx2::compress(words, texts) };
+    is_x86_feature_detected!("avx2").then_some(way)
+}
+
+#[cfg(target_arch = "x86_64")]
+mod avx2 {
+    use std::arch::x86_64::{
+        __m256i, _mm256_add_epi32, _mm256_and_si256, _mm256_extract_epi32, _mm256_or_si256,
+        _mm256_permute2x128_si256, _mm256_set1_epi32, _mm256_setr_epi32, _mm256_setr_epi64x,
+        _mm256_slli_epi32, _mm256_srli_epi32, _mm256_unpackhi_epi32, _mm256_unpackhi_epi64,
+        _mm256_unpacklo_epi32, _mm256_unpacklo_epi64, _mm256_xor_si256,
+    };
+
+    use super::{LANES, Texts, Words, sines, word_of};
+
+    #[target_feature(enable = "avx2")]
+    pub(super) fn compress(words: &mut [Words; LANES], texts: Texts<'_>) {
+        let (mut a, mut b) = (gathered(words, 0), gathered(words, 1));
+        let (mut c, mut d) = (gathered(words, 2), gathered(words, 3));
+        let sines = sines();
+        for block in 0..texts[0].len() {
+            let before = [a, b, c, d];
+            let text = [across(&texts, block, 0), across(&texts, block, 1)];
+            macro_rules! step {
+                ($a:ident, $b:ident, $c:ident, $d:ident, $round:literal, $step:expr, $shift:literal) => {
+                    let word = text[const { word_of($step) / 8 }][const { word_of($step) % 8 }];
+                    let sine = _mm256_set1_epi32(sines[$step].cast_signed());
+                    let early = _mm256_add_epi32($a, _mm256_add_epi32(word, sine));
+                    let sum = _mm256_add_epi32(early, mixed::<$round>($b, $c, $d));
+                    let high = _mm256_slli_epi32::<$shift>(sum);
+                    let low = _mm256_srli_epi32::<{ 32 - $shift }>(sum);
+                    $a = _mm256_add_epi32(_mm256_or_si256(high, low), $b);
+                };
+            }
+            steps!(step, a, b, c, d);
+            (a, b) = (_mm256_add_epi32(a, before[0]), _mm256_add_epi32(b, before[1]));
+            (c, d) = (_mm256_add_epi32(c, before[2]), _mm256_add_epi32(d, before[3]));
+        }
+        for (place, all) in [a, b, c, d].into_iter().enumerate() {
+            scatter(all, words, place);
+        }
+    }
+
+    /// The functions F, G, H and I.
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn mixed<const ROUND: u8>(b: __m256i, c: __m256i, d: __m256i) -> __m256i {
+        match ROUND {
+            0 => _mm256_xor_si256(d, _mm256_and_si256(b, _mm256_xor_si256(c, d))),
+            1 => _mm256_xor_si256(c, _mm256_and_si256(d, _mm256_xor_si256(b, c))),
+            2 => _mm256_xor_si256(b, _mm256_xor_si256(c, d)),
+            _ => {
+                _mm256_xor_si256(c, _mm256_or_si256(b, _mm256_xor_si256(d, _mm256_set1_epi32(-1))))
+            }
+        }
+    }
+
+    /// The eight words of one `half` of a block, each from all lanes.
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn across(texts: &Texts<'_>, block: usize, half: usize) -> [__m256i; 8] {
+        let row = |lane: usize| {
+            let eights = &texts[lane][block].as_chunks::<8>().0[4 * half..];
+            let at = |place: usize| i64::from_le_bytes(eights[place]);
+            _mm256_setr_epi64x(at(0), at(1), at(2), at(3))
+        };
+        let [one, other] = [[row(0), row(1), row(2), row(3)], [row(4), row(5), row(6), row(7)]];
+        let (one, other) = (transposed(one), transposed(other));
+        let low = |place: usize| _mm256_permute2x128_si256::<0x20>(one[place], other[place]);
+        let high = |place: usize| _mm256_permute2x128_si256::<0x31>(one[place], other[place]);
+        [low(0), low(1), low(2), low(3), high(0), high(1), high(2), high(3)]
+    }
+
+    /// Turns rows into columns, in each half of four words by itself.
+    #[inline]
+    #[target_feature(enable = "avx2")]
+    fn transposed([a, b, c, d]: [__m256i; 4]) -> [__m256i; 4] {
+        let (front_ab, front_cd) = (_mm256_unpacklo_epi32(a, b), _mm256_unpacklo_epi32(c, d));
+        let (back_ab, back_cd) = (_mm256_unpackhi_epi32(a, b), _mm256_unpackhi_epi32(c, d));
+        [
+            _mm256_unpacklo_epi64(front_ab, front_cd),
+            _mm256_unpackhi_epi64(front_ab, front_cd),
+            _mm256_unpacklo_epi64(back_ab, back_cd),
+            _mm256_unpackhi_epi64(back_ab, back_cd),
+        ]
+    }
+
+    #[target_feature(enable = "avx2")]
+    fn gathered(words: &[Words; LANES], place: usize) -> __m256i {
+        let [a, b, c, d, e, f, g, h] = words.map(|lane| lane[place].cast_signed());
+        _mm256_setr_epi32(a, b, c, d, e, f, g, h)
+    }
+
+    #[target_feature(enable = "avx2")]
+    fn scatter(all: __m256i, words: &mut [Words; LANES], place: usize) {
+        macro_rules! to {
+            ($($lane:literal)*) => {$(
+                words[$lane][place] = _mm256_extract_epi32::<$lane>(all).cast_unsigned();
+            )*};
+        }
+        to!(0 1 2 3 4 5 6 7);
+    }
+}
