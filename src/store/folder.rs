@@ -12,11 +12,14 @@ use std::time::Duration;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
 
+use super::direct::Direct;
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 
 /// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
+/// Writes of so many bytes go past the page cache. For fewer, a request of their own to the disk costs more than it saves.
+const DIRECT_BYTES_MIN: usize = 256 << 10;
 /// How often a lock that another process holds is tried again, and after which pause.
 const LOCK_ATTEMPTS: u32 = 10;
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
@@ -166,8 +169,12 @@ impl FolderFile {
 
 impl DiskFile for FolderFile {
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
-        self.write_all(position, buffers)
-            .map_err(|error| StoreError::io("write to", &self.path, &error))
+        let is_large = buffers.iter().map(|buffer| buffer.len()).sum::<usize>() >= DIRECT_BYTES_MIN;
+        let written = match is_large.then(|| Direct::beside(&self.file)).flatten() {
+            Some(direct) => direct.write_at(position, buffers),
+            None => self.write_all(position, buffers),
+        };
+        written.map_err(|error| StoreError::io("write to", &self.path, &error))
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {

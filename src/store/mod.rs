@@ -18,6 +18,7 @@ mod error;
 mod meta;
 
 mod descriptors;
+mod direct;
 mod folder;
 mod log_tail;
 mod rocks;

@@ -1,6 +1,7 @@
-//! How much of what a log writes stays in the system's page cache: the last segment's worth.
+//! How much of what a log writes stays in the system's page cache: the last segment's worth, of those groups
+//! that are too small to go past it (`store/direct.rs`).
 //!
-//! What was just written is likely to be read. If all of it stayed, a bulk upload would push out what clients do read,
+//! What was just written is likely to be read. If all of it stayed, a stream of puts would push out what clients do read,
 //! and every write would take pages that no cache of the processor, nor of a virtual machine's host, has seen of late.
 
 use std::ops::Range;

@@ -1,0 +1,121 @@
+//! Large writes that go past the system's page cache (`O_DIRECT`, open(2)).
+//!
+//! The cache would take a fresh page for every 4 KiB, and push out what clients do read. Only whole pages go this way; the
+//! odd bytes before and behind them go through the cache. All need a sync, before which any of them may be on the disk
+//! without the others.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+
+use rustix::fs::{FsWord, OFlags, fstatfs};
+
+/// Position, length and address of such a write are multiples of this: of the blocks of disks, and of the system's pages.
+const PAGE: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 << 10 };
+
+/// Ext4 and XFS, as statfs(2) names them. Others ignore such writes, make a round trip of each, or have had faults where
+/// they meet reads through the cache.
+const FILE_SYSTEMS: [FsWord; 2] = [0xef53, 0x5846_5342];
+
+/// Bytes that are written at once, at most: enough to keep a disk busy while this thread waits for it.
+const STEP: usize = 2 << 20;
+
+/// A file that is open in both ways.
+pub(super) struct Direct<'a> {
+    cached: &'a File,
+    direct: File,
+}
+
+impl<'a> Direct<'a> {
+    /// Opens the very same file once more, whatever became of its name. `None` on other file systems, or if the
+    /// process has no descriptor to spare.
+    pub(super) fn beside(cached: &'a File) -> Option<Self> {
+        fstatfs(cached).ok().filter(|it| FILE_SYSTEMS.contains(&it.f_type))?;
+        let mut options = OpenOptions::new();
+        options.write(true).custom_flags(OFlags::DIRECT.bits().cast_signed());
+        let direct = options.open(format!("/proc/self/fd/{}", cached.as_raw_fd())).ok()?;
+        Some(Self { cached, direct })
+    }
+
+    /// Writes all of `buffers`, one after the other, from `position` on.
+    pub(super) fn write_at(&self, mut position: u64, buffers: &[&[u8]]) -> io::Result<()> {
+        // Bytes are gathered so that they lie in the pages of memory as they will in those of the file.
+        let mut stage: Vec<u8> = Vec::with_capacity(PAGE + STEP);
+        let first_page = stage.as_ptr().addr().wrapping_neg() % PAGE;
+        let mut start = first_page + within_page(position);
+        stage.resize(start, 0);
+        for mut buffer in buffers.iter().copied() {
+            while !buffer.is_empty() {
+                let room = first_page + STEP - stage.len();
+                let (now, later) = buffer.split_at(room.min(buffer.len()));
+                stage.extend_from_slice(now);
+                buffer = later;
+                if now.len() == room {
+                    self.write_staged(position, &stage[start..])?;
+                    position += (stage.len() - start) as u64;
+                    start = first_page;
+                    stage.truncate(start);
+                }
+            }
+        }
+        self.write_staged(position, &stage[start..])
+    }
+
+    fn write_staged(&self, position: u64, bytes: &[u8]) -> io::Result<()> {
+        let (before, rest) =
+            bytes.split_at(((PAGE - within_page(position)) % PAGE).min(bytes.len()));
+        let (pages, behind) = rest.split_at(rest.len() / PAGE * PAGE);
+        self.cached.write_all_at(before, position)?;
+        let position = position + before.len() as u64;
+        match self.direct.write_all_at(pages, position) {
+            // Its disk has larger blocks, or it says only now that it has no such writes.
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
+                self.cached.write_all_at(pages, position)?;
+            }
+            written => written?,
+        }
+        self.cached.write_all_at(behind, position + pages.len() as u64)
+    }
+}
+
+const fn within_page(position: u64) -> usize {
+    (position % PAGE as u64) as usize
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::FileExt;
+
+    use proptest::collection::vec;
+    use proptest::prelude::{Just, ProptestConfig, prop_assert, prop_oneof, proptest};
+
+    use super::{Direct, PAGE, STEP};
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn a_reader_finds_what_was_appended_wherever_pages_and_steps_end(
+            writes in vec(vec(prop_oneof![0..70_usize, Just(PAGE), 0..9 * PAGE, STEP - 1..=STEP], 0..4), 1..4),
+        ) {
+            let file = tempfile::tempfile().unwrap();
+            // Where temporary files know no such writes, all else is still tried.
+            let plain = || Direct { cached: &file, direct: File::try_clone(&file).unwrap() };
+            let direct = Direct::beside(&file).unwrap_or_else(plain);
+            let text = b"twenty-three characters".repeat(STEP / 20);
+            let mut all = Vec::new();
+
+            for lengths in writes {
+                let buffers: Vec<&[u8]> = lengths.iter().map(|&it| &text[it % 23..][..it]).collect();
+                direct.write_at(all.len() as u64, &buffers).unwrap();
+                all.extend(buffers.concat());
+
+                let mut read = vec![0; usize::try_from(file.metadata().unwrap().len()).unwrap()];
+                file.read_exact_at(&mut read, 0).unwrap();
+                prop_assert!(read == all);
+            }
+        }
+    }
+}
