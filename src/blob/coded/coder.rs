@@ -54,7 +54,8 @@ pub(super) fn parity_of(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Uncoda
     if length == 0 || data.len() > code.data() {
         return Err(uncodable(code, &format!("{} chunks of {length} bytes", data.len())));
     }
-    let mut parity = vec![vec![0; length]; code.parity()];
+    // These are written over. Zeros would cost more than a copy: the allocator gets them as fresh pages from the system.
+    let mut parity = vec![padded(&data[0], length); code.parity()];
     let is_full = data.len() == code.data() && data.iter().all(|chunk| chunk.len() == length);
     let encoded = if is_full {
         coder(code)?.encode_sep(data, &mut parity)
