@@ -174,12 +174,13 @@ impl LostWrites {
         if let Some(repeated) = incoming.version.repeats {
             self.forget(&place.key(repeated), batch)?;
         }
-        let Some(Ok(before)) = change.before.map(decode_format::<ObjectRow>) else {
-            return Ok(());
-        };
         let sloppy =
             self.copy.bucket_by_id(incoming.bucket).is_some_and(|bucket| bucket.level.is_sloppy());
-        if !sloppy || !before.version.is_concurrent_with(&incoming.version) {
+        let Some(Ok(before)) = change.before.filter(|_| sloppy).map(decode_format::<ObjectRow>)
+        else {
+            return Ok(());
+        };
+        if !before.version.is_concurrent_with(&incoming.version) {
             return Ok(());
         }
         self.forget_replaced(&place, [&before, &incoming], batch)?;

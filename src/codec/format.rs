@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{DecodeError, EncodeError, decode_message, encode_message};
+use super::message::{DecodeError, EncodeError, decode_message, encode_behind};
 
 /// A value that is stored on disk and must stay readable for ever.
 ///
@@ -86,11 +86,7 @@ pub enum FormatError {
 /// # Errors
 /// Only if the type cannot be represented.
 pub fn encode_format<T: Format>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    let payload = encode_message(value)?;
-    let mut bytes = Vec::with_capacity(payload.len() + 2);
-    bytes.extend_from_slice(&value.number().to_le_bytes());
-    bytes.extend_from_slice(&payload);
-    Ok(bytes)
+    encode_behind(&value.number().to_le_bytes(), value)
 }
 
 /// Decodes a stored value of this or an older format.

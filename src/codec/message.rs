@@ -5,6 +5,9 @@
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
+/// Heads and the messages about them are shorter, so their buffers need not grow.
+const USUAL_BYTES_MAX: usize = 512;
+
 /// A value could not be written as MessagePack: a bug in the type, never in the input.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot encode {type_name}: {source}")]
@@ -45,8 +48,16 @@ pub enum DecodeError {
 /// # Errors
 /// Only if the type cannot be represented.
 pub fn encode_message<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    rmp_serde::to_vec_named(value)
-        .map_err(|source| EncodeError { type_name: std::any::type_name::<T>(), source })
+    encode_behind(&[], value)
+}
+
+/// As [`encode_message`], with `front` before it.
+pub(super) fn encode_behind<T: Serialize>(front: &[u8], value: &T) -> Result<Vec<u8>, EncodeError> {
+    let mut bytes = Vec::with_capacity(USUAL_BYTES_MAX);
+    bytes.extend_from_slice(front);
+    rmp_serde::encode::write_named(&mut bytes, value)
+        .map_err(|source| EncodeError { type_name: std::any::type_name::<T>(), source })?;
+    Ok(bytes)
 }
 
 /// Decodes exactly one value from `bytes`.

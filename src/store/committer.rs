@@ -16,7 +16,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use super::driver::Burst;
 use super::error::StoreError;
 use super::figures::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
-use super::meta::{Batch, Durability, Family, MetaStore, Operation};
+use super::meta::{Batch, Cached, Durability, Family, MetaStore, Operation};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 
@@ -205,22 +205,35 @@ impl Committer {
 
     /// The newest value of a row: the pending one, else the durable one.
     pub(super) fn newest(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
-        let failures = {
-            let state = self.state.lock();
-            state.check_running()?;
-            if let Some(row) = state.overlay.get(&family).and_then(|rows| rows.get(key)) {
-                let value = row.value.clone();
-                return Ok(Seen {
-                    value,
-                    family,
-                    pending: Some(row.number),
-                    failures: state.failures,
-                });
-            }
-            state.failures
-        };
-        // A row leaves the overlay only once the tables show it, so looking here second is safe.
-        Ok(Seen { value: self.meta.get(family, key)?, family, pending: None, failures })
+        match self.pending(family, key)? {
+            seen @ Seen { pending: Some(_), .. } => Ok(seen),
+            seen => Ok(Seen { value: self.meta.get(family, key)?, ..seen }),
+        }
+    }
+
+    /// As [`Committer::newest`], unless the disk would have to be asked.
+    pub(super) fn newest_in_memory(
+        &self,
+        family: Family,
+        key: &[u8],
+    ) -> Result<Option<Seen>, StoreError> {
+        let seen = self.pending(family, key)?;
+        if seen.pending.is_some() {
+            return Ok(Some(seen));
+        }
+        Ok(match self.meta.get_cached(family, key)? {
+            Cached::Known(value) => Some(Seen { value, ..seen }),
+            Cached::Unknown => None,
+        })
+    }
+
+    /// What the overlay has of a row. A row leaves it only once the tables show it, so looking at these second is safe.
+    fn pending(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
+        let state = self.state.lock();
+        state.check_running()?;
+        let row = state.overlay.get(&family).and_then(|rows| rows.get(key));
+        let (value, pending) = (row.and_then(|row| row.value.clone()), row.map(|row| row.number));
+        Ok(Seen { value, family, pending, failures: state.failures })
     }
 
     /// Queues a batch that was decided on `seen`.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::committer::{CommitLimits, Committer, Wait};
+use super::committer::{CommitLimits, Committer, Seen, Wait};
 use super::driver;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Family, MetaStore};
@@ -63,11 +64,17 @@ impl Rows {
     pub async fn fetch(&self, family: Family, key: &Bytes) -> Result<Option<Bytes>, StoreError> {
         match self.meta().get_cached(family, key)? {
             Cached::Known(value) => Ok(value),
-            Cached::Unknown => {
-                let key = key.clone();
-                self.scan_with(move |meta| meta.get(family, &key)).await
-            }
+            Cached::Unknown => self.read_from_disk(family, key).await,
         }
+    }
+
+    async fn read_from_disk(
+        &self,
+        family: Family,
+        key: &Bytes,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let key = key.clone();
+        self.scan_with(move |meta| meta.get(family, &key)).await
     }
 
     /// The newest value of a row, which may be pending: for decisions under the lock of another
@@ -123,22 +130,42 @@ impl Rows {
         decide: impl FnOnce(Option<&[u8]>) -> Result<Decided<T>, E>,
     ) -> Result<Result<T, E>, StoreError> {
         let committer = &self.inner.committer;
-        // What is decided under the key's lock is decided from memory.
-        self.fetch(family, &key).await?;
-        let room = committer.room().await?;
-        let (outcome, wait): (Result<T, E>, Wait) = {
-            let _key = committer.lock_key(&key);
-            let seen = committer.newest(family, &key)?;
-            match decide(seen.value.as_deref()) {
-                Ok(Decided { batch, outcome }) if !batch.is_empty() => {
-                    (Ok(outcome), committer.enqueue(batch, Some(&seen), room)?)
+        let mut is_fetched = false;
+        let (outcome, wait): (Result<T, E>, Wait) = loop {
+            let room = committer.room().await?;
+            {
+                let _key = committer.lock_key(&key);
+                let seen = match is_fetched {
+                    true => Some(committer.newest(family, &key)?),
+                    false => committer.newest_in_memory(family, &key)?,
+                };
+                if let Some(seen) = seen {
+                    break self.queue(decide(seen.value.as_deref()), &seen, room)?;
                 }
-                Ok(Decided { outcome, .. }) => (Ok(outcome), committer.watch(&seen)?),
-                Err(error) => (Err(error), committer.watch(&seen)?),
             }
+            // Nobody waits for the disk under the key's lock, or with a place in the queue.
+            drop(room);
+            self.read_from_disk(family, &key).await?;
+            is_fetched = true;
         };
         wait.done().await?;
         Ok(outcome)
+    }
+
+    /// Queues what was decided on `seen`, under the key's lock; says what its outcome waits for.
+    fn queue<T, E>(
+        &self,
+        decided: Result<Decided<T>, E>,
+        seen: &Seen,
+        room: OwnedSemaphorePermit,
+    ) -> Result<(Result<T, E>, Wait), StoreError> {
+        let committer = &self.inner.committer;
+        match decided {
+            Ok(Decided { batch, outcome }) if !batch.is_empty() => {
+                Ok((Ok(outcome), committer.enqueue(batch, Some(seen), room)?))
+            }
+            decided => Ok((decided.map(|decided| decided.outcome), committer.watch(seen)?)),
+        }
     }
 
     /// The state of a family; `None` while a change of it is on its way to the disk. What is read after this call

@@ -30,7 +30,7 @@ use crate::store::{Batch, Decided, Family, StoreError};
 
 use super::decided::is_told_of;
 use super::message::{Objection, VoteAnswer, VoteAsk};
-use super::value::{Value, accepted};
+use super::value::{Value, accepted, accepted_as};
 
 /// What this node promised of a row, and what it accepted before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,7 +190,7 @@ impl Replica {
         if let Some(refusal) = self.refuse_former(booth, before) {
             return Ok(unchanged(VoteAnswer::Refused { refusal, objection: None }, before));
         }
-        let request = request(voting, booth.schema)?;
+        let request = request(booth)?;
         let electorate = voting.electorate.unwrap_or(booth.ground.electorate);
         if let Some(facts) = offer.filter(|facts| before != Some(facts.ballot)) {
             let declined = acceptor.decline(&Binding, &booth.ground, &request);
@@ -472,13 +472,14 @@ fn record_of(ask: &VoteAsk) -> &Bytes {
     }
 }
 
-fn request(voting: &Voting<'_>, schema: &dyn Schema) -> Result<Request<Value>, ReplicationError> {
-    Ok(match voting.ask {
+fn request(booth: &Booth<'_>) -> Result<Request<Value>, ReplicationError> {
+    Ok(match booth.voting.ask {
         VoteAsk::Prepare { ballot, inquiry } => {
             Request::Prepare { ballot: *ballot, inquiry: inquiry.clone() }
         }
         VoteAsk::Accept { record, .. } => {
-            let Accepted { ballot, cell } = accepted(schema, record.clone(), Bytes::new())?;
+            let facts = booth.offer.cloned().map_or_else(|| booth.schema.facts(record), Ok)?;
+            let Accepted { ballot, cell } = accepted_as(facts, record.clone(), Bytes::new());
             Request::Accept { ballot, cell }
         }
     })

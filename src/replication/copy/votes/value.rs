@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::codec::FormatError;
 use crate::consensus::{Accepted, Ballot, Cell, Content, Lineage};
-use crate::replication::copy::table::{Presence, Schema};
+use crate::replication::copy::table::{Presence, RecordFacts, Schema};
 use crate::replication::copy::version::Version;
 
 /// A record with the bytes beside it. Whatever its version says, the round that writes it puts its
@@ -55,10 +55,14 @@ pub(crate) fn accepted(
     record: Bytes,
     inline: Bytes,
 ) -> Result<Accepted<Value>, FormatError> {
-    let facts = schema.facts(&record)?;
+    Ok(accepted_as(schema.facts(&record)?, record, inline))
+}
+
+/// As [`accepted`], of a record whose facts are known.
+pub(crate) fn accepted_as(facts: RecordFacts, record: Bytes, inline: Bytes) -> Accepted<Value> {
     let gone = facts.presence == Presence::Gone;
     let content = Value { record, inline, gone, origin: Some(facts.origin) };
     // What is from before its bucket was strong was made by no operation that anybody asks for.
     let lineage = facts.lineage.unwrap_or(Lineage::EMPTY);
-    Ok(Accepted { ballot: facts.ballot, cell: Cell { content: Some(content), lineage } })
+    Accepted { ballot: facts.ballot, cell: Cell { content: Some(content), lineage } }
 }
