@@ -7,7 +7,6 @@ use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 
 use super::listing::{self, Listing};
 
@@ -28,7 +27,7 @@ impl ListObjects {
         let Self { listing, marker } = self;
         let page = listing.page(&call, Bytes::from(marker.clone())).await?;
         let bucket = call.bucket()?;
-        let mut xml = Xml::document("ListBucketResult");
+        let mut xml = listing::document(&page);
         listing.repeat(&mut xml, bucket);
         xml.text("Marker", &listing.encoding.show(&marker)).value("MaxKeys", listing.max);
         xml.value("IsTruncated", page.next.is_some());

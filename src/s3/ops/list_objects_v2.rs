@@ -7,7 +7,6 @@ use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::Xml;
 
 use super::listing::{self, Listing, decode_token, encode_token};
 
@@ -59,7 +58,7 @@ impl ListObjectsV2 {
         };
         let page = listing.page(&call, after).await?;
         let bucket = call.bucket()?;
-        let mut xml = Xml::document("ListBucketResult");
+        let mut xml = listing::document(&page);
         listing.repeat(&mut xml, bucket);
         xml.value("MaxKeys", listing.max).value("KeyCount", page.entries.len());
         xml.value("IsTruncated", page.next.is_some());

@@ -23,6 +23,8 @@ use crate::s3::xml::Xml;
 
 /// AWS's limit for one page.
 const PAGE_MAX: u32 = 1000;
+/// What a listing says of an object takes about so many bytes.
+const USUAL_LINE_BYTES: usize = 384;
 /// Format of continuation tokens.
 const TOKEN_FORMAT: u8 = 1;
 
@@ -138,6 +140,13 @@ pub(super) fn prefixes(page: &ListPage) -> impl Iterator<Item = &Bytes> {
         ListEntry::CommonPrefix(prefix) => Some(prefix),
         ListEntry::Object(_) => None,
     })
+}
+
+/// The document for a page, with room for all its lines if they are of the usual length.
+pub(super) fn document(page: &ListPage) -> Xml {
+    let mut xml = Xml::document("ListBucketResult");
+    xml.reserve(page.entries.len() * USUAL_LINE_BYTES);
+    xml
 }
 
 /// The objects of a page.

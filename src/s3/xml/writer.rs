@@ -34,6 +34,11 @@ impl Xml {
         Self { text, open: vec![root] }
     }
 
+    /// Makes room for so many more bytes at once.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.text.reserve(bytes);
+    }
+
     /// Opens an element.
     pub(crate) fn open(&mut self, name: &'static str) -> &mut Self {
         self.tag("<", name);
@@ -120,8 +125,11 @@ impl Xml {
 /// Control characters become numeric references, as AWS writes them, although XML 1.0 readers
 /// refuse most: clients with such keys ask for `encoding-type=url`.
 fn escape(out: &mut String, value: &str) {
+    // Almost all text has nothing to escape. That is seen without a branch for each byte, and it is copied in one piece.
+    if !value.bytes().fold(false, |any, byte| any | MAY_BEGIN_ESCAPE[usize::from(byte)]) {
+        return out.push_str(value);
+    }
     let mut rest = value;
-    // Almost all text has nothing to escape: it is copied in one piece.
     while let Some(at) = rest.find(needs_escape) {
         let (plain, tail) = rest.split_at(at);
         out.push_str(plain);
@@ -142,6 +150,18 @@ fn escape(out: &mut String, value: &str) {
     out.push_str(rest);
 }
 
+/// For each byte, whether a character that needs an escape begins with it.
+static MAY_BEGIN_ESCAPE: [bool; 256] = {
+    let (mut all, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        all[byte as usize] = needs_escape(byte as char);
+        byte += 1;
+    }
+    // U+FFFE and U+FFFF.
+    all[0xef] = true;
+    all
+};
+
 const fn needs_escape(c: char) -> bool {
     matches!(
         c,
@@ -151,7 +171,7 @@ const fn needs_escape(c: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Xml;
+    use super::{Xml, escape, needs_escape};
 
     #[test]
     fn markup_and_control_characters_in_text_are_escaped() {
@@ -161,5 +181,15 @@ mod tests {
         let text = xml.finish();
 
         assert!(text.ends_with("<Error><Key>a&lt;b&gt;&amp;&quot;&#x1;&#xa;</Key></Error>"));
+    }
+
+    #[test]
+    fn each_character_that_needs_an_escape_gets_one_when_it_stands_alone() {
+        for character in '\0'..='\u{10000}' {
+            let (text, mut written) = (character.to_string(), String::new());
+            escape(&mut written, &text);
+
+            assert_eq!(written != text, needs_escape(character), "{character:?}");
+        }
     }
 }
