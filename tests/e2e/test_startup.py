@@ -5,6 +5,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import time
 
 import pytest
 from botocore.exceptions import ClientError
@@ -263,3 +264,14 @@ def test_one_node_alone_is_a_cluster_and_keeps_its_objects():
         assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
     finally:
         cluster.close()
+
+
+def test_a_node_that_starts_without_its_peers_waits_some_seconds_for_its_vote(new_cluster):
+    cluster = new_cluster(3)
+    for node in cluster.nodes:
+        node.kill()
+    began = time.monotonic()
+
+    cluster.nodes[0].start(wait="ready")
+
+    assert time.monotonic() - began >= 5
