@@ -77,7 +77,7 @@ groups:
         annotations:
           summary: "Not all copies are known to agree: quorate repair status."
       - alert: QuorateBytesMissing
-        expr: quorate_extents_missing > 0
+        expr: quorate_extents_missing > 0 unless increase(quorate_extents_fetched_total[10m]) > 0
         for: 1h
         annotations:
           summary: "This node lacks the bytes of {{ $value }} extents, and finds no good copy: are nodes down?"

@@ -133,6 +133,8 @@ def disk_pace():
 def move(cluster):
     cluster.bench("get --prefix stock/ --size 8MiB --keys 256 --duration 1s")
     subprocess.run([contenders.CLUSTER, "node-new"], env=cluster.environment, check=True, capture_output=True)
+    # Until all nodes have told that they have no clients.
+    time.sleep(21)
     began = time.monotonic()
     cluster.tell("node", "add", "n2", "--yes", "--wait")
     seconds, nodes = time.monotonic() - began, json.loads(cluster.tell("transfers", "-o", "json"))["nodes"]

@@ -238,15 +238,20 @@ fn a_cluster_of_one_grows_to_three() {
 fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
     simulate(async {
         // Fetches then take longer than all that rows need.
-        let upkeep = UpkeepSettings { fetch_rate: ByteCount::kib(4), ..UpkeepSettings::default() };
+        let upkeep =
+            UpkeepSettings { fetch_rate: Some(ByteCount::kib(4)), ..UpkeepSettings::default() };
         let lab = Lab::with(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1).await;
         for number in 0..40 {
             lab.put(1, number).await;
         }
         lab.start(2).await;
+        for number in [1, 2] {
+            lab.node(number).membership.gossip().publish("traffic", ["0"; 21].join(" "));
+        }
 
-        lab.change(1, vec![Wish::Add { node: id(2) }]).await;
+        let seconds = lab.change(1, vec![Wish::Add { node: id(2) }]).await;
 
+        assert!(seconds > 20, "{seconds} s: a limit that is set holds without clients, too");
         let extents = |number| lab.rows_in(number, Family::Extents);
         assert!(extents(1) > 0);
         assert_eq!((extents(2), lab.rows_in(2, Family::Fetches)), (extents(1), 0));

@@ -36,6 +36,7 @@ use crate::types::{ByteCount, ExtentId};
 
 use super::extent::{chunks_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
+use super::fetch_pace::FetchPace;
 use super::reader::{Placed, Sink};
 use super::service::{BlobError, Blobs, SHARE};
 use super::wanted::{Wanted, queue_from};
@@ -72,6 +73,10 @@ const GATHER: Duration = Duration::from_millis(500);
 /// Before a fetch is tried again, at first and at most.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
+
+/// Bytes that nobody has are worth a warning once their fetch waits so long. Before, they have mostly just been freed,
+/// and the row that says so is on its way here.
+const OVERDUE: Duration = Duration::from_secs(60);
 
 /// The longest that one extent may take.
 const FETCH_MAX: Duration = Duration::from_secs(300);
@@ -119,11 +124,10 @@ impl Blobs {
         Fetches { missing, bytes: FETCHED_BYTES.get() }
     }
 
-    /// How long this node takes at least to fetch so many bytes.
+    /// How long this node takes at least to fetch so many bytes while the cluster has clients.
     #[must_use]
     pub fn time_to_fetch(&self, bytes: ByteCount) -> Duration {
-        let rate = self.settings.fetch_rate.0.max(1);
-        Duration::from_millis(bytes.0.saturating_mul(1000) / rate)
+        FetchPace { limit: self.settings.fetch_rate, has_clients: true }.least_time(bytes)
     }
 
     /// Fetches what is queued.
@@ -153,13 +157,12 @@ impl Blobs {
         clock: &Arc<dyn Clock>,
         later: &mut Laters,
     ) -> Result<(), ReplicationError> {
-        let mut from = Some(Vec::new());
-        let mut queued = 0;
+        let is_any = self.count_missing().await? > 0;
+        let mut from = is_any.then(Vec::new);
         let mut seen = BTreeMap::new();
         while let Some(start) = from {
             let rows = self.coordinator.replica().rows();
             let page = rows.scan_with(move |meta| queue_from(meta, start, PAGE)).await?;
-            queued += page.0.len();
             let now = clock.monotonic();
             let mut due = Vec::new();
             for wanted in page.0 {
@@ -173,22 +176,43 @@ impl Blobs {
             self.fetch_all(due, later, &mut seen).await?;
             from = page.1;
         }
-        MISSING.set(i64::try_from(queued).unwrap_or(i64::MAX));
+        if is_any {
+            self.count_missing().await?;
+        }
         self.upkeep.unfetched.lock().retain(|extent, _| seen.contains_key(extent));
         *later = seen;
         self.settle_fragments().await;
         Ok(())
     }
 
-    fn note_fetched(&self, extent: ExtentId, fetched: &Fetched) {
-        let mut unfetched = self.upkeep.unfetched.lock();
-        let Fetched::Not(why) = *fetched else {
-            unfetched.remove(&extent);
-            return;
-        };
-        if unfetched.insert(extent, why) != Some(why) && why == Unfetched::Nowhere {
+    /// Counts what is queued, and lets the metric say so.
+    async fn count_missing(&self) -> Result<i64, StoreError> {
+        let counted = self.coordinator.replica().rows().scan_with(|meta| {
+            let mut queued = 0;
+            meta.scan(Family::Fetches, &KeyRange::prefix([]), &mut |_, _| {
+                queued += 1;
+                Visit::Next
+            })?;
+            Ok(queued)
+        });
+        counted.await.inspect(|queued| MISSING.set(*queued))
+    }
+
+    fn note_settled(&self, extent: ExtentId) {
+        // More may have been queued since the count: only the next one can say that none is left.
+        MISSING.set((MISSING.get() - 1).max(1));
+        self.upkeep.unfetched.lock().remove(&extent);
+    }
+
+    /// Notes why an extent did not come after it had `waited` so long, and says how long it waits now.
+    fn note_unfetched(&self, extent: ExtentId, why: Unfetched, waited: Duration) -> Duration {
+        FAILED.inc();
+        let is_news = self.upkeep.unfetched.lock().insert(extent, why) != Some(why);
+        let wait = (waited * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        if why == Unfetched::Nowhere && wait >= OVERDUE && (is_news || waited < OVERDUE) {
             tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
         }
+        wait
     }
 
     /// Whether this node lacks bytes of a partition that somebody may have.
@@ -259,14 +283,13 @@ impl Blobs {
                 under_way.push(async move { (wanted.extent, self.fetch_paced(&wanted).await) });
             }
             let Some((extent, fetched)) = under_way.next().await else { return Ok(()) };
-            let fetched = fetched?;
-            self.note_fetched(extent, &fetched);
-            if !matches!(fetched, Fetched::Settled(_)) {
-                FAILED.inc();
-                let wait = later.get(&extent).map_or(BACKOFF_MIN, |later| later.wait * 2);
-                let wait = wait.min(BACKOFF_MAX);
-                seen.insert(extent, Later { at: deadline_in(clock, wait), wait });
-            }
+            let Fetched::Not(why) = fetched? else {
+                self.note_settled(extent);
+                continue;
+            };
+            let waited = later.get(&extent).map_or(Duration::ZERO, |later| later.wait);
+            let wait = self.note_unfetched(extent, why, waited);
+            seen.insert(extent, Later { at: deadline_in(clock, wait), wait });
         }
     }
 
@@ -290,9 +313,12 @@ impl Blobs {
             }
         };
         if let Fetched::Settled(bytes) = fetched {
-            let least = self.time_to_fetch(ByteCount(bytes * AT_ONCE as u64));
-            let early = least.saturating_sub(clock.monotonic().since(begun));
-            clock.sleep(early + self.pause_after(0, 1)).await;
+            let has_clients = !self.coordinator.peers().are_idle();
+            let pace = FetchPace { limit: self.settings.fetch_rate, has_clients };
+            // Each of those that fetch at once has its part of the rate.
+            let rest =
+                pace.rest_after(ByteCount(bytes * AT_ONCE as u64), clock.monotonic().since(begun));
+            clock.sleep(rest + self.pause_after(0, 1)).await;
         }
         Ok(fetched)
     }

@@ -33,6 +33,7 @@ mod compaction;
 mod disk_care;
 mod extent;
 mod extent_row;
+mod fetch_pace;
 mod fetcher;
 mod holders;
 mod hot;

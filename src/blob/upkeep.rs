@@ -28,16 +28,14 @@ pub struct UpkeepSettings {
     /// The time in which everything that is held is read and checked once; zero: never.
     /// Default 14 days.
     pub scrub_interval: Duration,
-    /// Bytes that are fetched in a second at most, all fetches together. Default 256 MiB.
-    pub fetch_rate: ByteCount,
+    /// Bytes that are fetched in a second at most, all fetches together. By default 256 MiB while the cluster has
+    /// clients, and else all that disks and network give.
+    pub fetch_rate: Option<ByteCount>,
 }
 
 impl Default for UpkeepSettings {
     fn default() -> Self {
-        Self {
-            scrub_interval: Duration::from_secs(14 * 24 * 3600),
-            fetch_rate: ByteCount::mib(256),
-        }
+        Self { scrub_interval: Duration::from_secs(14 * 24 * 3600), fetch_rate: None }
     }
 }
 

@@ -258,7 +258,7 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
     });
     if let Some(seconds) = plan.least_seconds.filter(|seconds| *seconds > 0) {
         text.push_str(&format!(
-            "That takes {} or more, as repair.fetch_rate is set\n",
+            "That takes {} or more while the cluster has clients; see repair.fetch_rate\n",
             age(seconds)
         ));
     }

@@ -16,6 +16,7 @@ use crate::replication::PeerView;
 use crate::types::NodeId;
 
 use super::disk::told;
+use super::traffic::is_idle;
 
 /// How old a snapshot may become while gossip is silent: round trips change without it.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -24,6 +25,7 @@ struct Known {
     liveness: Liveness,
     round_trip_micros: u64,
     takes_writes: bool,
+    is_idle: bool,
     /// `None` as long as it does not serve, and so tells nothing of itself.
     knows_kept: Option<bool>,
 }
@@ -76,6 +78,7 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 liveness: peer.liveness,
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: told(&peer) != DiskState::Stopped,
+                is_idle: is_idle(&peer),
                 knows_kept: peer
                     .facts
                     .contains_key(facts::ZONE)
@@ -94,6 +97,10 @@ impl PeerView for KnownPeers {
 
     fn takes_writes(&self, node: NodeId) -> bool {
         self.snapshot.load().get(&node).is_none_or(|known| known.takes_writes)
+    }
+
+    fn are_idle(&self) -> bool {
+        self.snapshot.load().values().all(|known| known.is_idle || known.liveness == Liveness::Down)
     }
 
     fn knows_kept(&self, node: NodeId) -> bool {

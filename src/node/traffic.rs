@@ -14,7 +14,7 @@ use prometheus::proto::Metric;
 use crate::admin::{TrafficReport, TrafficSample};
 use crate::env::metrics::LATENCY_BUCKETS;
 use crate::env::{Next, Step, UnixMillis, Worker};
-use crate::membership::Liveness;
+use crate::membership::{Liveness, PeerState};
 
 use super::start::Node;
 
@@ -125,6 +125,12 @@ impl Counts {
     }
 }
 
+/// Whether a node tells that it served no client in its last step. One that tells nothing may have.
+pub(super) fn is_idle(peer: &PeerState) -> bool {
+    let counts = peer.facts.get(FACT).and_then(|fact| Counts::of_fact(fact));
+    counts.is_some_and(|counts| counts == Counts::default())
+}
+
 /// The samples of the last hour. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
@@ -174,7 +180,8 @@ impl Sampler {
 
 #[cfg(test)]
 mod tests {
-    use super::Counts;
+    use super::{Counts, FACT, Liveness, PeerState, is_idle};
+    use crate::types::NodeId;
 
     /// 100 requests: 80 took between 1 and 2.5 ms, the others between 50 and 100 ms.
     fn example() -> Counts {
@@ -189,6 +196,22 @@ mod tests {
         assert_eq!(Counts::of_fact(&format!("{} 5", example().fact())), Some(example()));
         assert_eq!(Counts::of_fact("1 2 3"), None);
         assert_eq!(Counts::of_fact(&example().fact().replace('7', "-7")), None);
+    }
+
+    #[test]
+    fn only_a_node_that_tells_of_no_request_and_no_byte_is_idle() {
+        let telling = |counts: Option<Counts>| PeerState {
+            node: NodeId::from_bytes([1; 16]),
+            boot: 1,
+            peer_address: ([127, 0, 0, 1], 1).into(),
+            liveness: Liveness::Up,
+            facts: counts.map(|counts| (FACT.to_owned(), counts.fact())).into_iter().collect(),
+        };
+        let long_download = Counts { bytes_out: 1, ..Counts::default() };
+
+        let told = [Some(Counts::default()), Some(long_download), Some(example()), None];
+
+        assert_eq!(told.map(|counts| is_idle(&telling(counts))), [true, false, false, false]);
     }
 
     #[test]

@@ -87,7 +87,8 @@ pub struct PlanReport {
     pub minimum: u32,
     /// Bytes that move, as far as nodes tell what they hold.
     pub bytes: Option<ByteCount>,
-    /// How long the node that gets most of them takes at least, if it may fetch as fast as the one that was asked.
+    /// How long the node that gets most of them takes at least while the cluster has clients, if it may fetch as fast as
+    /// the one that was asked.
     #[serde(default)]
     pub least_seconds: Option<u64>,
     /// What is worth knowing.

@@ -79,7 +79,7 @@ function planCard({ layout, plan }, does) {
     { title: 'Change', kind: 'number', cell: difference },
   ], plan.members),
   note(`${count(plan.moved)} copies of partitions move${plan.bytes == null ? '' : `, about ${bytes(plan.bytes)}`}; the fewest that could are ${count(plan.minimum)}.`,
-    plan.least_seconds > 0 && ` That takes at least ${span(plan.least_seconds)}.`),
+    plan.least_seconds > 0 && ` That takes at least ${span(plan.least_seconds)} while the cluster has clients.`),
   notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad'));
 }
 

@@ -217,7 +217,7 @@ impl Config {
         if self.repair.interval < Duration::from_secs(1) {
             faults.add("repair.interval", "must be 1s at least");
         }
-        if self.repair.fetch_rate < ByteCount::mib(1) {
+        if self.repair.fetch_rate.is_some_and(|rate| rate < ByteCount::mib(1)) {
             let reason = "must be 1MiB at least; 'quorate repair pause' stops repair";
             faults.add("repair.fetch_rate", reason);
         }

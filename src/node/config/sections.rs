@@ -313,7 +313,8 @@ pub struct Repair {
     #[serde(deserialize_with = "duration::deserialize")]
     pub purge_lag: Duration,
     /// How many bytes of bodies this node fetches in a second at most, when it is repaired or gets seats.
-    pub fetch_rate: ByteCount,
+    /// If it is not set, there is a limit only while the cluster has clients.
+    pub fetch_rate: Option<ByteCount>,
 }
 
 impl Default for Repair {
@@ -321,7 +322,7 @@ impl Default for Repair {
         Self {
             interval: Duration::from_secs(600),
             purge_lag: Duration::from_secs(3600),
-            fetch_rate: ByteCount::mib(256),
+            fetch_rate: None,
         }
     }
 }

@@ -70,7 +70,7 @@ impl Config {
             ("hints.age_max", shown(hints.age_max)),
             ("repair.interval", shown(repair.interval)),
             ("repair.purge_lag", shown(repair.purge_lag)),
-            ("repair.fetch_rate", bytes(repair.fetch_rate)),
+            ("repair.fetch_rate", repair.fetch_rate.map(bytes).unwrap_or_default()),
             ("limits.requests", limits.requests.to_string()),
             ("limits.body_bytes", bytes(limits.body_bytes)),
             ("limits.connections", limits.connections.to_string()),

@@ -157,6 +157,9 @@ pub trait PeerView: Send + Sync {
     /// Whether the disk of `node` is not known to have failed.
     fn takes_writes(&self, node: NodeId) -> bool;
 
+    /// Whether all nodes that are up say that no client has asked them for anything of late.
+    fn are_idle(&self) -> bool;
+
     /// The operator's names of all nodes that are known, for texts that people read.
     fn names(&self) -> BTreeMap<NodeId, String>;
 
