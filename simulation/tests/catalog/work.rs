@@ -19,14 +19,14 @@ use super::{Rig, gets_all, put, with_options};
 /// Rows read, rows written, syncs, messages and bytes sent, of three nodes for 100 requests one after the other. Who
 /// makes a request cheaper lowers its line.
 const COSTS: [(&str, [u64; 5]); 8] = [
-    ("put 4 KiB", [1_200, 900, 300, 412, 904_744]),
-    ("put 64 KiB", [5_100, 3_000, 645, 812, 13_229_810]),
-    ("put 2 MiB", [5_103, 3_009, 905, 4_884, 419_566_852]),
+    ("put 4 KiB", [900, 900, 300, 412, 904_744]),
+    ("put 64 KiB", [4_500, 3_000, 645, 812, 13_229_810]),
+    ("put 2 MiB", [4_503, 3_009, 905, 4_884, 419_566_852]),
     ("get 4 KiB", [300, 0, 0, 200, 10_890]),
     ("get 64 KiB", [300, 0, 0, 212, 11_344]),
     ("get 2 MiB", [400, 0, 0, 212, 11_754]),
     ("list 100", [20_000, 0, 0, 212, 413_554]),
-    ("delete", [1_200, 1_500, 300, 412, 70_744]),
+    ("delete", [900, 1_500, 300, 412, 70_744]),
 ];
 
 /// What goes on beside so many requests may add so much.
