@@ -67,6 +67,7 @@ const MACHINE: &[&str] = &[
 
 /// The real implementations of the seams, and what stands outside them: paths or path prefixes.
 const DOORS: &[&str] = &[
+    "store/direct.rs",
     "store/folder.rs",
     "store/rocks.rs",
     "membership/identity.rs",
