@@ -12,6 +12,8 @@ use crate::env::UnixMillis;
 const HTTP: &[BorrowedFormatItem<'static>] = format_description!(
     "[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT"
 );
+const ISO: &[BorrowedFormatItem<'static>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 const BASIC: &[BorrowedFormatItem<'static>] =
     format_description!("[year][month][day]T[hour][minute][second]Z");
 
@@ -30,24 +32,7 @@ pub(crate) fn http(time: UnixMillis) -> String {
 
 /// `2015-10-21T07:28:00.123Z`.
 pub(crate) fn iso(time: UnixMillis) -> String {
-    // Digit by digit: a general formatter takes ten times as long, and a listing has a thousand dates.
-    let moment = moment(time);
-    let ((year, month, day), (hour, minute, second, millis)) =
-        (moment.to_calendar_date(), moment.to_hms_milli());
-    let mut text = String::with_capacity(24);
-    let mut put = |number: u32, digits: u32, behind: char| {
-        let digit = |place| char::from_digit(number / 10_u32.pow(place) % 10, 10);
-        text.extend((0..digits).rev().filter_map(digit));
-        text.push(behind);
-    };
-    put(year.unsigned_abs(), 4, '-');
-    put(u8::from(month).into(), 2, '-');
-    put(day.into(), 2, 'T');
-    put(hour.into(), 2, ':');
-    put(minute.into(), 2, ':');
-    put(second.into(), 2, '.');
-    put(millis.into(), 3, 'Z');
-    text
+    moment(time).format(ISO).unwrap_or_default()
 }
 
 /// `2015-10-21T07:28:00.000Z`: when something was made or written, as exactly as `Last-Modified` tells it. Clients
@@ -108,15 +93,6 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn dates_of_documents_are_written_as_a_general_formatter_does(millis in 0..253_402_300_800_000_u64) {
-            let form = time::macros::format_description!(
-                "[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z"
-            );
-
-            assert_eq!(iso(UnixMillis(millis)), super::moment(UnixMillis(millis)).format(form).unwrap());
-        }
-
         #[test]
         fn garbage_is_no_date_and_no_panic(
             text in "(Sun|Sunday|Mon)?,? ?[0-9]{0,2}[- ]?(Nov|Feb|Dec)?[- ]{0,2}[0-9]{0,4} ?[0-9:]{0,8} ?(GMT)?[0-9]{0,4}",

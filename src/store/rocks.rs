@@ -231,8 +231,7 @@ impl MetaStore for RocksMeta {
 
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
         self.check_running()?;
-        let weight: usize = batches.iter().map(Batch::weight).sum();
-        let mut all = WriteBatch::with_capacity_bytes(weight + weight / 4 + 64);
+        let mut all = WriteBatch::default();
         if durability == Durability::Synced {
             all.put_log_data(self.marks.mark(self.synced.load(Ordering::Acquire)));
         }
