@@ -18,7 +18,7 @@ use super::error::StoreError;
 
 /// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
-/// Writes of so many bytes go past the page cache. For fewer, a request of their own to the disk costs more than it saves.
+/// Writes of so many bytes go past the page cache. Smaller ones gain nothing by it.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
 /// How often a lock that another process holds is tried again, and after which pause.
 const LOCK_ATTEMPTS: u32 = 10;

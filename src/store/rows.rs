@@ -143,7 +143,7 @@ impl Rows {
                     break self.queue(decide(seen.value.as_deref()), &seen, room)?;
                 }
             }
-            // Nobody waits for the disk under the key's lock, or with a place in the queue.
+            // The row is brought into memory without the key's lock, and without a place in the queue.
             drop(room);
             self.read_from_disk(family, &key).await?;
             is_fetched = true;

@@ -1,4 +1,4 @@
-//! MD5 (RFC 1321). S3 wants it of every body, as its ETag, and no other step of a large put costs as much.
+//! MD5 (RFC 1321). S3 wants it of every body, as its ETag.
 
 mod rounds;
 mod shared;

@@ -2,7 +2,7 @@
 //!
 //! A text's pieces are left lying until they are many, or its digest is asked for. Whoever must hash then takes what lies
 //! of up to seven other texts along, in lanes that would be idle. No thread or timer is involved, and a text that is alone
-//! is hashed as it comes.
+//! is hashed as it comes, as all are on processors without AVX2.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
