@@ -7,6 +7,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use crate::codec::murmur128;
 use crate::types::NodeId;
 
 use super::dot::{Actor, Dot};
@@ -114,8 +115,7 @@ pub(super) fn checksum(scope: &[u8], bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     all.extend_from_slice(&(scope.len() as u64).to_le_bytes());
     all.extend_from_slice(scope);
     all.extend_from_slice(bytes);
-    // Reading from a slice cannot fail.
-    let hash = murmur3::murmur3_x64_128(&mut &all[..], 0).unwrap_or_default();
+    let hash = murmur128(&all);
     let mut sum = [0; CHECKSUM_BYTES];
     sum.copy_from_slice(&hash.to_le_bytes()[..CHECKSUM_BYTES]);
     sum

@@ -11,9 +11,11 @@ mod field;
 mod format;
 mod md5;
 mod message;
+mod murmur;
 
 pub use crc32c::Crc32c;
 pub use field::Field;
 pub use format::{Format, FormatError, decode_format, encode_format};
 pub use md5::{Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
+pub use murmur::murmur128;

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
+use crate::codec::murmur128;
 use crate::env::{Next, Step, Worker, blocking, probe};
 use crate::membership::Liveness;
 use crate::replication::{
@@ -53,10 +54,8 @@ impl FullTable {
         let rows = self.0.rows.iter().map(|(sort, record)| [&sort[..], &[0], &record[..]].concat());
         let noted = self.0.undecided.iter();
         let noted = noted.map(|(sort, known)| [&sort[..], &[1], &known[..]].concat());
-        // Reading from a slice cannot fail. Addition makes the sum independent of order.
-        let hash =
-            |bytes: Vec<u8>| murmur3::murmur3_x64_128(&mut &bytes[..], 0).unwrap_or_default();
-        rows.chain(noted).map(hash).fold(0, u128::wrapping_add)
+        // Addition makes the sum independent of order.
+        rows.chain(noted).map(|bytes| murmur128(&bytes)).fold(0, u128::wrapping_add)
     }
 
     /// The rows after `after` that fit one message, at least one if there is one.

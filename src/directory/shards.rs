@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::codec::murmur128;
 use crate::types::{BucketId, Key};
 
 use super::records::BucketRecord;
@@ -27,9 +28,7 @@ pub(crate) fn shards(bucket: &BucketRecord) -> Vec<Bytes> {
 
 /// The shard that a key belongs to, for ever: part of the stored format.
 fn shard_of(bucket: &BucketRecord, key: &[u8]) -> u16 {
-    // Reading from a slice cannot fail.
-    let hash = murmur3::murmur3_x64_128(&mut &key[..], 0).unwrap_or_default();
-    u16::try_from(hash % u128::from(bucket.index_shards.max(1))).unwrap_or(0)
+    u16::try_from(murmur128(key) % u128::from(bucket.index_shards.max(1))).unwrap_or(0)
 }
 
 /// The routing key of an object, its uploads and versions.

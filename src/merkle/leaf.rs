@@ -1,5 +1,7 @@
 //! Which leaf a row belongs to, and what it adds to it.
 
+use crate::codec::murmur128;
+
 /// How many leaves a tree has.
 const LEAVES: u32 = 1024;
 
@@ -40,7 +42,7 @@ impl RowHash {
     pub fn of(routing: &[u8], sort: &[u8]) -> Self {
         // The length keeps two keys apart that are cut in different places.
         let length = u32::try_from(routing.len()).unwrap_or(u32::MAX).to_le_bytes();
-        Self(murmur(&[&length, routing, sort].concat()))
+        Self(murmur128(&[&length, routing, sort].concat()))
     }
 
     /// The leaf that the row belongs to: part of what nodes agree on.
@@ -56,15 +58,10 @@ impl RowHash {
     pub fn element(self, state: u8, record: &[u8]) -> u128 {
         let mut named = [0; 33];
         named[..16].copy_from_slice(&self.0.to_le_bytes());
-        named[16..32].copy_from_slice(&murmur(record).to_le_bytes());
+        named[16..32].copy_from_slice(&murmur128(record).to_le_bytes());
         named[32] = state;
-        murmur(&named)
+        murmur128(&named)
     }
-}
-
-fn murmur(bytes: &[u8]) -> u128 {
-    // Reading from a slice cannot fail; a zero would only cost a comparison of rows.
-    murmur3::murmur3_x64_128(&mut &bytes[..], 0).unwrap_or_default()
 }
 
 #[cfg(test)]

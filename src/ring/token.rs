@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::error::LayoutError;
+use crate::codec::murmur128;
 
 /// A position on the ring: murmur3 (x64, 128 bits, seed 0) of a routing key.
 ///
@@ -16,9 +17,7 @@ impl Token {
     /// The token of a routing key.
     #[must_use]
     pub fn of(routing_key: &[u8]) -> Self {
-        let mut source = routing_key;
-        // Reading from memory cannot fail; the crate's signature is for files.
-        Self(murmur3::murmur3_x64_128(&mut source, 0).unwrap_or_default())
+        Self(murmur128(routing_key))
     }
 }
 

@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 
+use crate::codec::murmur128;
+
 /// A short name for a record's whole contents; `None` stands for no record.
 pub type Digest = Option<[u8; 16]>;
 
 /// The short name of a record's contents.
 #[must_use]
 pub(crate) fn digest_of(record: &[u8]) -> [u8; 16] {
-    // Reading from a slice cannot fail; a zero digest would only cost a full read.
-    murmur3::murmur3_x64_128(&mut &record[..], 0).unwrap_or_default().to_le_bytes()
+    murmur128(record).to_le_bytes()
 }
 
 /// The digest of what a replica holds.
