@@ -7,6 +7,7 @@
 //!    it fails: a failed group takes everything that was queued behind it along.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +17,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use super::driver::Burst;
 use super::error::StoreError;
 use super::figures::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
-use super::meta::{Batch, Cached, Durability, Family, MetaStore, Operation};
+use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operation};
+use super::notes::{Note, NoteKeeper, Notes, ScanNumber};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 
@@ -87,6 +89,7 @@ struct State {
     overlay: BTreeMap<Family, BTreeMap<Bytes, Pending>>,
     /// The last batch that wrote to each family, or was decided on a row of it.
     touched: BTreeMap<Family, u64>,
+    notes: Notes,
     watchers: Vec<(u64, Reply)>,
     enqueued: u64,
     durable: u64,
@@ -120,6 +123,7 @@ impl State {
             let rows = self.overlay.entry(*family).or_default();
             rows.insert(key.clone(), Pending { number, value });
             self.touched.insert(*family, number);
+            self.notes.hear_of(*family, key);
         }
     }
 
@@ -188,6 +192,15 @@ impl Committer {
         let state = self.state.lock();
         let touched = state.touched.get(&family).copied().unwrap_or_default();
         (touched <= state.durable).then_some(touched)
+    }
+
+    /// The notes for a scan of `range` that begins after this call.
+    pub(super) fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
+        let State { overlay, notes, .. } = &mut *self.state.lock();
+        let from = (Bound::Included(&range.start[..]), Bound::Unbounded);
+        let pending = overlay.get(&family).into_iter().flat_map(|rows| rows.range::<[u8], _>(from));
+        let number = notes.begin(family, range.clone(), pending.map(|(key, _)| key));
+        ScanNotes { state: &self.state, family, number }
     }
 
     /// Holds off other updates of this key, and of the few others on its stripe.
@@ -336,6 +349,29 @@ impl Committer {
         };
         COMMIT_QUEUE.sub(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
         answer(waiting, watchers, &Err(error));
+    }
+}
+
+/// A scan that is under way.
+struct ScanNotes<'a> {
+    state: &'a Mutex<State>,
+    family: Family,
+    number: ScanNumber,
+}
+
+impl NoteKeeper for ScanNotes<'_> {
+    fn find(&self, first: &[u8]) -> Option<Note> {
+        self.state.lock().notes.find(self.family, first)
+    }
+
+    fn leave(&self, first: Bytes, note: Note) {
+        self.state.lock().notes.leave(self.number, first, note);
+    }
+}
+
+impl Drop for ScanNotes<'_> {
+    fn drop(&mut self) {
+        self.state.lock().notes.end(self.number);
     }
 }
 

@@ -26,6 +26,7 @@ mod rocks;
 mod committer;
 mod driver;
 mod figures;
+mod notes;
 mod rows;
 mod segment;
 
@@ -38,6 +39,7 @@ pub use meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, Operation,
     Visit, decode_sum, encode_sum, next_prefix,
 };
+pub use notes::{Note, NoteKeeper};
 pub use rocks::{MetaOptions, RocksMeta};
 pub use rows::{Decided, Edition, Rows};
 pub use segment::{

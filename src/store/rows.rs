@@ -8,7 +8,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::committer::{CommitLimits, Committer, Seen, Wait};
 use super::driver;
 use super::error::StoreError;
-use super::meta::{Batch, Cached, Family, MetaStore};
+use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
+use super::notes::NoteKeeper;
 use crate::env::{TaskHandle, Tasks, blocking};
 
 /// One node's rows. Clones share one committer, which ends with the last of them.
@@ -109,6 +110,13 @@ impl Rows {
         let meta = Arc::clone(self.meta());
         let done = blocking(&self.inner.tasks, move || work(&*meta)).await;
         done.unwrap_or(Err(StoreError::Stopping))
+    }
+
+    /// The notes that a scan of `range` may use and leave; it must begin after this call. Only for families whose
+    /// rows are all written through [`Rows`].
+    #[must_use]
+    pub fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
+        self.inner.committer.notes_for(family, range)
     }
 
     /// Shows `decide` the newest value of a row, pending or durable, queues the batch that it

@@ -164,6 +164,31 @@ fn deleted_keys_in_the_way_of_a_listing_are_not_sent_and_hide_nothing() {
 }
 
 #[test]
+fn deleted_keys_that_a_listing_has_passed_are_not_read_again_and_hide_no_later_put() {
+    with_options(as_shipped(3, 0), 5, |rig| async move {
+        // In one shard few keys make a crowd.
+        let bucket =
+            &BucketRecord { index_shards: 1, ..BucketRecord::clone(&*at_rest(&rig).await) };
+        let (node, name) = (&*rig.node(1), |number: u32| format!("queue/{number:05}"));
+        for first in (0..1_600).step_by(50) {
+            let gone = |number| async move { delete(node, bucket, &name(number)).await };
+            join_all((first..first + 50).map(gone)).await;
+        }
+        put(node, bucket, &name(1_600), 1).await.unwrap();
+        rig.pause(1).await;
+        let list = async || assert_eq!(listed(node, bucket, "queue/", 9).await, [name(1_600)]);
+
+        let (first, again) = (cost(&rig, list()).await, cost(&rig, list()).await);
+
+        assert!(first.rows_read > 3_200 && again.rows_read < 400, "{first:?}, then {again:?}");
+        put(&rig.node(2), bucket, &name(700), 1).await.unwrap();
+        assert_eq!(listed(node, bucket, "queue/", 9).await, [name(700), name(1_600)]);
+        delete(node, bucket, &name(700)).await;
+        list().await;
+    });
+}
+
+#[test]
 fn a_body_that_hundreds_ask_for_comes_to_their_gateway_a_few_times() {
     with_options(as_shipped(4, 1), 3, |rig| async move {
         let (bucket, gateway, size) = (&*at_rest(&rig).await, &*rig.node(4), 100 << 10);

@@ -167,13 +167,13 @@ impl Replica {
         partitions: Vec<Partition>,
         scan: ScanRequest,
     ) -> Result<Vec<SliceRows>, ReplicationError> {
-        let meta = Arc::clone(self.rows.meta());
+        let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
         blocking(&self.site.tasks, move || {
             scan.slices
                 .iter()
                 .zip(&partitions)
-                .map(|(slice, partition)| scan_slice(&*meta, &*schema, &scan, slice, *partition))
+                .map(|(slice, partition)| scan_slice(&rows, &*schema, &scan, slice, *partition))
                 .collect::<Result<Vec<_>, StoreError>>()
         })
         .await

@@ -22,6 +22,7 @@ pub(super) mod site;
 mod slice_walk;
 pub(super) mod standing;
 pub(super) mod stored;
+mod stretches;
 pub(super) mod table;
 pub(super) mod tenures;
 pub(super) mod version;

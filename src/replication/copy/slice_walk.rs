@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use crate::ring::Partition;
-use crate::store::{KeyRange, MetaStore, StoreError, Visit};
+use crate::store::{KeyRange, NoteKeeper, Rows, StoreError, Visit};
 
 use super::digest::digest_of;
 use super::message::{ScanRequest, Shown, SliceRequest, Want};
 use super::replica::Replica;
 use super::scan::{ROWS_PASSED_MAX, ScanItem, SliceRows, Tombstone};
 use super::stored::{RowFlags, record_in};
+use super::stretches::{Stretch, Stretches};
 use super::table::{Presence, Schema, TableId, stored_key};
 
 /// What one answer to a scan may hold, all slices together: well below what a message may.
@@ -26,7 +27,7 @@ const RUN_BYTES_MAX: usize = 256 << 10;
 
 /// Scans one slice. Blocks.
 pub(in crate::replication) fn scan_slice(
-    meta: &dyn MetaStore,
+    rows: &Rows,
     schema: &dyn Schema,
     scan: &ScanRequest,
     slice: &SliceRequest,
@@ -37,8 +38,9 @@ pub(in crate::replication) fn scan_slice(
     let whole = stored_key(partition, &slice.routing, &scan.prefix);
     let range = KeyRange { start: from.to_vec(), end: KeyRange::prefix(whole.to_vec()).end };
     let bytes_max = SCAN_BYTES_MAX / scan.slices.len().max(1);
-    let mut walk = SliceWalk::new(scan, schema, slice, bytes_max);
-    meta.scan(scan.table.family(), &range, &mut |key, value| {
+    let notes = rows.notes_for(scan.table.family(), &range);
+    let mut walk = SliceWalk::new(scan, schema, slice, bytes_max, &notes);
+    rows.meta().scan(scan.table.family(), &range, &mut |key, value| {
         walk.visit(&base, key.get(base.len()..).unwrap_or_default(), value)
     })?;
     Ok(walk.end())
@@ -84,6 +86,9 @@ struct SliceWalk<'a> {
     /// Items that count towards the limit.
     counted: usize,
     run: Run,
+    stretches: Stretches<'a>,
+    /// The stretch that is being passed: the stored key of its first row, and how many rows were passed before.
+    stretch: Option<(Bytes, usize)>,
     next: Option<Bytes>,
 }
 
@@ -102,6 +107,7 @@ impl<'a> SliceWalk<'a> {
         schema: &'a dyn Schema,
         slice: &SliceRequest,
         bytes_max: usize,
+        notes: &'a dyn NoteKeeper,
     ) -> Self {
         let (limit, takes_runs) = (slice.limit as usize, slice.takes_runs);
         let (items, run, next) = <_>::default();
@@ -116,6 +122,8 @@ impl<'a> SliceWalk<'a> {
             items,
             counted: 0,
             run,
+            stretches: Stretches::of(scan, notes),
+            stretch: None,
             next,
         }
     }
@@ -123,6 +131,39 @@ impl<'a> SliceWalk<'a> {
     fn end(mut self) -> SliceRows {
         self.end_run();
         SliceRows { items: self.items, next: self.next }
+    }
+
+    /// Passes a row that is gone and tells no item of its own, or the whole stretch that begins with it. `record` is
+    /// `None` if it is within a common prefix.
+    fn pass(&mut self, base: &[u8], sort: &[u8], record: Option<&[u8]>) -> Visit {
+        let key = || Bytes::from([base, sort].concat());
+        if self.stretch.is_none() && self.run.rows == 0 {
+            let first = key();
+            if let Some(known) = self.stretches.at(&first).filter(|known| self.may_skip(known)) {
+                self.passed += known.rows - 1;
+                known.run.into_iter().for_each(|(digest, first)| self.tell_run(first, digest));
+                return Visit::Seek([&known.last[..], &[0]].concat());
+            }
+            self.stretch = Some((first, self.passed - 1));
+        }
+        record.inspect(|record| self.add_to_run(sort, record));
+        let is_over = |(_, before): &mut (Bytes, usize)| {
+            self.run.rows == 0 && (record.is_some() || self.passed - *before >= RUN_ROWS_MAX)
+        };
+        if let Some((first, before)) = self.stretch.take_if(is_over) {
+            let run = match self.items.last().filter(|_| record.is_some()) {
+                Some(ScanItem::Run { first, digest }) => Some((*digest, first.clone())),
+                _ => None,
+            };
+            self.stretches.passed(first, Stretch { last: key(), rows: self.passed - before, run });
+        }
+        Visit::Next
+    }
+
+    /// Whether this walk, which is at its first row, would pass all of `stretch` as the one did that noted it.
+    fn may_skip(&self, stretch: &Stretch) -> bool {
+        let tells_alike = stretch.run.is_none() || self.items.len() >= self.limit;
+        tells_alike && self.passed + stretch.rows - 1 <= ROWS_PASSED_MAX
     }
 
     fn add_to_run(&mut self, sort: &[u8], record: &[u8]) {
@@ -143,9 +184,13 @@ impl<'a> SliceWalk<'a> {
         if std::mem::take(&mut self.run.rows) > 0 {
             let (first, digest) = (std::mem::take(&mut self.run.first), digest_of(&self.run.text));
             self.run.text.clear();
-            self.bytes += first.len() + ITEM_BYTES;
-            self.items.push(ScanItem::Run { first, digest });
+            self.tell_run(first, digest);
         }
+    }
+
+    fn tell_run(&mut self, first: Bytes, digest: [u8; 16]) {
+        self.bytes += first.len() + ITEM_BYTES;
+        self.items.push(ScanItem::Run { first, digest });
     }
 
     fn visit(&mut self, base: &[u8], sort: &[u8], value: &[u8]) -> Visit {
@@ -163,13 +208,13 @@ impl<'a> SliceWalk<'a> {
         let record = record_in(value);
         let prefix = self.common_prefix(sort);
         match (gone, &prefix) {
-            (true, Some(_)) => return Visit::Next,
+            (true, Some(_)) => return self.pass(base, sort, None),
             (true, None) if self.items.len() >= self.limit => {
-                self.add_to_run(sort, record);
-                return Visit::Next;
+                return self.pass(base, sort, Some(record));
             }
             _ => self.end_run(),
         }
+        self.stretch = None;
         self.counted += usize::from(!gone || !self.takes_runs);
         if let Some(prefix) = prefix {
             self.bytes += sort.len() + prefix.len() + ITEM_BYTES;
@@ -213,7 +258,11 @@ pub(crate) fn common_prefix(sort: &[u8], prefix: &[u8], delimiter: Option<&[u8]>
 
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+    use std::collections::BTreeMap;
+
     use bytes::Bytes;
+    use proptest::prelude::{ProptestConfig, any, prop, prop_assert_eq, proptest};
     use serde::{Deserialize, Serialize};
 
     use super::{SliceRows, SliceWalk, Visit};
@@ -222,6 +271,21 @@ mod tests {
     use crate::replication::copy::stored::{RowFlags, stored_value};
     use crate::replication::copy::table::{Presence, Record, SchemaOf, TableId};
     use crate::replication::copy::version::Version;
+    use crate::store::{Note, NoteKeeper};
+
+    /// Notes about rows that do not change.
+    #[derive(Default)]
+    struct Kept(RefCell<BTreeMap<Bytes, Note>>);
+
+    impl NoteKeeper for Kept {
+        fn find(&self, first: &[u8]) -> Option<Note> {
+            self.0.borrow().get(first).cloned()
+        }
+
+        fn leave(&self, first: Bytes, note: Note) {
+            self.0.borrow_mut().insert(first, note);
+        }
+    }
 
     /// A record that says that its key is gone.
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -276,8 +340,8 @@ mod tests {
         let (row, schema) = (stored_value(flags, &record), SchemaOf::<Gone>::new());
 
         let [with_records, with_digests] = [Want::Record, Want::Digest].map(|want| {
-            let scan = ScanRequest { want, ..digests() };
-            let mut walk = SliceWalk::new(&scan, &schema, &entries(100), 1_000);
+            let (scan, notes) = (ScanRequest { want, ..digests() }, Kept::default());
+            let mut walk = SliceWalk::new(&scan, &schema, &entries(100), 1_000, &notes);
             let is_whole = (0..100).all(|key| walk.visit(b"", &[key], &row) == Visit::Next);
             assert!(!is_whole, "the bound of bytes ends it");
             (walk.items, walk.next)
@@ -288,8 +352,8 @@ mod tests {
 
     /// What an owner tells of rows that are tombstones where their letter is `-` or `=`.
     fn told(rows: &str, slice: &SliceRequest) -> SliceRows {
-        let (scan, schema) = (digests(), SchemaOf::<Gone>::new());
-        let mut walk = SliceWalk::new(&scan, &schema, slice, 1 << 20);
+        let (scan, schema, notes) = (digests(), SchemaOf::<Gone>::new(), Kept::default());
+        let mut walk = SliceWalk::new(&scan, &schema, slice, 1 << 20, &notes);
         let visit = |(key, letter): (u16, u8)| {
             let presence = if b"-=".contains(&letter) { Presence::Gone } else { Presence::Live };
             let row = stored_value(RowFlags { presence, missing: false, n: 3 }, &[letter]);
@@ -312,6 +376,77 @@ mod tests {
         let alike: Vec<bool> =
             rows.runs().zip(other.runs()).map(|(one, other)| one == other).collect();
         assert_eq!(alike, [true, false, true, true]);
+    }
+
+    /// Rows in groups, each of so many, all gone, hidden or live, and each in a folder of its own or in none.
+    fn rows_of(groups: &[(usize, usize, bool)]) -> BTreeMap<Vec<u8>, Bytes> {
+        let group = |(number, &(count, kind, is_folder)): (u8, &(usize, usize, bool))| {
+            let presence = [Presence::Gone, Presence::Gone, Presence::Hidden, Presence::Live][kind];
+            let flags = RowFlags { presence, missing: false, n: 3 };
+            let between = if is_folder { '/' } else { '-' };
+            let key = move |row| format!("k/{number:02}{between}{row:05}").into_bytes();
+            (0..count).map(move |row| (key(row), stored_value(flags, &row.to_le_bytes())))
+        };
+        (0..).zip(groups).flat_map(group).collect()
+    }
+
+    /// What a walk tells of `rows`, and how many of them it looked at.
+    fn walked(
+        rows: &BTreeMap<Vec<u8>, Bytes>,
+        scan: &ScanRequest,
+        slice: &SliceRequest,
+        notes: &Kept,
+    ) -> (SliceRows, usize) {
+        let schema = SchemaOf::<Gone>::new();
+        let mut walk = SliceWalk::new(scan, &schema, slice, 1 << 20, notes);
+        let (mut rest, mut looked) = (rows.range(slice.from.to_vec()..), 0);
+        while let Some((key, value)) = rest.next() {
+            looked += 1;
+            match walk.visit(b"", key, value) {
+                Visit::Next => {}
+                Visit::Seek(target) => rest = rows.range(target..),
+                Visit::Stop => break,
+            }
+        }
+        (walk.end(), looked)
+    }
+
+    #[test]
+    fn tombstones_that_were_passed_before_are_not_looked_at_again() {
+        let rows = rows_of(&[(10 + 20 * 256, 0, true), (1, 3, false)]);
+        for delimiter in [None, Some("/".into())] {
+            let scan = ScanRequest { prefix: "k/".into(), delimiter, ..digests() };
+            let notes = Kept::default();
+
+            let [first, second] = [(); 2].map(|()| walked(&rows, &scan, &entries(10), &notes));
+
+            assert_eq!((first.1, second.1), (rows.len(), 10 + 20 + 1));
+            assert_eq!(first.0, second.0);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn notes_of_other_walks_change_no_answer(
+            groups in prop::collection::vec((1..4_000_usize, 0..4_usize, any::<bool>()), 1..9),
+            asked in prop::collection::vec((0..3_usize, any::<[bool; 2]>(), 0..3_usize, 0..3_u8), 12),
+        ) {
+            let (rows, notes) = (rows_of(&groups), Kept::default());
+            for (view, [is_ordinary, takes_runs], limit, from) in asked {
+                let (prefix, delimiter) = [("k/", None), ("k/", Some("/")), ("", Some("/"))][view];
+                let shown = if is_ordinary { Shown::Ordinary } else { Shown::All };
+                let (prefix, delimiter) = (prefix.into(), delimiter.map(Bytes::from));
+                let scan = ScanRequest { prefix, delimiter, shown, ..digests() };
+                let from = format!("k/{from:02}").into();
+                let slice = SliceRequest { from, takes_runs, ..entries([1, 257, 5_000][limit]) };
+
+                let with_notes = walked(&rows, &scan, &slice, &notes).0;
+
+                prop_assert_eq!(with_notes, walked(&rows, &scan, &slice, &Kept::default()).0);
+            }
+        }
     }
 
     #[test]

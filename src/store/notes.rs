@@ -1,0 +1,214 @@
+//! Notes about stretches of rows, which let a scan skip what an earlier one went through. They live in memory.
+//!
+//! # Invariants
+//! 1. A note is found only if no row of its stretch was written since the scan began that made it, nor was on its way
+//!    to the tables then. So it never hides a write that anybody may have seen.
+//! 2. Stretches do not overlap.
+//! 3. Memory is bounded. A note that is dropped or refused costs a scan its time, and changes no answer.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::meta::{Family, KeyRange};
+
+/// Bytes of all notes and their keys; with one more all are dropped.
+const BYTES_MAX: usize = 4 << 20;
+/// What a note takes besides its keys and its text.
+const NOTE_BYTES: usize = 256;
+/// A scan in whose range more rows are written meanwhile leaves no notes.
+const WRITTEN_MAX: usize = 256;
+
+/// What a scan found in the rows from some key on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note {
+    /// The key of the last of them.
+    pub last: Bytes,
+    /// What it found, in its own words.
+    pub text: Bytes,
+}
+
+/// The notes of one family, as one scan of it sees them.
+pub trait NoteKeeper {
+    /// The note about the stretch that begins with the row `first`, if all its rows are as they were.
+    fn find(&self, first: &[u8]) -> Option<Note>;
+
+    /// Says what this scan found in the rows from `first` on.
+    fn leave(&self, first: Bytes, note: Note);
+}
+
+/// Names a scan that is under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ScanNumber(u64);
+
+struct Scan {
+    family: Family,
+    range: KeyRange,
+    /// Keys of its range that it may have seen as they were before a write; `None` if they are too many.
+    written: Option<Vec<Bytes>>,
+}
+
+impl Scan {
+    fn hear_of(&mut self, key: &Bytes) {
+        let is_within = key[..] >= self.range.start[..]
+            && self.range.end.as_ref().is_none_or(|end| key[..] < end[..]);
+        if is_within {
+            self.written.take_if(|written| written.len() >= WRITTEN_MAX);
+            self.written.iter_mut().for_each(|written| written.push(key.clone()));
+        }
+    }
+}
+
+/// The notes of one node, and the scans that may leave some.
+#[derive(Default)]
+pub(super) struct Notes {
+    /// By their first keys.
+    notes: BTreeMap<Family, BTreeMap<Bytes, Note>>,
+    bytes: usize,
+    scans: BTreeMap<ScanNumber, Scan>,
+    begun: u64,
+}
+
+impl Notes {
+    /// A scan is about to look at `range`, while these rows, in order from its start on, are on their way to the tables.
+    pub(super) fn begin<'a>(
+        &mut self,
+        family: Family,
+        range: KeyRange,
+        pending: impl Iterator<Item = &'a Bytes>,
+    ) -> ScanNumber {
+        let mut scan = Scan { family, range, written: Some(Vec::new()) };
+        pending.take(WRITTEN_MAX + 1).for_each(|key| scan.hear_of(key));
+        self.begun += 1;
+        self.scans.insert(ScanNumber(self.begun), scan);
+        ScanNumber(self.begun)
+    }
+
+    pub(super) fn end(&mut self, scan: ScanNumber) {
+        self.scans.remove(&scan);
+    }
+
+    /// A row is about to be written or removed.
+    pub(super) fn hear_of(&mut self, family: Family, key: &Bytes) {
+        let scans = self.scans.values_mut().filter(|scan| scan.family == family);
+        scans.for_each(|scan| scan.hear_of(key));
+        self.drop_between(family, key, key);
+    }
+
+    /// The note about the stretch that begins with `first`.
+    pub(super) fn find(&self, family: Family, first: &[u8]) -> Option<Note> {
+        self.notes.get(&family)?.get(first).cloned()
+    }
+
+    /// Keeps what `scan` found in the rows from `first` on, unless it may be out of date.
+    pub(super) fn leave(&mut self, scan: ScanNumber, first: Bytes, note: Note) {
+        let Some(Scan { family, written: Some(written), .. }) = self.scans.get(&scan) else {
+            return;
+        };
+        if written.iter().any(|key| (&first..=&note.last).contains(&key)) {
+            return;
+        }
+        let (family, bytes) = (*family, bytes_of(&first, &note));
+        self.drop_between(family, &first, &note.last);
+        if self.bytes + bytes > BYTES_MAX {
+            (self.notes, self.bytes) = (BTreeMap::new(), 0);
+        }
+        self.bytes += bytes;
+        self.notes.entry(family).or_default().insert(first, note);
+    }
+
+    /// Drops the notes whose stretches have any key from `first` to `last`.
+    fn drop_between(&mut self, family: Family, first: &Bytes, last: &Bytes) {
+        let Some(notes) = self.notes.get_mut(&family) else { return };
+        while let Some((begin, note)) = notes.range::<Bytes, _>(..=last).next_back()
+            && note.last >= *first
+        {
+            self.bytes -= bytes_of(begin, note);
+            notes.remove(&begin.clone());
+        }
+    }
+}
+
+fn bytes_of(first: &Bytes, note: &Note) -> usize {
+    first.len() + note.last.len() + note.text.len() + NOTE_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAMILY: Family = Family::Objects;
+
+    fn key(number: u16) -> Bytes {
+        Bytes::copy_from_slice(&number.to_be_bytes())
+    }
+
+    fn begin(notes: &mut Notes, pending: &[Bytes]) -> ScanNumber {
+        notes.begin(FAMILY, KeyRange::prefix(Vec::new()), pending.iter())
+    }
+
+    fn leave(notes: &mut Notes, scan: ScanNumber, first: u16, last: u16) {
+        notes.leave(scan, key(first), Note { last: key(last), text: Bytes::new() });
+    }
+
+    fn firsts(notes: &Notes) -> Vec<u16> {
+        (0..=u16::MAX).filter(|first| notes.find(FAMILY, &key(*first)).is_some()).collect()
+    }
+
+    #[test]
+    fn a_write_takes_the_note_of_its_stretch_whenever_it_comes() {
+        let cases = [(9, &[10, 21][..]), (10, &[21]), (15, &[21]), (20, &[21]), (21, &[10])];
+        for (written, left) in cases {
+            for moment in ["before the scan", "within it", "after it"] {
+                let mut notes = Notes::default();
+                let pending = Vec::from_iter((moment == "before the scan").then(|| key(written)));
+                let scan = begin(&mut notes, &pending);
+                let family = |now| [Family::Votes, FAMILY][usize::from(moment == now)];
+
+                notes.hear_of(family("within it"), &key(written));
+                leave(&mut notes, scan, 10, 20);
+                leave(&mut notes, scan, 21, 30);
+                notes.end(scan);
+                notes.hear_of(family("after it"), &key(written));
+
+                assert_eq!(firsts(&notes), left, "{written} {moment}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_note_replaces_all_that_it_overlaps() {
+        let mut notes = Notes::default();
+        let scan = begin(&mut notes, &[]);
+        for first in [0, 10, 20, 30, 40] {
+            leave(&mut notes, scan, first, first + 9);
+        }
+
+        leave(&mut notes, scan, 19, 30);
+
+        assert_eq!(firsts(&notes), [0, 19, 40]);
+        assert_eq!(notes.bytes, 3 * (NOTE_BYTES + 4));
+    }
+
+    #[test]
+    fn a_scan_beside_very_many_writes_leaves_no_note() {
+        let mut notes = Notes::default();
+        let pending: Vec<Bytes> = (0..1_000).map(key).collect();
+        let scan = begin(&mut notes, &pending);
+
+        leave(&mut notes, scan, 900, 910);
+
+        assert_eq!(firsts(&notes), [0_u16; 0]);
+    }
+
+    #[test]
+    fn notes_take_no_more_than_their_memory() {
+        let mut notes = Notes::default();
+        let scan = begin(&mut notes, &[]);
+
+        (0..=u16::MAX).for_each(|first| leave(&mut notes, scan, first, first));
+
+        let firsts = firsts(&notes);
+        assert!(firsts.len() <= BYTES_MAX / NOTE_BYTES && firsts.contains(&u16::MAX));
+    }
+}
