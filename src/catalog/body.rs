@@ -54,7 +54,7 @@ impl BodyMd5 {
 /// A body that a client sends, decoded and checked as it streams by.
 #[async_trait]
 pub trait BodySource: Send {
-    /// Its length in bytes, if the client announced it.
+    /// Its length in bytes, if the client announced it. No more than that comes.
     fn length(&self) -> Option<u64>;
 
     /// The next bytes; `None` at the end.
@@ -72,3 +72,10 @@ pub trait BodySource: Send {
 
 /// Bytes of an object on their way out, each piece checked against its checksum.
 pub type ByteStream = BoxStream<'static, Result<Bytes, crate::catalog::error::CatalogError>>;
+
+/// Whether a body of that announced length fits beside every request, and so takes no place among those that memory is
+/// kept for.
+#[must_use]
+pub fn is_small_body(length: Option<u64>) -> bool {
+    length.is_some_and(|length| length <= 64 << 10)
+}

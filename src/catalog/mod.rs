@@ -36,7 +36,7 @@ mod uploads;
 mod values;
 mod versions;
 
-pub use body::{BodyError, BodyMd5, BodySource, ByteStream, VerifiedBody};
+pub use body::{BodyError, BodyMd5, BodySource, ByteStream, VerifiedBody, is_small_body};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
 pub use classes::{ClassFault, ClassSettings, Classes, Keeping};
 pub use companion::HeadCompanion;

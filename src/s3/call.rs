@@ -14,7 +14,7 @@ use super::error::S3Error;
 use super::health::Health;
 use super::reply::RequestIds;
 use super::request::Request;
-use super::shares::{Share, Shares};
+use super::shares::{BodyShare, Shares};
 use super::welcome::ConsolePorts;
 
 /// What all requests share.
@@ -58,7 +58,7 @@ pub(crate) struct Call {
     pub(crate) ids: Arc<RequestIds>,
     /// The caller's share of the bodies on their way in, until the answer is complete.
     #[expect(dead_code, reason = "it is given back when it is dropped")]
-    pub(crate) share: Option<Arc<Share>>,
+    pub(crate) share: Option<Arc<BodyShare>>,
 }
 
 impl Call {

@@ -303,7 +303,10 @@ impl S3Front {
             })?;
         operation.refuse_unserved(&request)?;
         let promise = Promise::of(&request, &payload, operation.content())?;
-        let share = brings_bytes.then(|| shared.shares.body(&caller)).transpose()?.map(Arc::new);
+        // A part takes memory however short it is, and how long a copy is, nobody knows yet.
+        let length = promise.length.filter(|_| matches!(operation, Operation::PutObject(_)));
+        let share =
+            brings_bytes.then(|| shared.shares.body(&caller, length).map(Arc::new)).transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, access, ids, share };
         Ok(Admitted { operation, call, payload, promise, form: None })

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use crate::catalog::is_small_body;
 use crate::directory::OwnerId;
 
 use super::caller::Caller;
@@ -22,6 +23,7 @@ const DOCUMENT_BYTES_FREE: usize = 64 << 10;
 /// The shares of callers.
 pub(crate) struct Shares {
     forms: Semaphore,
+    uploads: Arc<Pool>,
     bodies: Arc<Pool>,
     documents: Arc<Pool>,
 }
@@ -34,6 +36,12 @@ struct Pool {
     /// So much for all of them.
     of_all: usize,
     taken: Mutex<BTreeMap<OwnerId, usize>>,
+}
+
+/// What a body takes: a request, and memory unless it is small.
+pub(crate) struct BodyShare {
+    _request: Share,
+    _memory: Option<Share>,
 }
 
 /// Something that is taken as long as this is held.
@@ -51,10 +59,11 @@ impl Shares {
             Arc::new(Pool { what, of_one: most - most / 4, of_all, taken: Mutex::default() })
         };
         let forms = Semaphore::new((requests_max / REQUESTS_PER_FORM).max(1));
-        // The catalogue counts the bodies of all.
+        // The listener counts the requests of all, and the catalogue their bodies.
+        let uploads = pool("uploads", requests_max, usize::MAX);
         let bodies = pool("bodies", bodies_max, usize::MAX);
         let documents = pool("bytes of documents", DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX);
-        Self { forms, bodies, documents }
+        Self { forms, uploads, bodies, documents }
     }
 
     /// Room for a form while its fields are read.
@@ -65,12 +74,13 @@ impl Shares {
         self.forms.try_acquire().map_err(|_| Code::SlowDown.into())
     }
 
-    /// Room for a body that `caller` sends.
+    /// Room for a body that `caller` sends, of that length if it is known.
     ///
     /// # Errors
     /// SlowDown.
-    pub(crate) fn body(&self, caller: &Caller) -> Result<Share, S3Error> {
-        self.bodies.take(caller, 1)
+    pub(crate) fn body(&self, caller: &Caller, length: Option<u64>) -> Result<BodyShare, S3Error> {
+        let memory = (!is_small_body(length)).then(|| self.bodies.take(caller, 1));
+        Ok(BodyShare { _memory: memory.transpose()?, _request: self.uploads.take(caller, 1)? })
     }
 
     /// Room for a document that `caller` sends, of that length if it is known, unless it is small.
@@ -177,12 +187,28 @@ mod tests {
     #[test]
     fn one_credential_leaves_room_for_the_bodies_of_others() {
         let shares = Shares::new(8, 4);
-        let mut slow: Vec<_> = (0..3).map(|_| shares.body(&caller("slow")).unwrap()).collect();
+        let mut slow: Vec<_> =
+            (0..3).map(|_| shares.body(&caller("slow"), None).unwrap()).collect();
 
-        assert!(shares.body(&caller("slow")).is_err());
-        assert!(shares.body(&caller("other")).is_ok() && shares.body(&Caller::Anonymous).is_ok());
+        assert!(shares.body(&caller("slow"), None).is_err());
+        assert!(
+            shares.body(&caller("other"), None).is_ok()
+                && shares.body(&Caller::Anonymous, None).is_ok()
+        );
         slow.pop();
-        assert!(shares.body(&caller("slow")).is_ok());
+        assert!(shares.body(&caller("slow"), None).is_ok());
+    }
+
+    #[test]
+    fn small_bodies_take_no_memory_and_leave_requests_to_others() {
+        let shares = Shares::new(8, 4);
+        let take = |owner, length| shares.body(&caller(owner), Some(length));
+        let _large: Vec<_> = (0..3).map(|_| take("many", 1 << 20).unwrap()).collect();
+        assert!(take("many", (64 << 10) + 1).is_err());
+
+        let _small: Vec<_> = (0..3).map(|_| take("many", 64 << 10).unwrap()).collect();
+
+        assert!(take("many", 1).is_err() && take("other", 1).is_ok());
     }
 
     #[test]

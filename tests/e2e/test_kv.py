@@ -478,7 +478,8 @@ def test_values_that_come_slowly_keep_no_object_out(new_cluster):
             return kv.put("slow", f"k{number}", b"v").status == 503
 
         until(refused, 10, lambda: "all are let in")
-        s3.put_object(Bucket="slow", Key="object", Body=b"body")
+        # Smaller objects need no place among the bodies.
+        s3.put_object(Bucket="slow", Key="object", Body=bytes(100_000))
 
     until(lambda: kv.put("slow", "k", b"v").status == 204, 10, lambda: "nobody is let in again")
 

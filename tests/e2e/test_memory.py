@@ -1,12 +1,17 @@
 """How much memory a node takes: little at rest, and no more for a big object."""
 
+import contextlib
 import os
+import socket
 import time
+import urllib.parse
 
 import boto3.s3.transfer
 import pytest
+from botocore.exceptions import ClientError
 
 from content import GIB, MIB, Stream
+from refusals import refused
 from watch import BUSY_MAX, IDLE_MAX, Watch
 
 
@@ -18,6 +23,31 @@ def test_a_node_at_rest_takes_little_memory(new_cluster):
 
     print("at rest:", ", ".join(f"{one / MIB:.0f} MiB" for one in taken))
     assert max(taken) < IDLE_MAX, [one // MIB for one in taken]
+
+
+def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(new_cluster):
+    # Room for four bodies, of which one credential gets three.
+    cluster = new_cluster(1, more_config='[limits]\nbody_bytes = "8MiB"\n')
+    s3, other = cluster.nodes[0].s3(), cluster.nodes[0].s3(cluster.create_key("other"))
+    s3.create_bucket(Bucket="crowd")
+    other.create_bucket(Bucket="other")
+
+    with contextlib.ExitStack() as slow:
+        for client, bucket in [(s3, "crowd")] * 3 + [(other, "other")]:
+            url = urllib.parse.urlsplit(client.generate_presigned_url("put_object", {"Bucket": bucket, "Key": "slow"}))
+            head = f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {MIB}\r\n"
+            peer = slow.enter_context(socket.create_connection((url.hostname, url.port), timeout=10))
+            peer.sendall(f"{head}Expect: 100-continue\r\n\r\n".encode())
+            assert b" 100 " in peer.recv(100)
+
+        for client, bucket in [(s3, "crowd"), (other, "other")]:
+            with refused("SlowDown", status=503):
+                client.put_object(Bucket=bucket, Key="larger", Body=bytes((64 << 10) + 1))
+            client.put_object(Bucket=bucket, Key="small", Body=bytes(64 << 10))
+
+        upload = s3.create_multipart_upload(Bucket="crowd", Key="parts")["UploadId"]
+        with pytest.raises(ClientError, match="3 bodies of this credential"):
+            s3.upload_part(Bucket="crowd", Key="parts", UploadId=upload, PartNumber=1, Body=b"small")
 
 
 @pytest.mark.heavy

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::blob::{ExtentRef, NewBytes};
-use crate::catalog::body::{BodySource, VerifiedBody};
+use crate::catalog::body::{BodySource, VerifiedBody, is_small_body};
 use crate::catalog::checksum::Checksum;
 use crate::catalog::encryption::{BodyKey, Encryption};
 use crate::catalog::error::CatalogError;
@@ -105,7 +105,8 @@ impl Catalog {
         body: &mut dyn BodySource,
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
-        let _one_of_many = self.place_for_body()?;
+        let _one_of_many =
+            (!is_small_body(body.length())).then(|| self.place_for_body()).transpose()?;
         let attached_max = self.limits.attached_max.as_usize();
         let announced = body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
         if announced > attached_max {
