@@ -71,6 +71,7 @@ const DOORS: &[&str] = &[
     "store/folder.rs",
     "store/rocks.rs",
     "membership/identity.rs",
+    "net/drivers.rs",
     "net/endpoint.rs",
     "net/quic.rs",
     "http/",

@@ -2,7 +2,7 @@
 //! broken peer cannot do.
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,14 +10,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::env::{Clock, Monotonic, OsClock, OsEntropy, Tasks, TokioTasks, deadline_in};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use quorate::env::{
+    Clock, Monotonic, OsClock, OsEntropy, TaskHandle, Tasks, TokioTasks, deadline_in, timeout_at,
+};
 use quorate::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
 use quorate::net::{
     BulkStream, ClusterSecret, Handler, HandlerError, LinkFacts, LongCalls, Message, PeerError,
     PeerIdentity, QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId, Transport,
     call_at_length, short_answer,
 };
-use quorate::types::NodeId;
+use quorate::types::{ByteCount, NodeId};
 use tokio::runtime::Runtime;
 
 const SECRET: &str = "a secret that every node of the test knows";
@@ -28,6 +32,27 @@ const FAIL: ServiceId = ServiceId(4);
 const LARGE: ServiceId = ServiceId(5);
 const BREAK: ServiceId = ServiceId(6);
 const LONG: ServiceId = ServiceId(7);
+
+/// Tasks that note the names of those that are bulk.
+struct NotedTasks {
+    tasks: TokioTasks,
+    bulk: Mutex<BTreeSet<&'static str>>,
+}
+
+impl Tasks for NotedTasks {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        self.tasks.spawn(name, task)
+    }
+
+    fn spawn_bulk(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        self.bulk.lock().insert(name);
+        self.tasks.spawn(name, task)
+    }
+
+    fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        self.tasks.run_blocking(work);
+    }
+}
 
 /// Facts that count what they hear.
 #[derive(Default)]
@@ -90,6 +115,9 @@ impl Handler for Answers {
             let (request, caller) = taken_in?;
             return caller.answer(long_answer(request)).await;
         }
+        if service == SLEEP {
+            self.clock.sleep(Duration::from_secs(600)).await;
+        }
         let failed = |error: PeerError| HandlerError::Failed(error.to_string());
         stream.sender.send(header).await.map_err(failed)?;
         while let Some(piece) = stream.receiver.next().await.map_err(failed)? {
@@ -110,6 +138,7 @@ struct TestNode {
     id: NodeId,
     transport: Arc<QuicTransport>,
     facts: Arc<Facts>,
+    tasks: Arc<NotedTasks>,
     clock: Arc<dyn Clock>,
     address: SocketAddr,
     gossip: Option<Arc<ChitchatGossip>>,
@@ -137,12 +166,13 @@ impl TestNode {
         let _inside = runtime.enter();
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
         let facts = Arc::new(Facts::default());
+        let tasks = Arc::new(NotedTasks { tasks: TokioTasks::current(), bulk: Mutex::default() });
         let limits = QuicLimits { bulk_per_peer: 4, calls_per_peer: 64, ..QuicLimits::default() };
         let transport = QuicTransport::bind(
             QuicConfig { listen, identity, limits },
             Arc::clone(&clock),
             Arc::new(OsEntropy::new()),
-            Arc::new(TokioTasks::current()),
+            Arc::clone(&tasks) as Arc<dyn Tasks>,
             Arc::clone(&facts) as Arc<dyn LinkFacts>,
         )
         .unwrap();
@@ -150,7 +180,7 @@ impl TestNode {
         transport.serve(Arc::new(Answers { clock: Arc::clone(&clock), long_calls }));
         let address = loopback(transport.local_address().unwrap().port());
         drop(_inside);
-        Self { id, transport, facts, clock, address, gossip: None, runtime: Some(runtime) }
+        Self { id, transport, facts, tasks, clock, address, gossip: None, runtime: Some(runtime) }
     }
 
     fn pair() -> (Self, Self) {
@@ -206,7 +236,7 @@ impl TestNode {
                 changes.changed().await.unwrap();
             }
         };
-        self.run(quorate::env::timeout_at(&*self.clock, deadline, waiting)).is_some()
+        self.run(timeout_at(&*self.clock, deadline, waiting)).is_some()
     }
 
     fn kill(mut self) -> u16 {
@@ -371,6 +401,106 @@ fn a_taken_port_is_named() {
 }
 
 #[test]
+fn both_ends_do_the_work_of_large_requests_among_bulk_and_of_no_others() {
+    let (first, second) = TestNode::pair();
+    let call = |length| {
+        let request = Message { body: Bytes::new(), attachment: pattern(length, 1) };
+        first.call(&second, ECHO, request).unwrap();
+        [&first, &second].map(|node| node.tasks.bulk.lock().clone())
+    };
+
+    for length in [0, 100 << 10] {
+        assert_eq!(call(length), [BTreeSet::new(), BTreeSet::new()]);
+    }
+    let [calling, called] = call(300 << 10);
+    assert!(calling.contains("quic driver"), "{calling:?}");
+    assert!(called.is_superset(&["quic driver", "peer request"].into()), "{called:?}");
+}
+
+#[test]
+fn short_transfers_go_beside_small_requests_as_long_as_they_are_few() {
+    let (first, second) = TestNode::pair();
+    let open = || {
+        let bytes = ByteCount::kib(256);
+        first.run(first.transport.open_for(bytes, second.id, ECHO, "x".into(), first.soon()))
+    };
+
+    let mut stream = open().unwrap();
+    assert_eq!(first.run(stream.receiver.next()).unwrap(), Some("x".into()));
+    drop(stream);
+    let _eight = [(); 8].map(|()| open().unwrap());
+    assert_eq!(*first.tasks.bulk.lock(), BTreeSet::new());
+
+    let _ninth = open().unwrap();
+    assert!(first.tasks.bulk.lock().contains("quic driver"));
+}
+
+/// An address at which `node` is reached by one other, with each packet delayed so long.
+fn far_from(node: &TestNode, delay: Duration) -> SocketAddr {
+    let socket = Arc::new(node.run(tokio::net::UdpSocket::bind(loopback(0))).unwrap());
+    let (address, behind) = (socket.local_addr().unwrap(), node.address);
+    let (clock, tasks) = (Arc::clone(&node.clock), Arc::clone(&node.tasks));
+    let relay = async move {
+        let (mut other, mut buffer) = (behind, vec![0; 1 << 16]);
+        while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
+            other = if from == behind { other } else { from };
+            let to = if from == behind { other } else { behind };
+            let (socket, packet) = (Arc::clone(&socket), buffer[..length].to_vec());
+            let pause = clock.sleep(delay);
+            let late = async move {
+                pause.await;
+                drop(socket.send_to(&packet, to).await);
+            };
+            tasks.spawn("packet", Box::pin(late)).detach();
+        }
+    };
+    node.tasks.spawn("relay", Box::pin(relay)).detach();
+    address
+}
+
+/// Whole MiB that `first` gets rid of in a transfer of which `second` reads nothing.
+fn mebibytes_on_their_way(first: &TestNode, second: &TestNode) -> usize {
+    first.run(async {
+        let opening = first.transport.open(second.id, SLEEP, Bytes::new(), first.soon());
+        let (mut stream, piece, mut sent) = (opening.await.unwrap(), pattern(1 << 20, 1), 0);
+        while let Some(taken) =
+            timeout_at(&*first.clock, first.within(300), stream.sender.send(piece.clone())).await
+        {
+            taken.unwrap();
+            sent += 1;
+        }
+        sent
+    })
+}
+
+#[test]
+fn a_transfer_to_a_near_peer_has_less_than_two_mebibytes_on_their_way() {
+    let (first, second) = TestNode::pair();
+    let is_known_to_be_near = |_| {
+        first.call(&second, ECHO, Message::default()).unwrap();
+        first.transport.round_trip(second.id).unwrap() < Duration::from_millis(2)
+    };
+    // On a busy machine the first round trips may be long.
+    let _ever = (0..1_000).any(is_known_to_be_near);
+
+    assert_eq!(mebibytes_on_their_way(&first, &second), 1);
+}
+
+#[test]
+fn a_transfer_to_a_far_peer_has_nearly_eight_mebibytes_on_their_way_whoever_dialled() {
+    for is_dialled_by_sender in [true, false] {
+        let (first, second) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
+        first.transport.learn(second.id, far_from(&second, Duration::from_millis(5)));
+        let large = Message { body: Bytes::new(), attachment: pattern(300 << 10, 1) };
+        first.call(&second, ECHO, large).unwrap();
+
+        let (from, to) = if is_dialled_by_sender { (&first, &second) } else { (&second, &first) };
+
+        assert_eq!(mebibytes_on_their_way(from, to), 7);
+    }
+}
+
+#[test]
 fn bulk_travels_both_ways_unharmed() {
     let (first, second) = TestNode::pair();
     let pieces = 64;
@@ -469,7 +599,7 @@ fn transfers_beyond_the_limit_are_refused_and_control_does_not_wait() {
             // Nobody reads the echo, so both windows fill until nothing moves.
             let deadline = first.within(500);
             let filling = async { while stream.sender.send(pattern(1 << 20, 1)).await.is_ok() {} };
-            assert!(quorate::env::timeout_at(&*first.clock, deadline, filling).await.is_none());
+            assert!(timeout_at(&*first.clock, deadline, filling).await.is_none());
             stuck.push(stream);
         }
         let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());

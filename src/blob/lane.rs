@@ -102,7 +102,7 @@ impl Lane {
             // The writer may be gone; its lanes then end on their own.
             drop(tell.send(result));
         };
-        blobs.coordinator.site().tasks.spawn("extent lane", task.boxed()).detach();
+        blobs.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         Self { node, hinted_for, fragment, queue, verdict }
     }
 

@@ -10,11 +10,11 @@ use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
 
 use crate::codec::{Crc32c, encode_message};
-use crate::env::{deadline_in, timeout_at};
+use crate::env::{deadline_in, is_bulk, timeout_at};
 use crate::net::BulkStream;
 use crate::replication::ReplicaPlan;
 use crate::store::{Disks, StoreError};
-use crate::types::{ExtentId, NodeId};
+use crate::types::{ByteCount, ExtentId, NodeId};
 
 use super::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
 use super::lane::STALL_MAX;
@@ -127,7 +127,11 @@ impl Blobs {
                 |from: u64| blobs.deliver(&extents, n, range.start + from..range.end, &outbox);
             outbox.fill(read).await;
         };
-        let handle = self.coordinator.site().tasks.spawn("extent reader", task.boxed());
+        let tasks = &self.coordinator.site().tasks;
+        let handle = match is_bulk(Some(bytes)) {
+            true => tasks.spawn_bulk("extent reader", task.boxed()),
+            false => tasks.spawn("extent reader", task.boxed()),
+        };
         Box::pin(futures_util::stream::unfold((chunks, handle), |(mut chunks, handle)| async {
             let chunk = chunks.next().await?;
             Some((chunk, (chunks, handle)))
@@ -284,8 +288,8 @@ impl Blobs {
         let header = encode_message(&request).map_err(|error| error.to_string())?;
         let clock = &*self.coordinator.site().clock;
         let deadline = deadline_in(clock, STALL_MAX);
-        let opened =
-            self.coordinator.transport().open(owner, BLOB_SERVICE, header.into(), deadline).await;
+        let (transport, bytes) = (self.coordinator.transport(), progress.bytes_to_come());
+        let opened = transport.open_for(bytes, owner, BLOB_SERVICE, header.into(), deadline).await;
         let BulkStream { sender, mut receiver } = opened.map_err(|error| error.to_string())?;
         let mut asker = Asker::new(sender, room..end).await;
         while let Some(expected) = progress.next() {
@@ -429,6 +433,12 @@ impl Progress {
     /// The chunks that are still to come.
     pub(super) fn chunks(&self) -> Range<u32> {
         self.upcoming..self.last.saturating_add(1)
+    }
+
+    /// Of those chunks, whole.
+    fn bytes_to_come(&self) -> ByteCount {
+        let start_of = |chunk| (u64::from(chunk) * CHUNK_BYTES as u64).min(self.extent.length);
+        ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.upcoming)))
     }
 
     fn next(&self) -> Option<u32> {

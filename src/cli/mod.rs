@@ -202,23 +202,13 @@ fn next_step(error: &anyhow::Error) -> Option<&str> {
     (!next.is_empty()).then_some(next.as_str())
 }
 
-/// A busy thread looks for sockets that are ready after so many turns of tasks. Those that hash or encrypt a chunk take
-/// half a millisecond each, so with tokio's 61 a small request may wait 30 ms at every hop.
-const TASKS_BETWEEN_LOOKS: u32 = 4;
-
 fn execute(cli: Cli) -> anyhow::Result<Report> {
-    // The server uses all cores. A client is leaner on one thread, and a benchmark must leave
-    // the cores to what it measures.
-    let mut builder = match cli.command {
-        Command::Server(_) => {
-            let mut builder = tokio::runtime::Builder::new_multi_thread();
-            builder.event_interval(TASKS_BETWEEN_LOOKS);
-            builder
-        }
-        _ => tokio::runtime::Builder::new_current_thread(),
-    };
-    let runtime = builder.enable_all().build().context("the runtime cannot start")?;
-    runtime.block_on(Box::pin(dispatch(cli)))
+    if let Command::Server(args) = cli.command {
+        return server::run(args);
+    }
+    // A client is leaner on one thread, and a benchmark must leave the cores to what it measures.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("the runtime cannot start")?.block_on(Box::pin(dispatch(cli)))
 }
 
 async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
@@ -226,7 +216,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
     let output = global.output;
     let admin = || global.admin();
     match command {
-        Command::Server(args) => Box::pin(server::run(args)).await,
+        Command::Server(_) => anyhow::bail!("a node cannot run on the runtime of a client"),
         Command::Health(args) => health::run(args, global.admin_url).await,
         Command::Env(place) => place.settle()?.shell_lines().map(Report::text),
         Command::Cluster(command) => {

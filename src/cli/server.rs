@@ -2,6 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
@@ -9,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing_subscriber::EnvFilter;
 
+use crate::env::{BulkThreads, Tasks};
 use crate::node::config::{Config, Fileless, Log, LogFormat, RootCredential, unread_of_minio};
 use crate::node::{EmptyFolder, Start};
 
@@ -50,8 +52,21 @@ impl ServerArgs {
     }
 }
 
-/// Runs the node until it is told to stop.
-pub(super) async fn run(args: ServerArgs) -> anyhow::Result<Report> {
+/// A busy thread looks for sockets that are ready after so many turns of tasks. Some, as those of listings, take a
+/// millisecond each, so with tokio's 61 a small request may wait long at every hop.
+const TASKS_BETWEEN_LOOKS: u32 = 4;
+
+/// Runs the node, on all cores, until it is told to stop.
+pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.event_interval(TASKS_BETWEEN_LOOKS).enable_all().build();
+    let runtime = runtime.context("the runtime cannot start")?;
+    // They are dropped first, as they must be.
+    let bulk = BulkThreads::start().context("the threads for bulk cannot start")?;
+    runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))))
+}
+
+async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
     let Settled { config, drawn, beginning, fileless } = args.place()?.settle()?;
     start_logging(&config.log)?;
     let unread = unread_of_minio(overrides(std::env::vars_os())?.map(|(name, _)| name));
@@ -75,7 +90,7 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<Report> {
         with_secrets: is_dev || (fileless.is_some() && std::io::stdout().is_terminal()),
     };
     let (ready, is_ready) = oneshot::channel();
-    let start = Start { config, drawn, empty, beginning, ready };
+    let start = Start { config, drawn, empty, beginning, ready, tasks };
     let mut closed = signal(SignalKind::hangup()).context("SIGHUP cannot be watched")?;
     tokio::select! {
         biased;

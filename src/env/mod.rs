@@ -6,6 +6,7 @@
 //! 2. What a node does is a function of its inputs, its clock and its entropy.
 //! 3. Time that is compared is [`Monotonic`]; [`UnixMillis`] feeds stamps and is shown to people.
 
+mod bulk_threads;
 mod clock;
 mod entropy;
 pub mod metrics;
@@ -15,8 +16,9 @@ mod real;
 mod tasks;
 mod workers;
 
+pub use bulk_threads::BulkThreads;
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use entropy::Entropy;
 pub use real::{OsClock, OsEntropy, TokioTasks};
-pub use tasks::{TaskHandle, Tasks, blocking};
+pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
 pub use workers::{Doing, LastStep, Next, Step, Worker, WorkerState, Workers};

@@ -5,6 +5,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+/// Whether work on so many bytes is bulk: if they are more than one chunk, or nobody knows how many.
+#[must_use]
+pub fn is_bulk(bytes: Option<u64>) -> bool {
+    bytes.is_none_or(|bytes| bytes > 256 << 10)
+}
+
 /// Ends its task, at its next await, when it is dropped; `detach` lets the task run to its own end.
 pub struct TaskHandle {
     abort: Option<Box<dyn FnOnce() + Send + Sync>>,
@@ -34,6 +40,12 @@ impl Drop for TaskHandle {
 pub trait Tasks: Send + Sync + 'static {
     /// Runs `task` beside the caller. Dropping the handle ends it.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle;
+
+    /// As [`Tasks::spawn`], for a task that works on many bytes: where there are threads for such, others do not wait
+    /// behind it. What it spawns is no bulk unless it says so.
+    fn spawn_bulk(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        self.spawn(name, task)
+    }
 
     /// Runs `work`, which may block on a disk, off the async threads; the simulation runs it in
     /// place.

@@ -25,6 +25,8 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
+use super::requests::length_of;
+use super::weight::{Heavy, Weight};
 use crate::env::{Clock, Monotonic};
 
 /// So many bytes buy a client another second of waiting for it, where places are scarce.
@@ -56,12 +58,13 @@ pub(super) async fn serve_stream(stream: impl Future<Output = ()>) {
 pub(super) struct Answers {
     clock: Arc<dyn Clock>,
     under_way: Arc<Mutex<Vec<Weak<Progress>>>>,
+    weight: Weight,
 }
 
 impl Answers {
     /// None yet.
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, under_way: Arc::default() }
+    pub(super) fn new(clock: Arc<dyn Clock>, weight: Weight) -> Self {
+        Self { clock, under_way: Arc::default(), weight }
     }
 
     /// The same answer, which is under way until its last byte was written, and has `slot` as long.
@@ -73,7 +76,8 @@ impl Answers {
         let turn = Turn::new(self.clock.monotonic());
         let clock = Arc::clone(&self.clock);
         let reset = STREAM.try_with(CancellationToken::clone).ok();
-        let progress = Arc::new(Progress { clock, turn: Mutex::new(turn), reset, slot });
+        let _heavy = self.weight.add(length_of(&answer));
+        let progress = Arc::new(Progress { clock, turn: Mutex::new(turn), reset, slot, _heavy });
         let mut under_way = self.under_way.lock();
         under_way.retain(|other| other.strong_count() > 0);
         under_way.push(Arc::downgrade(&progress));
@@ -121,6 +125,7 @@ struct Progress {
     reset: Option<CancellationToken>,
     /// The request counts as long as this is held.
     slot: Option<OwnedSemaphorePermit>,
+    _heavy: Option<Heavy>,
 }
 
 /// Whether an answer waits for the client or for the server.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{HeaderMap, Request, Response, StatusCode, Version, header};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -29,17 +29,21 @@ use super::remainder::Remainder;
 use super::requests::{Requests, Room};
 use super::stall::StallGuard;
 use super::tls::Tls;
+use super::weight::Weight;
 
 /// Runs HTTP/2's inner tasks behind the tasks seam.
 #[derive(Clone)]
-struct TasksExecutor(Arc<dyn Tasks>);
+struct TasksExecutor {
+    tasks: Arc<dyn Tasks>,
+    weight: Weight,
+}
 
 impl<F> Executor<F> for TasksExecutor
 where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, future: F) {
-        self.0.spawn("http stream", Box::pin(serve_stream(future))).detach();
+        self.weight.clone().run(&self.tasks, "http stream", Box::pin(serve_stream(future)));
     }
 }
 
@@ -75,6 +79,7 @@ pub(super) struct Connection {
     pub(super) limits: Limits,
     pub(super) requests: Requests,
     pub(super) stopping: CancellationToken,
+    pub(super) weight: Weight,
 }
 
 impl Connection {
@@ -124,7 +129,8 @@ impl Connection {
         let (seen, first_request) = watch::channel(false);
         let header_bytes_max = self.limits.header_bytes_max;
         let requests = self.requests.clone();
-        let answers = Answers::new(Arc::clone(&self.environment.clock));
+        let answers = Answers::new(Arc::clone(&self.environment.clock), self.weight.clone());
+        let weight = self.weight.clone();
         let begun = answers.clone();
         let clock = Arc::clone(&self.environment.clock);
         let service = service_fn(move |mut request: Request<Incoming>| {
@@ -132,10 +138,15 @@ impl Connection {
             seen.send_replace(true);
             let refusal = refusal(&request, header_bytes_max);
             let room = if is_check(&request) { Room::Small } else { Room::Any };
+            let upload = weight.add(request.body().size_hint().exact());
             let (request, remainder) = Remainder::of(request);
             let (service, requests, begun) = (service.clone(), requests.clone(), begun.clone());
             let clock = Arc::clone(&clock);
             async move {
+                if upload.is_some() {
+                    // The connection goes among bulk before it reads the body.
+                    tokio::task::yield_now().await;
+                }
                 let (mut answer, slot) = match refusal {
                     Some((status, reason)) => {
                         drop(request);
@@ -188,7 +199,8 @@ impl Connection {
 
     fn builder(&self) -> Builder<TasksExecutor> {
         let limits = &self.limits;
-        let mut builder = Builder::new(TasksExecutor(Arc::clone(&self.environment.tasks)));
+        let (tasks, weight) = (Arc::clone(&self.environment.tasks), self.weight.clone());
+        let mut builder = Builder::new(TasksExecutor { tasks, weight });
         builder
             .http1()
             .timer(TokioTimer::new())

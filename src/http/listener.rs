@@ -20,6 +20,7 @@ use super::connection::Connection;
 use super::limits::Limits;
 use super::requests::Requests;
 use super::tls::Tls;
+use super::weight::Weight;
 
 static OPEN: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges("quorate_http_connections", "Connections that are open.", &["listener"])
@@ -227,11 +228,13 @@ impl Accepting {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(listener = name, %error, "TCP_NODELAY was refused");
         }
+        let weight = Weight::default();
         let connection = Connection {
             environment: self.environment.clone(),
             limits: self.listener.limits,
             requests: self.requests.clone(),
             stopping: self.stopping.clone(),
+            weight: weight.clone(),
         };
         let (tls, cut) = (self.listener.tls.clone(), self.cut.clone());
         let task = async move {
@@ -244,7 +247,7 @@ impl Accepting {
             OPEN.with_label_values(&[name]).dec();
             drop((slot, shared));
         };
-        self.environment.tasks.spawn("http connection", Box::pin(task)).detach();
+        weight.run(&self.environment.tasks, "http connection", Box::pin(task));
     }
 }
 

@@ -30,6 +30,7 @@ mod remainder;
 mod requests;
 mod stall;
 mod tls;
+mod weight;
 
 #[cfg(test)]
 mod tests;

@@ -83,10 +83,14 @@ impl Requests {
 }
 
 fn is_small(answer: &Response<Body>) -> bool {
+    length_of(answer).is_some_and(|bytes| bytes <= SMALL_BYTES_MAX)
+}
+
+/// The bytes of an answer, if they are known beforehand.
+pub(super) fn length_of(answer: &Response<Body>) -> Option<u64> {
     let told = answer.headers().get(header::CONTENT_LENGTH);
     let told = told.and_then(|length| length.to_str().ok()?.parse().ok());
-    let bytes = told.or_else(|| http_body::Body::size_hint(answer.body()).exact());
-    bytes.is_some_and(|bytes: u64| bytes <= SMALL_BYTES_MAX)
+    told.or_else(|| http_body::Body::size_hint(answer.body()).exact())
 }
 
 /// As the faces that speak JSON write their errors; who speaks XML goes by the status.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{ReadError, WriteError};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::figures;
 use super::frame::Header;
@@ -26,9 +26,14 @@ const FAILURE_BYTES_MAX: usize = 4 << 10;
 const REFUSED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// The two directions of a transfer that this node opened.
-pub(super) fn opened(link: &Arc<Link>, outlet: Outlet, inlet: Inlet) -> BulkStream {
-    stream(link, outlet, inlet, None)
+/// The two directions of a transfer that this node opened. It keeps `room` for as long as it may receive.
+pub(super) fn opened(
+    link: &Arc<Link>,
+    outlet: Outlet,
+    inlet: Inlet,
+    room: Option<OwnedSemaphorePermit>,
+) -> BulkStream {
+    stream(link, outlet, inlet, None, room)
 }
 
 fn stream(
@@ -36,9 +41,10 @@ fn stream(
     outlet: Outlet,
     inlet: Inlet,
     give_back: Option<oneshot::Sender<Outlet>>,
+    _room: Option<OwnedSemaphorePermit>,
 ) -> BulkStream {
     let sender = Sender { link: Arc::clone(link), outlet: Some(outlet), busy: false, give_back };
-    let receiver = Receiver { link: Arc::clone(link), inlet, want: None };
+    let receiver = Receiver { link: Arc::clone(link), inlet, want: None, _room };
     BulkStream { sender: Box::new(sender), receiver: Box::new(receiver) }
 }
 
@@ -66,7 +72,7 @@ pub(super) async fn serve_bulk(
         return Ok(());
     };
     let (give_back, given_back) = oneshot::channel();
-    let stream = stream(link, outlet, inlet, Some(give_back));
+    let stream = stream(link, outlet, inlet, Some(give_back), None);
     let context = context_of(link, &header);
     let result = handler.bulk(context, header.service, opening.body, stream).await;
     drop(permit);
@@ -169,6 +175,7 @@ struct Receiver {
     inlet: Inlet,
     /// The length word of the piece that is being read, so that a dropped call loses nothing.
     want: Option<u32>,
+    _room: Option<OwnedSemaphorePermit>,
 }
 
 #[async_trait]

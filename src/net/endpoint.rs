@@ -1,13 +1,14 @@
 //! The QUIC endpoint: its socket, its TLS, its windows.
 //!
 //! What matters for bulk, in order: segmentation offload (quinn's default), packet size, socket
-//! buffers, windows. Each constant says why it has its value.
+//! buffers, windows (`purpose.rs`). Each constant says why it has its value.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{
     ClientConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
@@ -18,10 +19,12 @@ use rustls::crypto::{CryptoProvider, ring as ring_provider};
 use rustls::server::WebPkiClientVerifier;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use super::drivers::Drivers;
 use super::error::NetError;
 use super::identity::PeerIdentity;
+use super::purpose::Purpose;
 use super::verify::PeerVerifier;
-use crate::env::Entropy;
+use crate::env::{Entropy, Tasks};
 
 /// What two nodes agree on before the first frame, and which of the two connections between a
 /// pair of nodes this is.
@@ -30,7 +33,7 @@ pub(super) enum Class {
     /// Small requests and gossip.
     Control,
     /// Large messages and bulk transfers. They have a connection of their own because a
-    /// connection's window is shared: a slow reader of bulk would stop control.
+    /// connection's window and its task are shared: a slow reader of bulk would stop control, and a quick one delay it.
     Bulk,
 }
 
@@ -48,6 +51,14 @@ impl Class {
     /// The class that a handshake agreed on.
     pub(super) fn from_protocol(protocol: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|class| class.protocol() == protocol)
+    }
+
+    /// Runs a task of a connection of this class to its end.
+    pub(super) fn spawn(self, tasks: &dyn Tasks, name: &'static str, task: BoxFuture<'static, ()>) {
+        match self {
+            Self::Control => tasks.spawn(name, task).detach(),
+            Self::Bulk => tasks.spawn_bulk(name, task).detach(),
+        }
     }
 
     pub(super) const fn index(self) -> usize {
@@ -91,24 +102,33 @@ const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Ten segments of this size are one batch below the kernel's 65,507 bytes. Larger packets make
 /// quinn's batches fail with EMSGSIZE, after which it falls back to 1,200 bytes.
 const MTU_MAX: u16 = 6_500;
-/// What one stream may have in flight: 2 Gbit/s at 8 ms.
-const STREAM_WINDOW: u32 = 2 << 20;
 const CONTROL_WINDOW: u32 = 16 << 20;
-/// Thirty-two streams that nobody reads may stand still before the others feel it. So whoever may
-/// be slow to read asks for no more than he takes at once.
+/// Thirty-two streams of a near peer that nobody reads may stand still before the others feel it, and eight of a far
+/// one. So whoever may be slow to read asks for no more than he takes at once.
 const BULK_WINDOW: u32 = 64 << 20;
-/// Sent and not yet acknowledged, per connection.
-const SEND_WINDOW: u64 = 8 << 20;
 const BIDI_STREAMS_MAX: u32 = 768;
 const UNI_STREAMS_MAX: u32 = 128;
 const DATAGRAM_BUFFER_BYTES: usize = 1 << 20;
 /// Assumed before it is measured: decides how soon a lost first packet is sent again.
 const ROUND_TRIP_GUESS: Duration = Duration::from_millis(100);
 
-/// An endpoint and how it dials, for each class.
+/// An endpoint, and how it makes connections.
 pub(super) struct Opened {
     pub(super) endpoint: Endpoint,
-    pub(super) dialing: [ClientConfig; 2],
+    pub(super) ways: Ways,
+}
+
+/// How connections of each purpose are dialled and accepted, in the order of [`Purpose::ALL`].
+pub(super) struct Ways(Vec<(ClientConfig, Arc<ServerConfig>)>);
+
+impl Ways {
+    pub(super) fn dialling(&self, purpose: Purpose) -> ClientConfig {
+        self.0[purpose as usize].0.clone()
+    }
+
+    pub(super) fn accepting(&self, purpose: Purpose) -> Arc<ServerConfig> {
+        Arc::clone(&self.0[purpose as usize].1)
+    }
 }
 
 /// Opens the endpoint on `listen`.
@@ -117,25 +137,26 @@ pub(super) fn open(
     identity: &PeerIdentity,
     limits: &QuicLimits,
     entropy: Arc<dyn Entropy>,
+    tasks: Arc<dyn Tasks>,
 ) -> Result<Opened, NetError> {
-    let control = Arc::new(transport_config(limits, CONTROL_WINDOW)?);
-    let bulk = Arc::new(transport_config(limits, BULK_WINDOW)?);
-    // The class is not known yet when a handshake begins; the larger window is only a bound.
-    let server = server_config(identity, Arc::clone(&bulk))?;
-    let dialing = [
-        client_config(identity, Class::Control, control)?,
-        client_config(identity, Class::Bulk, bulk)?,
-    ];
+    let server = server_config(identity)?;
+    let way = |purpose: Purpose| {
+        let window = if purpose == Purpose::Control { CONTROL_WINDOW } else { BULK_WINDOW };
+        let transport = Arc::new(transport_config(limits, purpose, window)?);
+        let mut dialling = client_config(identity, purpose.class(), transport)?;
+        let entropy = Arc::clone(&entropy);
+        dialling.initial_dst_cid_provider(Arc::new(move || purpose.first_id(&*entropy)));
+        // Who does not tell its purpose may come with bulk; the larger window is only a bound.
+        let mut accepting = server.clone();
+        accepting.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
+        Ok((dialling, Arc::new(accepting)))
+    };
+    let ways = Ways(Purpose::ALL.into_iter().map(way).collect::<Result<_, NetError>>()?);
     let failed = |source| NetError::Listen { address: listen, source };
     let socket = bind(listen).map_err(failed)?;
-    let endpoint = Endpoint::new(
-        endpoint_config(identity, entropy)?,
-        Some(server),
-        socket,
-        Arc::new(quinn::TokioRuntime),
-    )
-    .map_err(failed)?;
-    Ok(Opened { endpoint, dialing })
+    let config = endpoint_config(identity, entropy)?;
+    let endpoint = Endpoint::new(config, Some(server), socket, Arc::new(Drivers(tasks)));
+    Ok(Opened { endpoint: endpoint.map_err(failed)?, ways })
 }
 
 fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
@@ -179,7 +200,11 @@ impl quinn::ConnectionIdGenerator for PlainIds {
     }
 }
 
-fn transport_config(limits: &QuicLimits, window: u32) -> Result<TransportConfig, NetError> {
+fn transport_config(
+    limits: &QuicLimits,
+    purpose: Purpose,
+    window: u32,
+) -> Result<TransportConfig, NetError> {
     let idle = IdleTimeout::try_from(limits.idle_timeout)
         .map_err(|source| NetError::Limit { limit: "idle_timeout", reason: source.to_string() })?;
     let mut discovery = MtuDiscoveryConfig::default();
@@ -190,9 +215,9 @@ fn transport_config(limits: &QuicLimits, window: u32) -> Result<TransportConfig,
         .keep_alive_interval(Some(limits.keep_alive))
         .initial_rtt(ROUND_TRIP_GUESS)
         .mtu_discovery_config(Some(discovery))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
+        .stream_receive_window(VarInt::from_u32(purpose.windows().stream))
         .receive_window(VarInt::from_u32(window))
-        .send_window(SEND_WINDOW)
+        .send_window(purpose.windows().sent)
         .max_concurrent_bidi_streams(VarInt::from_u32(BIDI_STREAMS_MAX))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
@@ -215,10 +240,7 @@ fn refused(source: impl ToString) -> NetError {
     NetError::Identity { reason: source.to_string() }
 }
 
-fn server_config(
-    identity: &PeerIdentity,
-    transport: Arc<TransportConfig>,
-) -> Result<ServerConfig, NetError> {
+fn server_config(identity: &PeerIdentity) -> Result<ServerConfig, NetError> {
     let provider = provider();
     let roots = Arc::clone(&identity.roots);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
@@ -234,9 +256,7 @@ fn server_config(
     // A resumed session would skip the certificates; a handshake costs a millisecond.
     tls.send_tls13_tickets = 0;
     let crypto = QuicServerConfig::try_from(tls).map_err(refused)?;
-    let mut config = ServerConfig::with_crypto(Arc::new(crypto));
-    config.transport_config(transport);
-    Ok(config)
+    Ok(ServerConfig::with_crypto(Arc::new(crypto)))
 }
 
 fn client_config(

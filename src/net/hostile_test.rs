@@ -138,7 +138,7 @@ async fn a_burst_of_handshakes_does_not_keep_a_peer_out() {
     let mut crowd = Vec::new();
     for number in 10..74 {
         let dialler = node(number);
-        let config = dialler.hub.dialing[Class::Control.index()].clone();
+        let config = dialler.hub.ways.dialling(super::purpose::Purpose::Control);
         let dialing = dialler.hub.endpoint.connect_with(config, address, "any.node.quorate");
         crowd.push((dialler, dialing.unwrap()));
     }

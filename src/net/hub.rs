@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quinn::{ClientConfig, Connection, ConnectionError, Endpoint};
+use quinn::{Connection, ConnectionError, Endpoint};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
-use super::endpoint::{Class, QuicLimits};
+use super::drivers::making;
+use super::endpoint::{Class, QuicLimits, Ways};
 use super::figures;
 use super::identity::{name_of, node_of};
 use super::link::Link;
 use super::peer::{Peer, Route, Target};
+use super::purpose::Purpose;
 use super::serve::serve_link;
 use super::stream::code;
 use super::transport::{Handler, LinkFacts};
@@ -43,7 +45,7 @@ pub struct GossipPacket {
 pub(super) struct Hub {
     pub(super) node: NodeId,
     pub(super) endpoint: Endpoint,
-    pub(super) dialing: [ClientConfig; 2],
+    pub(super) ways: Ways,
     pub(super) limits: QuicLimits,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
@@ -118,11 +120,10 @@ impl Hub {
             Target::Node(node, _) => name_of(node),
             Target::Anyone(_) => ANY_NODE.to_owned(),
         };
-        let config = self.dialing[class.index()].clone();
         let address = target.address();
-        let connecting = self
-            .endpoint
-            .connect_with(config, address, &name)
+        let round_trip = self.live_at(address).map(|control| control.connection.min_rtt());
+        let config = self.ways.dialling(Purpose::of(class, round_trip));
+        let connecting = making(class, || self.endpoint.connect_with(config, address, &name))
             .map_err(|error| error.to_string())?;
         let deadline = self.clock.monotonic() + self.limits.dial_timeout;
         match timeout_at(&*self.clock, deadline, connecting).await {
@@ -156,7 +157,7 @@ impl Hub {
         link.peer.route(class).install(Arc::clone(&link));
         tracing::debug!(peer = %node, address = %remote, ?class, "connected");
         let serving = serve_link(Arc::clone(&link));
-        self.tasks.spawn("peer connection", Box::pin(serving)).detach();
+        link.spawn("peer connection", serving);
         Ok(link)
     }
 

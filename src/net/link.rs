@@ -74,9 +74,18 @@ impl Link {
         });
         for queue in queues {
             let lane = run_lane(Arc::clone(&link), queue);
-            hub.tasks.spawn("peer lane", Box::pin(lane)).detach();
+            link.spawn("peer lane", lane);
         }
         link
+    }
+
+    /// Runs a task of this connection to its end.
+    pub(super) fn spawn(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.class.spawn(&*self.hub.tasks, name, Box::pin(task));
     }
 
     pub(super) fn node(&self) -> NodeId {
@@ -290,7 +299,7 @@ async fn run_lane(link: Arc<Link>, mut queue: mpsc::Receiver<Frame>) {
         let outlet = Outlet::new(send);
         outlet.prefer();
         let answers = read_answers(Arc::clone(&link), Inlet::new(receive));
-        link.hub.tasks.spawn("peer lane answers", Box::pin(answers)).detach();
+        link.spawn("peer lane answers", answers);
         write_frames(Some(first), &mut queue, outlet).await;
         // A lane that broke while its connection lives would swallow requests for ever.
         link.connection.close(code::BROKEN, b"a lane broke");

@@ -36,8 +36,10 @@ mod identity;
 mod secret;
 mod verify;
 
+mod drivers;
 mod endpoint;
 mod figures;
+mod purpose;
 
 mod bulk;
 mod hub;

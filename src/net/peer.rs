@@ -9,14 +9,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::endpoint::{Class, QuicLimits};
 use super::hub::Hub;
 use super::link::Link;
 use super::silence::Silence;
 use super::stream::code;
-use crate::env::{Monotonic, timeout_at};
+use crate::env::{Monotonic, is_bulk, timeout_at};
 use crate::types::NodeId;
 
 /// The first pause after a failed dial; it doubles, with jitter, up to the longest.
@@ -27,6 +27,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const OLD_LINKS_MAX: usize = 2;
 /// Large requests of one peer that are assembled and served at once, in KiB.
 const REQUEST_KIB_MAX: usize = 64 << 10;
+
+/// Bytes of messages and short transfers of this node that may share the connection for small requests. They take its
+/// windows, so more go among bulk.
+const MIDDLING_BYTES_MAX: usize = 2 << 20;
 
 /// A dial under way: all who want the connection wait for the one dial.
 type Dialing = Shared<BoxFuture<'static, Result<Arc<Link>, String>>>;
@@ -44,6 +48,7 @@ pub(super) struct Peer {
     pub(super) bulk: Arc<Semaphore>,
     /// KiB of its large requests that may be in memory at once.
     pub(super) request_kib: Arc<Semaphore>,
+    middling: Arc<Semaphore>,
     /// Whether it fell silent.
     pub(super) silence: Silence,
 }
@@ -58,12 +63,19 @@ impl Peer {
             calls: Arc::new(Semaphore::new(limits.calls_per_peer)),
             bulk: Arc::new(Semaphore::new(limits.bulk_per_peer)),
             request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
+            middling: Arc::new(Semaphore::new(MIDDLING_BYTES_MAX)),
             silence: Silence::default(),
         }
     }
 
     pub(super) fn route(&self, class: Class) -> &Arc<Route> {
         &self.routes[class.index()]
+    }
+
+    /// Room for so many bytes beside small requests, unless they are bulk, or there is none.
+    pub(super) fn room_beside_small(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = u32::try_from(bytes).ok().filter(|it| !is_bulk(Some(u64::from(*it))))?;
+        Arc::clone(&self.middling).try_acquire_many_owned(bytes).ok()
     }
 
     pub(super) fn address(&self) -> Option<SocketAddr> {

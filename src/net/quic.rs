@@ -8,9 +8,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quinn::Incoming;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::bulk::opened;
+use super::drivers::making;
 use super::endpoint::{Class, QuicLimits, open};
 use super::error::NetError;
 use super::figures;
@@ -19,11 +20,12 @@ use super::hub::{Complaints, Directory, GossipPacket, Hub, canonical};
 use super::identity::PeerIdentity;
 use super::link::{LANE_BYTES_MAX, Link, frame_of};
 use super::peer::{Peer, Target};
+use super::purpose::Purpose;
 use super::serve::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_whole};
 use super::stream::{Outlet, code, over_bound, pack};
 use super::transport::{BulkStream, Handler, LinkFacts, Message, PeerError, ServiceId, Transport};
 use crate::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, timeout_at};
-use crate::types::NodeId;
+use crate::types::{ByteCount, NodeId};
 
 /// Gossip messages that wait to be taken; more are dropped.
 const GOSSIP_QUEUE: usize = 1_024;
@@ -65,12 +67,13 @@ impl QuicTransport {
         facts: Arc<dyn LinkFacts>,
     ) -> Result<Arc<Self>, NetError> {
         let ids = entropy.fork("connection ids");
-        let endpoint = open(config.listen, &config.identity, &config.limits, ids)?;
+        let endpoint =
+            open(config.listen, &config.identity, &config.limits, ids, Arc::clone(&tasks))?;
         let (gossip, inbox) = mpsc::channel(GOSSIP_QUEUE);
         let hub = Arc::new(Hub {
             node: config.identity.node(),
             endpoint: endpoint.endpoint,
-            dialing: endpoint.dialing,
+            ways: endpoint.ways,
             limits: config.limits,
             clock,
             entropy,
@@ -155,6 +158,11 @@ impl QuicTransport {
             return Err(unreachable("its address is not known yet"));
         };
         let target = Target::Node(peer, address);
+        if class == Class::Bulk {
+            // The other connection tells how far the peer is.
+            let control = entry.route(Class::Control).link(&self.hub, target, deadline).await;
+            control.map_err(|reason| unreachable(&reason))?;
+        }
         route.link(&self.hub, target, deadline).await.map_err(|reason| unreachable(&reason))
     }
 
@@ -169,14 +177,50 @@ impl QuicTransport {
             let reason = format!("a request of {length} bytes is over {FRAME_BYTES_MAX}");
             return Err(PeerError::Unreachable { peer, reason });
         }
-        if request.body.len() + request.attachment.len() > LANE_BYTES_MAX {
-            let link = self.link(peer, Class::Bulk, deadline).await?;
-            Box::pin(link.call_alone(service, request, deadline)).await
-        } else {
+        let length = request.body.len() + request.attachment.len();
+        if length <= LANE_BYTES_MAX {
             let link = self.link(peer, Class::Control, deadline).await?;
-            link.call(service, request, deadline).await
+            return link.call(service, request, deadline).await;
+        }
+        let room = self.room_beside_small(peer, length);
+        let link = self.link(peer, class_with(room.as_ref()), deadline).await?;
+        Box::pin(link.call_alone(service, request, deadline)).await
+    }
+
+    fn room_beside_small(&self, peer: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.hub.known(peer)?.room_beside_small(bytes)
+    }
+
+    /// Opens a transfer: beside small requests if it has `room` there.
+    async fn open_with(
+        &self,
+        room: Option<OwnedSemaphorePermit>,
+        peer: NodeId,
+        service: ServiceId,
+        header: Bytes,
+        deadline: Monotonic,
+    ) -> Result<BulkStream, PeerError> {
+        let message = Message { body: header, attachment: Bytes::new() };
+        let length = message.body.len();
+        if length > SMALL_BYTES_MAX {
+            let reason = format!("a header of {length} bytes is over {SMALL_BYTES_MAX}");
+            return Err(PeerError::Unreachable { peer, reason });
+        }
+        let link = self.link(peer, class_with(room.as_ref()), deadline).await?;
+        let (mut outlet, inlet) = link.open_stream(deadline).await?;
+        let frame = link.frame(Kind::Bulk, service, 0, deadline, message);
+        let written =
+            timeout_at(&*self.hub.clock, deadline, outlet.write(&mut pack([frame]))).await;
+        match written {
+            Some(Ok(())) => Ok(opened(&link, outlet, inlet, room)),
+            Some(Err(error)) => Err(link.lost(&error.to_string())),
+            None => Err(PeerError::TimedOut { peer }),
         }
     }
+}
+
+const fn class_with(room: Option<&OwnedSemaphorePermit>) -> Class {
+    if room.is_some() { Class::Control } else { Class::Bulk }
 }
 
 #[async_trait]
@@ -201,22 +245,19 @@ impl Transport for QuicTransport {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
-        let message = Message { body: header, attachment: Bytes::new() };
-        let length = message.body.len();
-        if length > SMALL_BYTES_MAX {
-            let reason = format!("a header of {length} bytes is over {SMALL_BYTES_MAX}");
-            return Err(PeerError::Unreachable { peer, reason });
-        }
-        let link = self.link(peer, Class::Bulk, deadline).await?;
-        let (mut outlet, inlet) = link.open_stream(deadline).await?;
-        let frame = link.frame(Kind::Bulk, service, 0, deadline, message);
-        let written =
-            timeout_at(&*self.hub.clock, deadline, outlet.write(&mut pack([frame]))).await;
-        match written {
-            Some(Ok(())) => Ok(opened(&link, outlet, inlet)),
-            Some(Err(error)) => Err(link.lost(&error.to_string())),
-            None => Err(PeerError::TimedOut { peer }),
-        }
+        self.open_with(None, peer, service, header, deadline).await
+    }
+
+    async fn open_for(
+        &self,
+        bytes: ByteCount,
+        peer: NodeId,
+        service: ServiceId,
+        header: Bytes,
+        deadline: Monotonic,
+    ) -> Result<BulkStream, PeerError> {
+        let room = self.room_beside_small(peer, bytes.as_usize());
+        self.open_with(room, peer, service, header, deadline).await
     }
 
     async fn identify(
@@ -319,17 +360,16 @@ async fn accept(hub: Arc<Hub>) {
 async fn welcome(hub: Arc<Hub>, incoming: Incoming) {
     let address = canonical(incoming.remote_address());
     let deadline = hub.clock.monotonic() + hub.limits.idle_timeout;
-    let connection =
-        match timeout_at(&*hub.clock, deadline, std::future::IntoFuture::into_future(incoming))
-            .await
-        {
-            Some(Ok(connection)) => connection,
-            Some(Err(error)) => {
-                hub.complain(address, &error);
-                return;
-            }
-            None => return,
-        };
+    let purpose = Purpose::told_by(&incoming.orig_dst_cid());
+    let accepted = making(purpose.class(), || incoming.accept_with(hub.ways.accepting(purpose)));
+    let connection = match timeout_at(&*hub.clock, deadline, async { accepted?.await }).await {
+        Some(Ok(connection)) => connection,
+        Some(Err(error)) => {
+            hub.complain(address, &error);
+            return;
+        }
+        None => return,
+    };
     let class = connection
         .handshake_data()
         .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok())

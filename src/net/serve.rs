@@ -32,14 +32,14 @@ pub(super) async fn serve_link(link: Arc<Link>) {
 async fn accept_bidi(link: &Arc<Link>) {
     while let Ok((send, receive)) = link.connection.accept_bi().await {
         let serving = serve_stream(Arc::clone(link), Outlet::new(send), Inlet::new(receive));
-        link.hub.tasks.spawn("peer stream", Box::pin(serving)).detach();
+        link.spawn("peer stream", serving);
     }
 }
 
 async fn accept_uni(link: &Arc<Link>) {
     while let Ok(receive) = link.connection.accept_uni().await {
         let serving = serve_uni(Arc::clone(link), Inlet::new(receive));
-        link.hub.tasks.spawn("peer one-way stream", Box::pin(serving)).detach();
+        link.spawn("peer one-way stream", serving);
     }
 }
 
@@ -127,7 +127,7 @@ async fn serve_lane(
     outlet.prefer();
     let (answers, mut queue) = mpsc::channel(ANSWER_QUEUE);
     let writer = async move { write_frames(None, &mut queue, outlet).await };
-    link.hub.tasks.spawn("peer lane writer", Box::pin(writer)).detach();
+    link.spawn("peer lane writer", writer);
     loop {
         if header.kind != Kind::Request || header.payload_length() > SMALL_BYTES_MAX {
             link.violated(&"a lane carries something else than small requests");
@@ -196,7 +196,7 @@ async fn respond(
         answer(&answering, &header, result, responder).await;
         drop((permit, room));
     };
-    link.hub.tasks.spawn("peer request", Box::pin(task)).detach();
+    link.spawn("peer request", task);
 }
 
 pub(super) fn context_of(link: &Link, header: &Header) -> RequestContext {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::env::Monotonic;
-use crate::types::NodeId;
+use crate::types::{ByteCount, NodeId};
 
 /// Which part of a node a request is for. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,6 +176,18 @@ pub trait Transport: Send + Sync + 'static {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError>;
+
+    /// As [`Transport::open`], for a transfer that brings so many bytes: one of a few need not wait among bulk.
+    async fn open_for(
+        &self,
+        _bytes: ByteCount,
+        peer: NodeId,
+        service: ServiceId,
+        header: Bytes,
+        deadline: Monotonic,
+    ) -> Result<BulkStream, PeerError> {
+        self.open(peer, service, header, deadline).await
+    }
 
     /// Connects to whoever listens at `address` and returns its proven node id.
     async fn identify(&self, address: SocketAddr, deadline: Monotonic)

@@ -18,7 +18,7 @@ use crate::admin::{AdminToken, routes};
 use crate::blob::UpkeepSettings;
 use crate::catalog::{CatalogLimits, CollectionSettings};
 use crate::console::Api;
-use crate::env::{Clock, OsClock, OsEntropy, TokioTasks, blocking, metrics};
+use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
 use crate::kv::{KvConfig, KvFront};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
@@ -74,6 +74,8 @@ pub struct Start {
     pub beginning: Beginning,
     /// Told once the node is ready, and all that is there.
     pub ready: oneshot::Sender<()>,
+    /// Where its tasks run.
+    pub tasks: Arc<dyn Tasks>,
 }
 
 /// Runs a node until it is told to stop (SIGTERM or SIGINT). SIGHUP makes it read its certificate
@@ -109,13 +111,10 @@ struct Running {
 
 impl Running {
     async fn start(start: Start, hangups: Signal) -> anyhow::Result<Self> {
-        let Start { config, drawn, empty, beginning, ready } = start;
+        let Start { config, drawn, empty, beginning, ready, tasks } = start;
         try_claims(&config)?;
-        let outside = Outside {
-            clock: Arc::new(OsClock::new()),
-            entropy: Arc::new(OsEntropy::new()),
-            tasks: Arc::new(TokioTasks::current()),
-        };
+        let outside =
+            Outside { clock: Arc::new(OsClock::new()), entropy: Arc::new(OsEntropy::new()), tasks };
         STARTED.set(i64::try_from(outside.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secret = config.cluster.secret.as_ref().context("cluster.secret is missing")?;
         let secret = ClusterSecret::parse(secret.reveal())?;

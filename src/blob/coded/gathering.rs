@@ -178,7 +178,7 @@ impl Gathering {
         let gathering = Arc::clone(self);
         // The reader may be gone; then nobody wants it.
         let work = async move { drop(tell.send(gathering.data(chunks).await)) };
-        (told, self.blobs.coordinator.site().tasks.spawn("stripes", work.boxed()))
+        (told, self.blobs.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()))
     }
 
     /// These chunks of data, in order.

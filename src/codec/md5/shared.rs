@@ -28,6 +28,8 @@ const TURN_BLOCKS: usize = 4096;
 
 /// The texts of this process that are being hashed. A digest does not depend on who else is among them.
 static CROWD: Crowd = Crowd::new();
+/// Those of threads that the system may keep waiting. Whoever needs a text that such a thread hashes waits with it.
+static BULK_CROWD: Crowd = Crowd::new();
 
 #[derive(Debug)]
 struct Crowd(Mutex<VecDeque<Arc<Text>>>);
@@ -63,6 +65,12 @@ impl Default for SharedMd5 {
 }
 
 impl SharedMd5 {
+    /// For a text that is hashed by threads for bulk: they share no work with the others.
+    #[must_use]
+    pub fn of_bulk() -> Self {
+        Self::among(&BULK_CROWD)
+    }
+
     fn among(crowd: &'static Crowd) -> Self {
         Self { text: Arc::default(), length: 0, crowd, lanes: None }
     }

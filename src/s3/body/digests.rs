@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::catalog::{BodyMd5, Checksum, ChecksumAlgorithm, ChecksumKind, Summing, VerifiedBody};
 use crate::codec::SharedMd5;
+use crate::env::is_bulk;
 
 /// How the API spells an algorithm.
 struct Spelling {
@@ -85,6 +86,11 @@ impl Digests {
             }
         }
         digests
+    }
+
+    /// The same, before any bytes, for a body of that length if it is known.
+    pub(crate) fn of_length(self, bytes: Option<u64>) -> Self {
+        if is_bulk(bytes) { Self { md5: SharedMd5::of_bulk(), ..self } } else { self }
     }
 
     /// Takes in the next bytes.

@@ -85,7 +85,7 @@ impl Incoming {
                 (Framing::Chunked { decoder, pending: Bytes::new() }, None)
             }
         };
-        let digests = Some(Digests::new(promise.compute.iter().copied()));
+        let digests = Some(Digests::new(promise.compute.iter().copied()).of_length(promise.length));
         let (seen, ended, came, waited) = (0, false, 0, Duration::ZERO);
         Self { body, framing, promise, digests, sha256, seen, ended, clock, came, waited }
     }

@@ -1,0 +1,139 @@
+//! Threads for work on many bytes, so that no small request waits behind it.
+//!
+//! A task that hashes, encrypts or copies chunks keeps its thread for up to milliseconds, and there are dozens of them
+//! in a queue. Here they have a queue of their own, and the system prefers the other threads.
+//!
+//! These threads only run tasks. Sockets and timers stay with the runtime of the others, so a task may go from here to
+//! there with all that it waits for.
+#![expect(clippy::disallowed_methods, reason = "this file is the door that the others are sent to")]
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+
+use futures_util::future::BoxFuture;
+use rustix::process::{getpriority_process, setpriority_process};
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use super::tasks::{TaskHandle, Tasks};
+
+/// What is added to the threads' nice value (sched(7)). Beside a busy thread of the usual kind one still gets a tenth
+/// of a core.
+const NICER_BY: i32 = 10;
+
+thread_local! {
+    static IS_BULK_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// One thread for each core. Dropping them ends their tasks: do it before the other runtime ends, and outside of it.
+pub struct BulkThreads(Runtime);
+
+impl BulkThreads {
+    /// Starts them.
+    ///
+    /// # Errors
+    /// If the system refuses.
+    pub fn start() -> io::Result<Self> {
+        // On Linux each thread has a nice value of its own, and begins with that of its maker.
+        let nice = getpriority_process(None).unwrap_or_default() + NICER_BY;
+        let begin = move || {
+            IS_BULK_THREAD.set(true);
+            // Where it is refused, the queue of their own is left.
+            let _lowered = setpriority_process(None, nice);
+        };
+        Builder::new_multi_thread().thread_name("bulk").on_thread_start(begin).build().map(Self)
+    }
+
+    /// Tasks on `others`, but for bulk, which runs here.
+    #[must_use]
+    pub fn beside(&self, others: &Handle) -> impl Tasks + use<> {
+        Sorted { others: others.clone(), bulk: self.0.handle().clone() }
+    }
+}
+
+struct Sorted {
+    others: Handle,
+    bulk: Handle,
+}
+
+impl Tasks for Sorted {
+    fn spawn(&self, _name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        let handle = self.others.spawn(task).abort_handle();
+        TaskHandle::new(move || handle.abort())
+    }
+
+    fn spawn_bulk(&self, _name: &'static str, mut task: BoxFuture<'static, ()>) -> TaskHandle {
+        let others = self.others.clone();
+        let task = poll_fn(move |context| {
+            let _sockets_and_timers = others.enter();
+            task.as_mut().poll(context)
+        });
+        let handle = self.bulk.spawn(task).abort_handle();
+        TaskHandle::new(move || handle.abort())
+    }
+
+    fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        // A thread that a bulk thread makes can never be preferred again, so it must not join those that commit rows.
+        let pool = if IS_BULK_THREAD.get() { &self.bulk } else { &self.others };
+        drop(pool.spawn_blocking(work));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, mpsc};
+    use std::time::Duration;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::env::{Clock, OsClock, blocking};
+
+    fn nice() -> i32 {
+        getpriority_process(None).unwrap()
+    }
+
+    fn with_tasks(test: impl AsyncFnOnce(Arc<dyn Tasks>)) {
+        let others = Builder::new_current_thread().enable_all().build().unwrap();
+        let bulk = BulkThreads::start().unwrap();
+        others.block_on(test(Arc::new(bulk.beside(others.handle()))));
+    }
+
+    #[test]
+    fn bulk_has_timers_and_gives_way_as_does_what_it_blocks_for() {
+        with_tasks(async |tasks| {
+            let (tell, told) = oneshot::channel();
+            let inner = Arc::clone(&tasks);
+            let work = async move {
+                OsClock::new().sleep(Duration::from_millis(1)).await;
+                tell.send([nice(), blocking(&inner, nice).await.unwrap()]).unwrap();
+            };
+
+            let _task = tasks.spawn_bulk("bulk", Box::pin(work));
+
+            assert_eq!(told.await.unwrap(), [(nice() + NICER_BY).min(19); 2]);
+            assert_eq!(blocking(&tasks, nice).await, Some(nice()));
+        });
+    }
+
+    #[test]
+    fn other_tasks_run_while_bulk_keeps_its_thread() {
+        with_tasks(async |tasks| {
+            let ((begin, begun), (release, held)) = (oneshot::channel(), mpsc::channel());
+            let (end, ended) = oneshot::channel();
+            let bulk = async move {
+                begin.send(()).unwrap();
+                end.send(held.recv_timeout(Duration::from_secs(20))).unwrap();
+            };
+            let small = async move {
+                begun.await.unwrap();
+                release.send(()).unwrap();
+            };
+
+            let _tasks =
+                [tasks.spawn_bulk("bulk", Box::pin(bulk)), tasks.spawn("small", Box::pin(small))];
+
+            assert_eq!(ended.await.unwrap(), Ok(()));
+        });
+    }
+}

@@ -1,0 +1,135 @@
+//! A connection runs among bulk while a large body passes through it, and among small requests at all other times.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
+
+use futures_util::future::BoxFuture;
+
+use crate::env::{Tasks, is_bulk};
+
+/// Whether large bodies are under way on one connection. Clones are of the same connection.
+#[derive(Clone, Default)]
+pub(super) struct Weight(Arc<AtomicUsize>);
+
+/// A large body, for as long as it is under way.
+pub(super) struct Heavy(Weight);
+
+impl Drop for Heavy {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Weight {
+    /// Counts a body of so many bytes if it is large, as one of unknown length may be.
+    pub(super) fn add(&self, bytes: Option<u64>) -> Option<Heavy> {
+        is_bulk(bytes).then(|| {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Heavy(self.clone())
+        })
+    }
+
+    fn is_heavy(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+
+    /// Runs a task of the connection to its end. Whenever it waits, it goes where it belongs by then.
+    pub(super) fn run(
+        self,
+        tasks: &Arc<dyn Tasks>,
+        name: &'static str,
+        mut task: BoxFuture<'static, ()>,
+    ) {
+        let (was_heavy, again) = (self.is_heavy(), Arc::clone(tasks));
+        let stay = Box::pin(async move {
+            let is_left = poll_fn(|context| match task.as_mut().poll(context) {
+                Poll::Pending if self.is_heavy() == was_heavy => Poll::Pending,
+                polled => Poll::Ready(polled.is_pending()),
+            });
+            if is_left.await {
+                self.run(&again, name, task);
+            }
+        });
+        match was_heavy {
+            true => tasks.spawn_bulk(name, stay).detach(),
+            false => tasks.spawn(name, stay).detach(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::net::SocketAddr;
+    use std::time::Duration;
+
+    use axum::body::Body;
+    use futures_util::stream;
+    use http::{Request, Response};
+    use http_body_util::BodyExt;
+    use hyper_util::client::legacy::Client;
+    use hyper_util::rt::TokioExecutor;
+    use tokio::sync::Semaphore;
+
+    use super::*;
+    use crate::env::{BulkThreads, Clock, OsClock};
+    use crate::http::{Environment, Limits, Listener};
+
+    const LARGE: usize = (256 << 10) + 1;
+
+    fn place() -> &'static str {
+        if std::thread::current().name() == Some("bulk") { "B" } else { "s" }
+    }
+
+    /// Answers with as many bytes as the path says. They tell where the request was served, and its answer made.
+    async fn tell_places(request: Request<Body>) -> Response<Body> {
+        let (served, length) = (place(), request.uri().path()[1..].parse::<usize>().unwrap());
+        request.into_body().collect().await.unwrap();
+        let made = async move {
+            OsClock::new().sleep(Duration::from_millis(20)).await;
+            Ok::<_, Infallible>(served.to_owned() + place() + &" ".repeat(length - 2))
+        };
+        let body = Body::from_stream(stream::once(made));
+        Response::builder().header("content-length", length).body(body).unwrap()
+    }
+
+    /// What one client is told that sends and asks for so many bytes, one request after the other.
+    fn places(version: http::Version, requests: &[[usize; 2]]) -> Vec<String> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let bulk = BulkThreads::start().unwrap();
+        let environment = Environment {
+            clock: Arc::new(OsClock::new()),
+            tasks: Arc::new(bulk.beside(runtime.handle())),
+            connections: Arc::new(Semaphore::new(10)),
+        };
+        runtime.block_on(async {
+            let any = SocketAddr::from(([127, 0, 0, 1], 0));
+            let listener = Listener::bind("test", any, Limits::default(), None).await.unwrap();
+            let server = listener.serve(environment, tell_places);
+            let mut client = Client::builder(TokioExecutor::new());
+            let client = client.http2_only(version == http::Version::HTTP_2).build_http::<Body>();
+            let mut told = Vec::new();
+            for [sent, asked] in requests {
+                let request = Request::put(format!("http://{}/{asked}", server.address()));
+                let answer = client.request(request.body(vec![7; *sent].into()).unwrap());
+                let body = answer.await.unwrap().into_body().collect().await.unwrap().to_bytes();
+                told.push(String::from_utf8_lossy(&body).trim().to_owned());
+            }
+            told
+        })
+    }
+
+    #[test]
+    fn a_connection_is_among_bulk_for_as_long_as_a_large_body_passes() {
+        let requests = [[LARGE - 1, LARGE - 1], [LARGE, 2], [0, LARGE], [1, 2]];
+        for version in [http::Version::HTTP_11, http::Version::HTTP_2] {
+            let told = places(version, &requests);
+
+            assert_eq!(told[..3], ["ss", "Bs", "sB"], "{version:?}");
+            // The client may have had the last byte before the connection noted that.
+            assert!(told[3].ends_with('s'), "{version:?}: {told:?}");
+        }
+    }
+}
