@@ -200,7 +200,7 @@ impl Committer {
         let from = (Bound::Included(&range.start[..]), Bound::Unbounded);
         let pending = overlay.get(&family).into_iter().flat_map(|rows| rows.range::<[u8], _>(from));
         let number = notes.begin(family, range.clone(), pending.map(|(key, _)| key));
-        ScanNotes { state: &self.state, family, number }
+        ScanNotes { state: &self.state, number }
     }
 
     /// Holds off other updates of this key, and of the few others on its stripe.
@@ -355,13 +355,12 @@ impl Committer {
 /// A scan that is under way.
 struct ScanNotes<'a> {
     state: &'a Mutex<State>,
-    family: Family,
     number: ScanNumber,
 }
 
 impl NoteKeeper for ScanNotes<'_> {
     fn find(&self, first: &[u8]) -> Option<Note> {
-        self.state.lock().notes.find(self.family, first)
+        self.state.lock().notes.find(self.number, first)
     }
 
     fn leave(&self, first: Bytes, note: Note) {

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! 1. A note is found only if no row of its stretch was written since the scan began that made it, nor was on its way
-//!    to the tables then. So it never hides a write that anybody may have seen.
+//!    to the tables then; the same holds for the scan that finds it. So it says what that one would see by itself.
 //! 2. Stretches do not overlap.
 //! 3. Memory is bounded. A note that is dropped or refused costs a scan its time, and changes no answer.
 
@@ -16,7 +16,7 @@ use super::meta::{Family, KeyRange};
 const BYTES_MAX: usize = 4 << 20;
 /// What a note takes besides its keys and its text.
 const NOTE_BYTES: usize = 256;
-/// A scan in whose range more rows are written meanwhile leaves no notes.
+/// A scan in whose range more rows are written meanwhile finds and leaves no notes.
 const WRITTEN_MAX: usize = 256;
 
 /// What a scan found in the rows from some key on.
@@ -49,6 +49,12 @@ struct Scan {
 }
 
 impl Scan {
+    /// Whether it sees the rows from `first` to `last` as they are now.
+    fn sees_present(&self, first: &[u8], last: &[u8]) -> bool {
+        let is_within = |key: &Bytes| (first..=last).contains(&&key[..]);
+        self.written.as_ref().is_some_and(|written| !written.iter().any(is_within))
+    }
+
     fn hear_of(&mut self, key: &Bytes) {
         let is_within = key[..] >= self.range.start[..]
             && self.range.end.as_ref().is_none_or(|end| key[..] < end[..]);
@@ -95,20 +101,20 @@ impl Notes {
         self.drop_between(family, key, key);
     }
 
-    /// The note about the stretch that begins with `first`.
-    pub(super) fn find(&self, family: Family, first: &[u8]) -> Option<Note> {
-        self.notes.get(&family)?.get(first).cloned()
+    /// The note that `scan` may use about the stretch that begins with `first`.
+    pub(super) fn find(&self, scan: ScanNumber, first: &[u8]) -> Option<Note> {
+        let scan = self.scans.get(&scan)?;
+        let note = self.notes.get(&scan.family)?.get(first)?;
+        scan.sees_present(first, &note.last).then(|| note.clone())
     }
 
     /// Keeps what `scan` found in the rows from `first` on, unless it may be out of date.
     pub(super) fn leave(&mut self, scan: ScanNumber, first: Bytes, note: Note) {
-        let Some(Scan { family, written: Some(written), .. }) = self.scans.get(&scan) else {
+        let Some(scan) = self.scans.get(&scan).filter(|it| it.sees_present(&first, &note.last))
+        else {
             return;
         };
-        if written.iter().any(|key| (&first..=&note.last).contains(&key)) {
-            return;
-        }
-        let (family, bytes) = (*family, bytes_of(&first, &note));
+        let (family, bytes) = (scan.family, bytes_of(&first, &note));
         self.drop_between(family, &first, &note.last);
         if self.bytes + bytes > BYTES_MAX {
             (self.notes, self.bytes) = (BTreeMap::new(), 0);
@@ -151,8 +157,9 @@ mod tests {
         notes.leave(scan, key(first), Note { last: key(last), text: Bytes::new() });
     }
 
-    fn firsts(notes: &Notes) -> Vec<u16> {
-        (0..=u16::MAX).filter(|first| notes.find(FAMILY, &key(*first)).is_some()).collect()
+    fn firsts(notes: &mut Notes) -> Vec<u16> {
+        let scan = begin(notes, &[]);
+        (0..=u16::MAX).filter(|first| notes.find(scan, &key(*first)).is_some()).collect()
     }
 
     #[test]
@@ -171,9 +178,21 @@ mod tests {
                 notes.end(scan);
                 notes.hear_of(family("after it"), &key(written));
 
-                assert_eq!(firsts(&notes), left, "{written} {moment}");
+                assert_eq!(firsts(&mut notes), left, "{written} {moment}");
             }
         }
+    }
+
+    #[test]
+    fn a_scan_finds_no_note_about_what_came_after_it() {
+        let mut notes = Notes::default();
+        let earlier = begin(&mut notes, &[]);
+        notes.hear_of(FAMILY, &key(15));
+        let later = begin(&mut notes, &[]);
+
+        leave(&mut notes, later, 10, 20);
+
+        assert!(notes.find(earlier, &key(10)).is_none() && notes.find(later, &key(10)).is_some());
     }
 
     #[test]
@@ -186,7 +205,7 @@ mod tests {
 
         leave(&mut notes, scan, 19, 30);
 
-        assert_eq!(firsts(&notes), [0, 19, 40]);
+        assert_eq!(firsts(&mut notes), [0, 19, 40]);
         assert_eq!(notes.bytes, 3 * (NOTE_BYTES + 4));
     }
 
@@ -198,7 +217,7 @@ mod tests {
 
         leave(&mut notes, scan, 900, 910);
 
-        assert_eq!(firsts(&notes), [0_u16; 0]);
+        assert_eq!(firsts(&mut notes), [0_u16; 0]);
     }
 
     #[test]
@@ -208,7 +227,7 @@ mod tests {
 
         (0..=u16::MAX).for_each(|first| leave(&mut notes, scan, first, first));
 
-        let firsts = firsts(&notes);
+        let firsts = firsts(&mut notes);
         assert!(firsts.len() <= BYTES_MAX / NOTE_BYTES && firsts.contains(&u16::MAX));
     }
 }

@@ -400,7 +400,7 @@ mod tests {
         let schema = SchemaOf::<Gone>::new();
         let mut walk = SliceWalk::new(scan, &schema, slice, 1 << 20, notes);
         let (mut rest, mut looked) = (rows.range(slice.from.to_vec()..), 0);
-        while let Some((key, value)) = rest.next() {
+        while let Some((key, value)) = rest.next().filter(|row| row.0.starts_with(&scan.prefix)) {
             looked += 1;
             match walk.visit(b"", key, value) {
                 Visit::Next => {}
@@ -423,6 +423,18 @@ mod tests {
             assert_eq!((first.1, second.1), (rows.len(), 10 + 20 + 1));
             assert_eq!(first.0, second.0);
         }
+    }
+
+    #[test]
+    fn no_stretch_takes_a_walk_beyond_its_prefix() {
+        let (rows, notes) = (rows_of(&[(100, 0, false), (400, 0, false)]), Kept::default());
+        let [wide, narrow] =
+            ["k/", "k/00"].map(|prefix| ScanRequest { prefix: prefix.into(), ..digests() });
+        walked(&rows, &wide, &entries(10), &notes);
+
+        let with_notes = walked(&rows, &narrow, &entries(10), &notes);
+
+        assert_eq!(with_notes, walked(&rows, &narrow, &entries(10), &Kept::default()));
     }
 
     proptest! {

@@ -22,7 +22,7 @@ pub(super) struct Stretch {
 /// The stretches that are known for one kind of scan.
 pub(super) struct Stretches<'a> {
     notes: &'a dyn NoteKeeper,
-    /// All of a scan that decides which rows are gone and which are grouped; the text of a note begins with it.
+    /// All of a scan that decides which rows are gone, which are grouped, and where they end; the text of a note begins with it.
     view: Vec<u8>,
 }
 
@@ -30,8 +30,8 @@ impl<'a> Stretches<'a> {
     pub(super) fn of(scan: &ScanRequest, notes: &'a dyn NoteKeeper) -> Self {
         let delimiter = scan.delimiter.as_deref().unwrap_or_default();
         let mut view = vec![u8::from(scan.shown == Shown::Ordinary)];
-        // The prefix itself is in the keys. Without a delimiter it makes no difference.
-        view.put_u64(if delimiter.is_empty() { 0 } else { scan.prefix.len() as u64 });
+        // The prefix itself is in the keys.
+        view.put_u64(scan.prefix.len() as u64);
         view.put_u64(delimiter.len() as u64);
         view.put_slice(delimiter);
         Self { notes, view }
@@ -54,6 +54,6 @@ impl<'a> Stretches<'a> {
             text.put_slice(&digest);
             text.put_slice(&sort);
         }
-        self.notes.leave(first, Note { last, text: text.into() });
+        self.notes.leave(first, Note { last, text: text.into_boxed_slice().into() });
     }
 }
