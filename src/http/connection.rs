@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{HeaderMap, Request, Response, StatusCode, Version, header};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -29,7 +29,7 @@ use super::remainder::Remainder;
 use super::requests::{Requests, Room};
 use super::stall::StallGuard;
 use super::tls::Tls;
-use super::weight::Weight;
+use super::weight::{Weight, announced_bytes};
 
 /// Runs HTTP/2's inner tasks behind the tasks seam.
 #[derive(Clone)]
@@ -138,7 +138,7 @@ impl Connection {
             seen.send_replace(true);
             let refusal = refusal(&request, header_bytes_max);
             let room = if is_check(&request) { Room::Small } else { Room::Any };
-            let upload = weight.add(request.body().size_hint().exact());
+            let upload = weight.add(announced_bytes(&request));
             let (request, remainder) = Remainder::of(request);
             let (service, requests, begun) = (service.clone(), requests.clone(), begun.clone());
             let clock = Arc::clone(&clock);

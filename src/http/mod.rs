@@ -8,7 +8,7 @@
 //! 3. A stop lets requests under way finish until its grace is over; nothing runs after it.
 //!
 //! This folder is a real seam, as `env` is: sockets and certificate files are touched here
-//! and nowhere above. It does not know what a request means, but for health checks.
+//! and nowhere above. It does not know what a request means, but for health checks and how long a body is.
 //!
 //! # What can go wrong, and what answers it
 //! - *A client reads nothing.* Its writes wait, and `stall` cuts it off.

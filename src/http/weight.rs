@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 
 use futures_util::future::BoxFuture;
+use http::Request;
 
 use crate::env::{Tasks, is_bulk};
 
@@ -20,6 +21,14 @@ impl Drop for Heavy {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// How long a request says that its body is. AWS's SDKs may send even the shortest in chunks, and then say it in a
+/// header of their own.
+pub(super) fn announced_bytes(request: &Request<impl http_body::Body>) -> Option<u64> {
+    let told = request.headers().get("x-amz-decoded-content-length");
+    let told = told.and_then(|length| length.to_str().ok()?.parse().ok());
+    told.or_else(|| request.body().size_hint().exact())
 }
 
 impl Weight {
@@ -67,7 +76,7 @@ mod tests {
 
     use axum::body::Body;
     use futures_util::stream;
-    use http::{Request, Response};
+    use http::Response;
     use http_body_util::BodyExt;
     use hyper_util::client::legacy::Client;
     use hyper_util::rt::TokioExecutor;
@@ -119,6 +128,15 @@ mod tests {
             }
             told
         })
+    }
+
+    #[test]
+    fn a_body_in_chunks_is_as_long_as_its_header_says() {
+        let chunks = || Body::from_stream(stream::once(async { Ok::<_, Infallible>("x") }));
+        let told = Request::put("/").header("x-amz-decoded-content-length", "1");
+
+        assert_eq!(announced_bytes(&told.body(chunks()).unwrap()), Some(1));
+        assert_eq!(announced_bytes(&Request::new(chunks())), None);
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! starts its task.
 //!
 //! Who dials says it in the first connection id, which is otherwise random (RFC 9000 §7.2). An id that says nothing is
-//! taken for that of small requests, whose windows do for bulk too. Nobody has proven anything yet, and windows are of
-//! no use to who cannot.
+//! taken for that of small requests, whose windows do for bulk too. A stranger gains nothing by a false id: no window
+//! opens before its certificate is checked.
 
 use std::time::Duration;
 

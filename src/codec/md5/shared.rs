@@ -20,7 +20,7 @@ const SHORT_BYTES: u64 = 16 << 10;
 const LYING_BYTES_MAX: usize = 1 << 20;
 const LYING_PIECES_MAX: usize = 64;
 
-/// A text that gets a piece leaves no more lying than its equal share of this.
+/// A text that gets a piece leaves no more lying than its equal share of this, within its crowd.
 const CROWD_BYTES: usize = 16 << 20;
 
 /// Blocks of each text in one turn: half a millisecond, for which no other thread can hash these.
