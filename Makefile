@@ -33,7 +33,7 @@ CLUSTER := config/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
-	bench benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
+	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -98,13 +98,16 @@ node-kill: ## Kill one node of the local cluster, as a crash would (I=2)
 node-start: ## Start one node of the local cluster again (I=2)
 	@$(CLUSTER) node-start "$(I)"
 
-benchmarks benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
+benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain: export QUORATE_BIN := $(RELEASE)/release/quorate
 
 bench: ## Measure the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
 benchmarks: release fault-deps ## Measure Quorate side by side with those of minio, weed and garage that are on the path
 	config/benchmarks.py
+
+benchmark-ageing: release fault-deps ## Measure a store of ten million objects after an hour of overwrites, beside a fresh one
+	config/ageing-benchmark.py
 
 benchmark-kept: release ## Measure copies against an erasure code and encryption, on a local cluster of six
 	config/kept-benchmark.sh
@@ -118,7 +121,7 @@ benchmark-repair: release ## Measure what repair costs, on a local cluster of th
 benchmark-scale: release ## Measure whether requests stay as cheap as a bucket grows (KEYS=1000000, VERSIONS=10000)
 	config/scale-benchmark.sh
 
-benchmark-strain: release ## Measure deleted keys, slow clients, many buckets, a herd, bulk beside small, and a move
+benchmark-strain: release ## Measure deleted keys, slow clients, many buckets, a herd, bulk beside small, a far site, and a move
 	config/strain-benchmark.py
 
 e2e: build ## Run the clients' tests against clusters of their own (E2E_ARGS="test_listing.py")

@@ -66,6 +66,14 @@ def measure(options, running, load):
     return None
 
 
+def warmed(options, running, load):
+    """The same load, of objects that were read before: one server leaves what it writes in memory, another does not."""
+    if not load.name.startswith("get"):
+        return load
+    measure(options, running, load)
+    return dataclasses.replace(load, arguments=f"{load.arguments} --skip-fill")
+
+
 def await_service(options, running):
     """Servers say that they are up before all of them have met."""
     brief = argparse.Namespace(program=options.program, duration="500ms")
@@ -118,7 +126,8 @@ def main():
                 titles[name] = name if name.startswith("Quorate") else f"{name} {running.version}".strip()
                 await_service(options, running)
                 for load in loads:
-                    reports[name, load].extend(filter(None, [measure(options, running, load)]))
+                    report = measure(options, running, warmed(options, running, load))
+                    reports[name, load].extend(filter(None, [report]))
     print("Processor time of all servers; less is better:\n")
     print_table(titles, reports, Load.cost, ["ms", "s/GiB"])
     print(f"\nWhat {CLIENTS} clients get done; more is better:\n")

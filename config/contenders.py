@@ -90,6 +90,10 @@ class Processes(contextlib.ExitStack):
         self.pids.append(process.pid)
 
 
+def local_pids():
+    return [int(path.read_text()) for path in (ROOT / ".local").glob("node-*/pid")]
+
+
 @contextlib.contextmanager
 def quorate(program, nodes=3, configuration=""):
     """Three copies, each synced, at level `strong`; unless the configuration says something else."""
@@ -102,7 +106,7 @@ def quorate(program, nodes=3, configuration=""):
         yield Running(
             version=output(program, "--version").split()[1],
             endpoints=[f"http://127.0.0.1:{9000 + 10 * node}" for node in range(nodes)],
-            pids=[int(path.read_text()) for path in (ROOT / ".local").glob("node-*/pid")],
+            pids=local_pids(),
             key_id=said["AWS_ACCESS_KEY_ID"],
             secret=said["AWS_SECRET_ACCESS_KEY"],
         )

@@ -20,6 +20,7 @@ import boto3
 from botocore.config import Config
 
 import contenders
+import long_link
 
 MIB = 1 << 20
 BUCKET = "strain"
@@ -69,8 +70,12 @@ class Cluster:
 def tombstones(cluster):
     cluster.s3.put_object(Bucket=BUCKET, Key="queue/last", Body=b"")
     cluster.bench("delete --prefix queue/ --size 1B --keys 30000 --concurrency 64 --duration 10m")
-    cost = cluster.cost_of(lambda _: cluster.s3.list_objects_v2(Bucket=BUCKET, Prefix="queue/", MaxKeys=1), 30)
-    print(f"the first key behind 30,000 deleted ones: {cost:.0f} ms of processor time")
+
+    def first_key(_):
+        cluster.s3.list_objects_v2(Bucket=BUCKET, Prefix="queue/", MaxKeys=1)
+
+    once, again = cluster.cost_of(first_key, 1), cluster.cost_of(first_key, 100)
+    print(f"the first key behind 30,000 deleted ones: {once:.0f} ms of processor time, and {again:.1f} ms from then on")
 
 
 def slow_clients(cluster):
@@ -119,6 +124,16 @@ def beside_bulk(cluster):
     print(f"p99 of small gets: {alone:.1f} ms alone, {beside:.1f} ms beside puts of {pace:.0f} MiB/s")
 
 
+def far_site(cluster):
+    with long_link.between_nodes(cluster.environment, round_trip=0.030):
+        cluster.running.pids = contenders.local_pids()
+        cluster.running.endpoints = cluster.running.endpoints[:1]
+        puts = [f"put --size 64MiB --keys 8 --concurrency {clients} --duration 4s" for clients in (1, 1, 8)]
+        # The first lets the connection find its pace.
+        _, one, eight = (cluster.bench(put)["measured"][0]["mib_per_second"] for put in puts)
+    print(f"puts that wait for a node 30 ms away: {one:.0f} MiB/s for one client, {eight:.0f} for eight")
+
+
 def disk_pace():
     """MiB that the disk writes and syncs in a second."""
     block, began = os.urandom(8 * MIB), time.monotonic()
@@ -143,7 +158,7 @@ def move(cluster):
     print(f"{fetched / seconds:.0f} MiB/s, where the disk takes {disk_pace():.0f}")
 
 
-CASES = {tombstones: 3, slow_clients: 3, buckets: 3, herd: 6, beside_bulk: 3, move: 1}
+CASES = {tombstones: 3, slow_clients: 3, buckets: 3, herd: 6, beside_bulk: 3, far_site: 2, move: 1}
 
 
 def main():
