@@ -88,17 +88,27 @@ mod tests {
 
     const LARGE: usize = (256 << 10) + 1;
 
-    fn place() -> &'static str {
-        if std::thread::current().name() == Some("bulk") { "B" } else { "s" }
+    /// Where this task runs after a while, beside a body of that length. It can only move while it waits, and on a busy
+    /// machine a pause may be over before that.
+    async fn place_beside(length: usize) -> &'static str {
+        let is_among_bulk = || std::thread::current().name() == Some("bulk");
+        for _ in 0..250 {
+            OsClock::new().sleep(Duration::from_millis(20)).await;
+            if is_among_bulk() == (length >= LARGE) {
+                break;
+            }
+        }
+        if is_among_bulk() { "B" } else { "s" }
     }
 
     /// Answers with as many bytes as the path says. They tell where the request was served, and its answer made.
     async fn tell_places(request: Request<Body>) -> Response<Body> {
-        let (served, length) = (place(), request.uri().path()[1..].parse::<usize>().unwrap());
-        request.into_body().collect().await.unwrap();
+        let length = request.uri().path()[1..].parse::<usize>().unwrap();
+        let sent = request.into_body().collect().await.unwrap().to_bytes();
+        let served = place_beside(sent.len()).await;
         let made = async move {
-            OsClock::new().sleep(Duration::from_millis(20)).await;
-            Ok::<_, Infallible>(served.to_owned() + place() + &" ".repeat(length - 2))
+            let made = place_beside(length).await;
+            Ok::<_, Infallible>(served.to_owned() + made + &" ".repeat(length - 2))
         };
         let body = Body::from_stream(stream::once(made));
         Response::builder().header("content-length", length).body(body).unwrap()
@@ -143,11 +153,7 @@ mod tests {
     fn a_connection_is_among_bulk_for_as_long_as_a_large_body_passes() {
         let requests = [[LARGE - 1, LARGE - 1], [LARGE, 2], [0, LARGE], [1, 2]];
         for version in [http::Version::HTTP_11, http::Version::HTTP_2] {
-            let told = places(version, &requests);
-
-            assert_eq!(told[..3], ["ss", "Bs", "sB"], "{version:?}");
-            // The client may have had the last byte before the connection noted that.
-            assert!(told[3].ends_with('s'), "{version:?}: {told:?}");
+            assert_eq!(places(version, &requests), ["ss", "Bs", "sB", "ss"], "{version:?}");
         }
     }
 }
