@@ -5,7 +5,6 @@
 //!
 //! These threads only run tasks. Sockets and timers stay with the runtime of the others, so a task may go from here to
 //! there with all that it waits for.
-#![expect(clippy::disallowed_methods, reason = "this file is the door that the others are sent to")]
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,6 +14,7 @@ use futures_util::future::BoxFuture;
 use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::real::TokioTasks;
 use super::tasks::{TaskHandle, Tasks};
 
 /// What is added to the threads' nice value (sched(7)). Beside a busy thread of the usual kind one still gets a tenth
@@ -47,35 +47,34 @@ impl BulkThreads {
     /// Tasks on `others`, but for bulk, which runs here.
     #[must_use]
     pub fn beside(&self, others: &Handle) -> impl Tasks + use<> {
-        Sorted { others: others.clone(), bulk: self.0.handle().clone() }
+        let on = |runtime: &Handle| TokioTasks { runtime: runtime.clone() };
+        Sorted { others: on(others), bulk: on(self.0.handle()) }
     }
 }
 
 struct Sorted {
-    others: Handle,
-    bulk: Handle,
+    others: TokioTasks,
+    bulk: TokioTasks,
 }
 
 impl Tasks for Sorted {
-    fn spawn(&self, _name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
-        let handle = self.others.spawn(task).abort_handle();
-        TaskHandle::new(move || handle.abort())
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        self.others.spawn(name, task)
     }
 
-    fn spawn_bulk(&self, _name: &'static str, mut task: BoxFuture<'static, ()>) -> TaskHandle {
-        let others = self.others.clone();
+    fn spawn_bulk(&self, name: &'static str, mut task: BoxFuture<'static, ()>) -> TaskHandle {
+        let others = self.others.runtime.clone();
         let task = poll_fn(move |context| {
             let _sockets_and_timers = others.enter();
             task.as_mut().poll(context)
         });
-        let handle = self.bulk.spawn(task).abort_handle();
-        TaskHandle::new(move || handle.abort())
+        self.bulk.spawn(name, Box::pin(task))
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         // A thread that a bulk thread makes can never be preferred again, so it must not join those that commit rows.
         let pool = if IS_BULK_THREAD.get() { &self.bulk } else { &self.others };
-        drop(pool.spawn_blocking(work));
+        pool.run_blocking(work);
     }
 }
 

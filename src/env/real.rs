@@ -81,7 +81,7 @@ impl Entropy for OsEntropy {
 
 /// Tasks on the current tokio runtime.
 pub struct TokioTasks {
-    runtime: tokio::runtime::Handle,
+    pub(super) runtime: tokio::runtime::Handle,
 }
 
 impl TokioTasks {
