@@ -1,4 +1,4 @@
-//! Threads for work on many bytes, so that no small request waits behind it.
+//! Threads for work on many bytes, so that small requests do not queue behind it.
 //!
 //! A task that hashes, encrypts or copies chunks keeps its thread for up to milliseconds, and there are dozens of them
 //! in a queue. Here they have a queue of their own, and the system prefers the other threads.

@@ -41,8 +41,8 @@ pub trait Tasks: Send + Sync + 'static {
     /// Runs `task` beside the caller. Dropping the handle ends it.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle;
 
-    /// As [`Tasks::spawn`], for a task that works on many bytes: where there are threads for such, others do not wait
-    /// behind it. What it spawns is no bulk unless it says so.
+    /// As [`Tasks::spawn`], for a task that works on many bytes: where there are threads for such, others do not queue
+    /// behind it. What it spawns is no bulk unless it says so; what it blocks for is.
     fn spawn_bulk(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         self.spawn(name, task)
     }

@@ -2,6 +2,7 @@
 //!
 //! The endpoint's task is not among them. It only takes packets off the socket, and must do so at once: all connections
 //! share the socket's buffer, and small requests would wait in it, or be lost when it is full.
+//! Quinn hands them to their connection by a queue without a bound of its own: a peer's windows bound what lies there.
 
 use std::fmt;
 use std::io;

@@ -2,8 +2,8 @@
 //! starts its task.
 //!
 //! Who dials says it in the first connection id, which is otherwise random (RFC 9000 §7.2). An id that says nothing is
-//! taken for that of small requests, whose windows do for bulk too. A stranger gains nothing by a false id: no window
-//! opens before its certificate is checked.
+//! taken for that of small requests, whose windows do for bulk too. Anybody may send any id; no stream is read
+//! before its certificate is checked.
 
 use std::time::Duration;
 

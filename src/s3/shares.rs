@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn small_bodies_take_no_memory_and_leave_requests_to_others() {
+    fn small_bodies_take_no_place_of_larger_ones_and_leave_requests_to_others() {
         let shares = Shares::new(8, 4);
         let take = |owner, length| shares.body(&caller(owner), Some(length));
         let _large: Vec<_> = (0..3).map(|_| take("many", 1 << 20).unwrap()).collect();
