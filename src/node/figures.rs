@@ -20,7 +20,7 @@ use super::reach::{Ability, reach};
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_memory_bytes",
-        "Memory by kind: allocated and resident as the allocator counts, and of that RocksDB's memtables and block cache.",
+        "Memory by kind: allocated and resident as the allocator counts, and besides that RocksDB's memtables and block cache.",
         &["kind"],
     )
 });

@@ -5,6 +5,7 @@ import os
 import socket
 import time
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 
 import boto3.s3.transfer
 import pytest
@@ -23,6 +24,19 @@ def test_a_node_at_rest_takes_little_memory(new_cluster):
 
     print("at rest:", ", ".join(f"{one / MIB:.0f} MiB" for one in taken))
     assert max(taken) < IDLE_MAX, [one // MIB for one in taken]
+
+
+def test_threads_share_two_arenas_of_the_system_s_allocator(new_cluster):
+    node = new_cluster(1).nodes[0]
+    s3 = node.s3()
+    s3.create_bucket(Bucket="busy")
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda number: s3.put_object(Bucket="busy", Key=str(number), Body=b"x"), range(64)))
+
+    # Each arena but the first begins a span of 64 MiB, whose unused end nobody may touch.
+    with open(f"/proc/{node.process.pid}/maps", encoding="utf-8") as maps:
+        ends = [int(line.split()[0].split("-")[1], 16) for line in maps if line.split()[1] == "---p"]
+    assert sum(end % (64 * MIB) == 0 for end in ends) <= 1
 
 
 def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(new_cluster):
