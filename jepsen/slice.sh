@@ -22,7 +22,7 @@ trap 'rm -f "$told"' EXIT
 attempt() {
     local code line
     printf '\n--- %s, seed %d\n' "$*" "$seed"
-    "$runner" "$@" --seed "$seed" --binary "$server" | tee "$told"
+    "$runner" "$@" --seed "$seed" --binary "$server" 2>&1 | tee "$told"
     code=${PIPESTATUS[0]}
     case $code in
         0)
@@ -30,7 +30,8 @@ attempt() {
             [[ $1 == kill-one || $1 == kill-all ]] || armed=$((armed + 1))
             ;;
         "$skipped_code") skipped+=("$*") ;;
-        *) broke+=("$*, seed $seed") ;;
+        # With the first reason, for who sees only the end of a log.
+        *) broke+=("$*, seed $seed: $(grep -E -i -m 1 'VIOLATION|^error|^NO FAULT' "$told" | cut -c 1-400)") ;;
     esac
     while IFS= read -r line; do
         untested+=("$*: $line")
