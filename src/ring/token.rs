@@ -5,7 +5,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::error::LayoutError;
-use crate::codec::murmur128;
 
 /// A position on the ring: murmur3 (x64, 128 bits, seed 0) of a routing key.
 ///
@@ -16,8 +15,9 @@ pub struct Token(pub u128);
 impl Token {
     /// The token of a routing key.
     #[must_use]
-    pub fn of(routing_key: &[u8]) -> Self {
-        Self(murmur128(routing_key))
+    pub fn of(mut routing_key: &[u8]) -> Self {
+        // Reading from memory cannot fail.
+        Self(murmur3::murmur3_x64_128(&mut routing_key, 0).unwrap_or_default())
     }
 }
 
