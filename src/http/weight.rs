@@ -23,12 +23,14 @@ impl Drop for Heavy {
     }
 }
 
-/// How long a request says that its body is. AWS's SDKs may send even the shortest in chunks, and then say it in a
-/// header of their own.
+/// How long a request says that its body is. AWS's SDKs may send even the shortest in chunks of their own, and then say
+/// it in a header, to which the S3 front holds them.
 pub(super) fn announced_bytes(request: &Request<impl http_body::Body>) -> Option<u64> {
-    let told = request.headers().get("x-amz-decoded-content-length");
-    let told = told.and_then(|length| length.to_str().ok()?.parse().ok());
-    told.or_else(|| request.body().size_hint().exact())
+    let text = |name| request.headers().get(name)?.to_str().ok();
+    match text("x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-")) {
+        true => text("x-amz-decoded-content-length")?.parse().ok(),
+        false => request.body().size_hint().exact(),
+    }
 }
 
 impl Weight {
@@ -143,10 +145,15 @@ mod tests {
     #[test]
     fn a_body_in_chunks_is_as_long_as_its_header_says() {
         let chunks = || Body::from_stream(stream::once(async { Ok::<_, Infallible>("x") }));
-        let told = Request::put("/").header("x-amz-decoded-content-length", "1");
+        let told = |kind, body| {
+            let request = Request::put("/").header("x-amz-decoded-content-length", "1");
+            announced_bytes(&request.header("x-amz-content-sha256", kind).body(body).unwrap())
+        };
 
-        assert_eq!(announced_bytes(&told.body(chunks()).unwrap()), Some(1));
-        assert_eq!(announced_bytes(&Request::new(chunks())), None);
+        assert_eq!(told("STREAMING-UNSIGNED-PAYLOAD-TRAILER", chunks()), Some(1));
+        assert_eq!(told("STREAMING-AWS4-HMAC-SHA256-PAYLOAD", Body::from("four")), Some(1));
+        assert_eq!(told("UNSIGNED-PAYLOAD", Body::from("four")), Some(4));
+        assert_eq!(told("UNSIGNED-PAYLOAD", chunks()), None);
     }
 
     #[test]

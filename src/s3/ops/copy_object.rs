@@ -21,7 +21,7 @@ use crate::s3::xml::Xml;
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
-use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER};
+use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, copying};
 use super::locks;
 use super::version::{self, VERSION_HEADER};
 
@@ -133,7 +133,7 @@ impl CopyObject {
         let encryption = encryption::new(&call, &self.key).await?;
         let own = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
-        slow::answer(&call, LateFailure::BrokenOff, async move {
+        let work = copying(call.clone(), reader.head.size, async move {
             // In a sloppy bucket two writes that name the same bytes could both be lost to others
             // and found again: an extent is named by one write only.
             let class = self.class.unwrap_or(own.bucket()?.settings.class);
@@ -179,8 +179,8 @@ impl CopyObject {
             let headers = made.into_iter().chain(source).chain(end).chain(encrypted).collect();
             let (document, served) = render(&receipt);
             Ok(Done { document, served, headers })
-        })
-        .await
+        });
+        slow::answer(&call, LateFailure::BrokenOff, work).await
     }
 }
 

@@ -6,11 +6,14 @@ use std::ops::Range;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use tokio::sync::oneshot;
+use tracing::Instrument as _;
 
 use crate::catalog::{
     BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, VerifiedBody,
     VersionId,
 };
+use crate::env::is_bulk;
 use crate::s3::body::Digests;
 use crate::s3::call::Call;
 use crate::s3::conditions::{self, Verdict};
@@ -109,8 +112,26 @@ impl CopyBody {
             0 => futures_util::stream::empty().boxed(),
             _ => reader.read(range),
         };
-        Self { bytes, length, seen: 0, digests: Some(Digests::new(compute)) }
+        let digests = Some(Digests::new(compute).of_length(Some(length)));
+        Self { bytes, length, seen: 0, digests }
     }
+}
+
+/// Runs `work`, which copies so many bytes, among bulk if they are many: its request told no length.
+pub(super) async fn copying<T: Send + 'static>(
+    call: Call,
+    bytes: u64,
+    work: impl Future<Output = Result<T, S3Error>> + Send + 'static,
+) -> Result<T, S3Error> {
+    let work = Box::pin(work);
+    if !is_bulk(Some(bytes)) {
+        return work.await;
+    }
+    let (tell, told) = oneshot::channel();
+    // The client may be gone; then nobody wants it.
+    let task = async move { drop(tell.send(work.await)) }.in_current_span();
+    let _task = call.catalog().coordinator().site().tasks.spawn_bulk("copy", Box::pin(task));
+    told.await.unwrap_or_else(|_| Err(Code::InternalError.into()))
 }
 
 #[async_trait]

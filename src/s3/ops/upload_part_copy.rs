@@ -15,7 +15,7 @@ use crate::s3::slow::{self, Done, LateFailure};
 use crate::s3::xml::Xml;
 use crate::types::{Key, UploadId};
 
-use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER};
+use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, copying};
 use super::upload_part::{part_number, upload_id};
 use super::version;
 
@@ -46,7 +46,7 @@ impl UploadPartCopy {
         let clients_key = encryption::OF_OBJECT.of(&call.request)?;
         let version = reader.head.version.map(|version| version.to_string());
         let own = call.clone();
-        slow::answer(&call, LateFailure::Told, async move {
+        let work = copying(call.clone(), range.end - range.start, async move {
             let compute = started.object.begun_with().map(|(algorithm, _)| algorithm);
             let mut body = CopyBody::new(&reader, range, compute);
             let Self { key, upload, part, .. } = self;
@@ -63,8 +63,8 @@ impl UploadPartCopy {
             let version = version.map(|id| (SOURCE_VERSION_HEADER, id));
             let headers = version.into_iter().chain(encrypted).collect();
             Ok(Done { document: xml, served: receipt.served, headers })
-        })
-        .await
+        });
+        slow::answer(&call, LateFailure::Told, work).await
     }
 
     fn range(&self, size: u64) -> Result<Range<u64>, S3Error> {
