@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
+use super::purpose::Purpose;
 use super::transport::{Message, PeerError, ServiceId};
 use crate::env::metrics;
 
@@ -29,6 +30,13 @@ static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values
 
 static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges("quorate_peer_connections", "Open connections with peers", &["class"])
+});
+
+static FAR: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_far_dials_total",
+        "Connections for bulk that were dialled with the large windows of a far peer",
+    )
 });
 
 static REFUSALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -59,6 +67,10 @@ pub(super) fn sent(bytes: usize) {
 
 pub(super) fn received(bytes: usize) {
     BYTES_IN.inc_by(bytes as u64);
+}
+
+pub(super) fn dialled(purpose: Purpose) {
+    FAR.inc_by(u64::from(purpose == Purpose::FarBulk));
 }
 
 pub(super) fn refused(reason: &'static str) {

@@ -122,7 +122,9 @@ impl Hub {
         };
         let address = target.address();
         let round_trip = self.live_at(address).map(|control| control.connection.min_rtt());
-        let config = self.ways.dialling(Purpose::of(class, round_trip));
+        let purpose = Purpose::of(class, round_trip);
+        figures::dialled(purpose);
+        let config = self.ways.dialling(purpose);
         let connecting = making(class, || self.endpoint.connect_with(config, address, &name))
             .map_err(|error| error.to_string())?;
         let deadline = self.clock.monotonic() + self.limits.dial_timeout;
