@@ -38,7 +38,10 @@ pub(crate) fn iso(time: UnixMillis) -> String {
 /// `2015-10-21T07:28:00.000Z`: when something was made or written, as exactly as `Last-Modified` tells it. Clients
 /// compare the two, as `aws s3 sync --exact-timestamps` does.
 pub(crate) fn iso_of_second(time: UnixMillis) -> String {
-    iso(UnixMillis(time.0 / 1000 * 1000))
+    // A listing has a thousand, and `time` writes its own formats much faster than described ones.
+    let mut text = moment(UnixMillis(time.0 / 1000 * 1000)).format(&Rfc3339).unwrap_or_default();
+    text.pop();
+    text + ".000Z"
 }
 
 /// Seconds since 1970 of an HTTP date in any of its three forms (RFC 9110 §5.6.7), or of a date as mail has it, with

@@ -1,8 +1,7 @@
 //! One field of a stored value, apart from the others: it can be replaced without writing anew what
 //! this release may not know.
 
-use serde::de::{DeserializeOwned, IgnoredAny};
-
+use super::encoded::{Named, fields};
 use super::format::Format;
 
 /// A field of a stored value, and all that stands around it.
@@ -21,22 +20,9 @@ impl<'a> Field<'a> {
     /// release writes.
     #[must_use]
     pub fn of<T: Format>(stored: &'a [u8], name: &str) -> Option<Self> {
-        let (number, message) = stored.split_first_chunk::<2>()?;
-        if !(T::NUMBER..=T::NEWEST).contains(&u16::from_le_bytes(*number)) {
-            return None;
-        }
-        let (fields, mut rest) = map_header(message)?;
-        for _ in 0..fields {
-            let key: String = take(&mut rest)?;
-            let begins = stored.len() - rest.len();
-            take::<IgnoredAny>(&mut rest)?;
-            if key == name {
-                let (before, value) = stored.split_at(begins);
-                let (value, after) = value.split_at(value.len() - rest.len());
-                return Some(Self { before, value, after });
-            }
-        }
-        None
+        let mut whole = fields(payload_of::<T>(stored)?).flatten();
+        let Named { value, after, .. } = whole.find(|field| field.name == name.as_bytes())?;
+        Some(Self { before: &stored[..stored.len() - value.len() - after.len()], value, after })
     }
 
     /// The stored value with this one in the field's place.
@@ -46,19 +32,11 @@ impl<'a> Field<'a> {
     }
 }
 
-/// How many fields a map has, and what follows that number.
-fn map_header(message: &[u8]) -> Option<(u32, &[u8])> {
-    match message {
-        [marker @ 0x80..=0x8f, rest @ ..] => Some((u32::from(marker & 0x0f), rest)),
-        [0xde, a, b, rest @ ..] => Some((u32::from(u16::from_be_bytes([*a, *b])), rest)),
-        [0xdf, a, b, c, d, rest @ ..] => Some((u32::from_be_bytes([*a, *b, *c, *d]), rest)),
-        _ => None,
-    }
-}
-
-/// Takes one value off the front of `rest`.
-fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
-    T::deserialize(&mut rmp_serde::Deserializer::new(rest)).ok()
+/// What follows the format number of a stored `T`; `None` if that is another than this release writes.
+#[must_use]
+pub fn payload_of<T: Format>(stored: &[u8]) -> Option<&[u8]> {
+    let (number, payload) = stored.split_first_chunk::<2>()?;
+    (T::NUMBER..=T::NEWEST).contains(&u16::from_le_bytes(*number)).then_some(payload)
 }
 
 #[cfg(test)]

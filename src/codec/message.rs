@@ -2,8 +2,10 @@
 //!
 //! A field added later carries `#[serde(default)]`; a field unknown to the reader is skipped.
 
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+
+use super::encoded::behind_first;
 
 /// Heads and the messages about them are shorter, so their buffers need not grow.
 const USUAL_BYTES_MAX: usize = 512;
@@ -77,16 +79,9 @@ pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeErro
         Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
         _ => Err(DecodeError::Trailing {
             type_name: std::any::type_name::<T>(),
-            trailing: behind_first(bytes),
+            trailing: behind_first(bytes).map_or(0, <[u8]>::len),
         }),
     }
-}
-
-/// How many bytes follow the first value. Only errors ask.
-fn behind_first(bytes: &[u8]) -> usize {
-    let mut rest = bytes;
-    drop(IgnoredAny::deserialize(&mut rmp_serde::Deserializer::new(&mut rest)));
-    rest.len()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! 3. Integers are little-endian, except where byte order must equal key order.
 
 mod crc32c;
+mod encoded;
 mod field;
 mod format;
 mod md5;
@@ -14,7 +15,8 @@ mod message;
 mod murmur;
 
 pub use crc32c::Crc32c;
-pub use field::Field;
+pub use encoded::{Named, fields};
+pub use field::{Field, payload_of};
 pub use format::{Format, FormatError, decode_format, encode_format};
 pub use md5::{Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};

@@ -14,7 +14,7 @@ use super::rows::{ObjectRow, UploadRow};
 use super::values::{KvRow, KvValue};
 use crate::blob::{ExtentRef, ObjectName};
 use crate::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
-use crate::codec::{encode_format, encode_message};
+use crate::codec::{decode_format, encode_format, encode_message};
 use crate::directory::DirectoryError;
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, fixtures, messages, rows, stored_values, told};
@@ -44,6 +44,16 @@ fn heads_of_objects() {
     let key = Key::new("key").unwrap();
     rows::<ObjectRow>("heads of objects", fixtures(&names), |row| {
         let _seen = (row.head(&key), names_of_head(row));
+    });
+    Target::binary("heads in listings", fixtures(&names)).run(|stored| {
+        let listed = ObjectRow::head_in(stored, key.clone());
+        let whole = decode_format::<ObjectRow>(stored).ok();
+        assert!(whole.is_some() || !matches!(listed, Ok(None)), "damage is taken for absence");
+        // Only what is written as this release would write it must be read alike: serde takes more than that.
+        if let Some(row) = whole.filter(|row| encode_format(row).unwrap() == stored) {
+            assert_eq!(format!("{:?}", listed.as_ref().unwrap()), format!("{:?}", row.head(&key)));
+        }
+        told(listed)
     });
 }
 

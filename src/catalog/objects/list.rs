@@ -7,7 +7,6 @@ use crate::catalog::pages::page_start;
 use crate::catalog::records::ObjectHead;
 use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::Catalog;
-use crate::codec::decode_format;
 use crate::directory::{BucketRecord, shards};
 use crate::replication::{ScanEntry, ScanPage, ScanQuery, Served, Shown, TableId};
 use crate::types::Key;
@@ -77,9 +76,7 @@ impl Catalog {
                 ScanEntry::Row { sort, record } => {
                     let key = Key::new(sort)
                         .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
-                    listed.extend(
-                        decode_format::<ObjectRow>(&record)?.into_head(key).map(ListEntry::Object),
-                    );
+                    listed.extend(ObjectRow::head_in(&record, key)?.map(ListEntry::Object));
                 }
             }
         }

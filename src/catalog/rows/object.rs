@@ -8,7 +8,9 @@ use crate::catalog::encryption::Encryption;
 use crate::catalog::locks::ObjectLock;
 use crate::catalog::records::{ObjectHead, ObjectSettings, PartFacts};
 use crate::causality::HybridTime;
-use crate::codec::{Crc32c, Format};
+use crate::codec::{
+    Crc32c, Format, FormatError, Named, decode_format, decode_message, fields, payload_of,
+};
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::env::UnixMillis;
@@ -226,10 +228,32 @@ impl ObjectRow {
         Some(ObjectHead { version, ..self.object.as_ref()?.head(key, modified) })
     }
 
-    /// As [`ObjectRow::head`], without a copy.
-    pub(crate) fn into_head(self, key: Key) -> Option<ObjectHead> {
-        let modified = UnixMillis(self.written().millis());
-        let version = self.lineup.as_ref().map(Lineup::id);
-        Some(ObjectHead { version, ..self.object?.into_head(key, modified) })
+    /// As [`ObjectRow::head`], of a stored row. Its version is half of it, and only the time is decoded of that.
+    pub(crate) fn head_in(stored: &[u8], key: Key) -> Result<Option<ObjectHead>, FormatError> {
+        let row = Self::shown_of(stored).map_or_else(|| decode_format(stored), Ok)?;
+        let modified = UnixMillis(row.written().millis());
+        let version = row.lineup.as_ref().map(Lineup::id);
+        Ok(row.object.map(|object| ObjectHead { version, ..object.into_head(key, modified) }))
+    }
+
+    /// A row that has the same object as the stored one; `None` if in any doubt. Only a whole decoding may say that there
+    /// is no object: damage must not be taken for absence.
+    fn shown_of(stored: &[u8]) -> Option<Self> {
+        let mut row = Self::nothing(BucketId::from_bytes([0; 16]), 0);
+        let (mut written, mut rest) = (None, stored);
+        for field in fields(payload_of::<Self>(stored)?) {
+            let Named { name, value, after } = field?;
+            rest = after;
+            match name {
+                b"v" => written = Version::written_in(value),
+                b"o" => row.object = decode_message(value).ok()?,
+                b"t" => row.written = decode_message(value).ok()?,
+                b"w" => row.lineup = decode_message(value).ok()?,
+                b"k" | b"q" => {}
+                _ => return None,
+            }
+        }
+        row.version.stamp.time = written?;
+        (rest.is_empty() && row.object.is_some()).then_some(row)
     }
 }

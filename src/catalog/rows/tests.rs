@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::{BodyPlace, LiveObject, ObjectRow, Progress, UploadKind, UploadRow, UploadState};
+use super::{
+    BodyPlace, Lineup, LiveObject, ObjectRow, Progress, UploadKind, UploadRow, UploadState,
+};
 use crate::blob::ExtentRef;
 use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, apart};
 use crate::catalog::encryption::Encryption;
@@ -14,7 +16,7 @@ use crate::causality::{Actor, HybridTime, Stamp};
 use crate::codec::{Crc32c, Field, decode_format, decode_message, encode_format, encode_message};
 use crate::env::UnixMillis;
 use crate::replication::{Record, Version};
-use crate::types::{BucketId, ExtentId, NodeId, OperationId, UploadId};
+use crate::types::{BucketId, ExtentId, Key, NodeId, OperationId, UploadId};
 
 fn version(node: u8, time: u64) -> Version {
     let node = NodeId::from_bytes([node; 16]);
@@ -281,6 +283,36 @@ fn records_are_written_as_their_fixtures_say() {
         KEPT.iter().map(|(name, text)| (*name, text.trim().to_owned())).collect();
 
     assert_eq!(written, kept);
+}
+
+#[test]
+fn a_listing_shows_the_head_that_the_whole_row_has() {
+    let key = Key::new("key").unwrap();
+    let object = Some(live(BodyPlace::Inline { crc: Crc32c(7), length: 12 }));
+    let at = |millis| HybridTime::from_millis(millis);
+    let plain = ObjectRow { object, ..tombstone(1, at(5_000).0) };
+    let origin = Some(version(2, at(3_000).0).ballot());
+    let rows = [
+        (Some(5_000), plain.clone()),
+        (
+            Some(3_000),
+            ObjectRow { version: Version { origin, ..plain.version.clone() }, ..plain.clone() },
+        ),
+        (Some(2_000), ObjectRow { written: Some(at(2_000)), ..plain.clone() }),
+        (Some(5_000), ObjectRow { lineup: Lineup::of(&plain), ..plain.clone() }),
+        (None, tombstone(1, 77)),
+    ];
+
+    for (modified, row) in rows {
+        let stored = encode_format(&row).unwrap();
+        let listed = ObjectRow::head_in(&stored, key.clone()).unwrap();
+
+        assert_eq!(format!("{listed:?}"), format!("{:?}", row.head(&key)));
+        assert_eq!(listed.map(|head| head.modified.0), modified);
+        assert!(ObjectRow::head_in(&stored[..stored.len() - 1], key.clone()).is_err());
+        let with_a_field_less = [&stored[..2], &[stored[2] - 1], &stored[3..]].concat();
+        assert!(ObjectRow::head_in(&with_a_field_less, key.clone()).is_err());
+    }
 }
 
 /// They would serve the encrypted bytes, and forget the key.

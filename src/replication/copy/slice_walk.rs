@@ -1,7 +1,10 @@
 //! Walks over one slice of this node's rows for a scan.
 
-use bytes::Bytes;
+use std::sync::LazyLock;
 
+use bytes::{Bytes, BytesMut};
+
+use crate::env::metrics;
 use crate::ring::Partition;
 use crate::store::{KeyRange, NoteKeeper, Rows, StoreError, Visit};
 
@@ -19,11 +22,21 @@ const SCAN_BYTES_MAX: usize = 2 << 20;
 /// What an item takes besides its keys and record.
 const ITEM_BYTES: usize = 32;
 
+/// Keys and records of items are kept in allocations of this size at least.
+const COPIES_BYTES: usize = 4 << 10;
+
 /// Tombstones in one run. Those of a run that owners differ in are asked for again, one by one.
 const RUN_ROWS_MAX: usize = 256;
 
 /// Bytes of their keys and records. All owners must end a run at the same row, whatever else they are asked.
 const RUN_BYTES_MAX: usize = 256 << 10;
+
+static SKIPPED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_scan_tombstones_skipped_total",
+        "Rows of deleted keys that listings did not read, as they had passed them before.",
+    )
+});
 
 /// Scans one slice. Blocks.
 pub(in crate::replication) fn scan_slice(
@@ -83,6 +96,8 @@ struct SliceWalk<'a> {
     bytes: usize,
     bytes_max: usize,
     items: Vec<ScanItem>,
+    /// Room for the keys and records of the next items.
+    copies: BytesMut,
     /// Items that count towards the limit.
     counted: usize,
     run: Run,
@@ -110,7 +125,7 @@ impl<'a> SliceWalk<'a> {
         notes: &'a dyn NoteKeeper,
     ) -> Self {
         let (limit, takes_runs) = (slice.limit as usize, slice.takes_runs);
-        let (items, run, next) = <_>::default();
+        let (items, copies, run, next) = <_>::default();
         Self {
             scan,
             schema,
@@ -120,6 +135,7 @@ impl<'a> SliceWalk<'a> {
             bytes: 0,
             bytes_max,
             items,
+            copies,
             counted: 0,
             run,
             stretches: Stretches::of(scan, notes),
@@ -141,6 +157,7 @@ impl<'a> SliceWalk<'a> {
             let first = key();
             if let Some(known) = self.stretches.at(&first).filter(|known| self.may_skip(known)) {
                 self.passed += known.rows - 1;
+                SKIPPED.inc_by(known.rows as u64 - 1);
                 known.run.into_iter().for_each(|(digest, first)| self.tell_run(first, digest));
                 return Visit::Seek([&known.last[..], &[0]].concat());
             }
@@ -232,14 +249,25 @@ impl<'a> SliceWalk<'a> {
         let is_shown = self.scan.want != Want::Digest && !gone;
         // Whoever gets no record of what is there reads it by itself, and so from another owner.
         let shown = if is_shown { self.schema.listed(record) } else { None };
+        let shown = shown.map(|shown| self.copy(&shown));
         self.bytes += sort.len() + ITEM_BYTES + shown.as_ref().map_or(0, Bytes::len);
+        let sort = self.copy(sort);
         self.items.push(ScanItem::Row {
-            sort: Bytes::copy_from_slice(sort),
+            sort,
             digest: digest_of(record),
             tombstone: if gone { Tombstone::Gone } else { Tombstone::Live },
             record: shown,
         });
         Visit::Next
+    }
+
+    /// A copy that shares its allocation with those before and behind it.
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.copies.capacity() < bytes.len() {
+            self.copies = BytesMut::with_capacity(bytes.len().max(COPIES_BYTES));
+        }
+        self.copies.extend_from_slice(bytes);
+        self.copies.split().freeze()
     }
 
     fn common_prefix(&self, sort: &[u8]) -> Option<Bytes> {

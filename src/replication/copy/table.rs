@@ -1,5 +1,6 @@
 //! Replicated tables: what the engine must know of a record to store, order and merge it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -306,7 +307,7 @@ pub(crate) trait Schema: Send + Sync {
     }
 
     /// What scans show of `record`; `None` if that is less than all of it, and it cannot be read.
-    fn listed(&self, record: &[u8]) -> Option<Bytes>;
+    fn listed<'a>(&self, record: &'a [u8]) -> Option<Cow<'a, [u8]>>;
 
     /// The version of a record of which the rest may be damaged.
     fn version_of(&self, record: &[u8]) -> Option<Version>;
@@ -461,11 +462,12 @@ impl<R: Record> Schema for SchemaOf<R> {
         }
     }
 
-    fn listed(&self, record: &[u8]) -> Option<Bytes> {
+    fn listed<'a>(&self, record: &'a [u8]) -> Option<Cow<'a, [u8]>> {
         if !R::LISTED_ABRIDGED {
-            return Some(Bytes::copy_from_slice(record));
+            return Some(Cow::Borrowed(record));
         }
-        decode_format::<R>(record).ok().and_then(|record| encoded(&record.abridged()).ok())
+        let abridged = decode_format::<R>(record).ok()?.abridged();
+        encoded(&abridged).ok().map(|record| Cow::Owned(record.into()))
     }
 
     fn version_of(&self, record: &[u8]) -> Option<Version> {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::causality::{Actor, Dot, HybridTime, Stamp, VersionVector};
+use crate::codec::{Named, decode_message, fields};
 use crate::consensus::{Ballot, Lineage};
 use crate::types::NodeId;
 
@@ -112,6 +113,22 @@ impl Version {
     #[must_use]
     pub fn written(&self) -> HybridTime {
         self.origin().time
+    }
+
+    /// As [`Version::written`], of an encoded version, of which no more is decoded; `None` if that cannot be read.
+    #[must_use]
+    pub fn written_in(encoded: &[u8]) -> Option<HybridTime> {
+        let mut stamped = None;
+        for field in fields(encoded) {
+            match field? {
+                Named { name: b"o", value, .. } => {
+                    return decode_message(value).ok().map(|origin: Ballot| origin.time);
+                }
+                Named { name: b"s", value, .. } => stamped = Some(value),
+                _ => {}
+            }
+        }
+        decode_message(stamped?).ok().map(|stamp: Stamp| stamp.time)
     }
 
     /// The next version after `current`, minted by `actor` at `stamp`.

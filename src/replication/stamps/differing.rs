@@ -48,7 +48,7 @@ impl Scanning<'_> {
             Presence::Hidden => query.shown == Shown::All,
             Presence::Gone => false,
         };
-        let record = schema.listed(&record).unwrap_or(record);
+        let record = schema.listed(&record).map_or(record.clone(), |it| it.into_owned().into());
         Ok(live.then(|| ScanEntry::Row { sort: sort.clone(), record }))
     }
 

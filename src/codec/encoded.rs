@@ -1,0 +1,124 @@
+//! Steps over MessagePack without decoding it, which costs a fraction of what ignoring it through serde does.
+//!
+//! Markers and lengths are those of the specification (github.com/msgpack/msgpack, `spec.md`, "Formats").
+
+/// One field of a named map.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Named<'a> {
+    /// Its name.
+    pub name: &'a [u8],
+    /// Its value, encoded.
+    pub value: &'a [u8],
+    /// What follows that.
+    pub after: &'a [u8],
+}
+
+/// The fields of the map that `message` begins with, in order. `None` stands for what is no field, and is the last.
+pub fn fields(message: &[u8]) -> impl Iterator<Item = Option<Named<'_>>> {
+    let is_map = matches!(message.first(), Some(0x80..=0x8f | 0xde | 0xdf));
+    let (mut left, mut rest) = match head(message).filter(|_| is_map) {
+        Some(Head { values, rest, .. }) => (values / 2, rest),
+        None => (1, &[][..]),
+    };
+    std::iter::from_fn(move || {
+        left = left.checked_sub(1)?;
+        let field = first_field(rest);
+        match field {
+            Some(field) => rest = field.after,
+            None => left = 0,
+        }
+        Some(field)
+    })
+}
+
+fn first_field(bytes: &[u8]) -> Option<Named<'_>> {
+    let is_text = matches!(bytes.first(), Some(0xa0..=0xbf | 0xd9..=0xdb));
+    let Head { bytes: name, rest, .. } = head(bytes).filter(|_| is_text)?;
+    let after = behind_first(rest)?;
+    Some(Named { name, value: &rest[..rest.len() - after.len()], after })
+}
+
+/// What follows the first value; `None` if there is no whole one.
+pub(super) fn behind_first(mut bytes: &[u8]) -> Option<&[u8]> {
+    let mut left = 1_u64;
+    // Each turn takes a byte at least, whatever a map or array says that it holds.
+    while left > 0 {
+        let Head { values, rest, .. } = head(bytes)?;
+        (left, bytes) = ((left - 1).checked_add(values)?, rest);
+    }
+    Some(bytes)
+}
+
+/// A value but for the values within it.
+struct Head<'a> {
+    /// Its own bytes, behind its marker and length.
+    bytes: &'a [u8],
+    /// How many of the values that follow are within it.
+    values: u64,
+    rest: &'a [u8],
+}
+
+#[inline]
+fn head(bytes: &[u8]) -> Option<Head<'_>> {
+    let (&marker, mut rest) = bytes.split_first()?;
+    let mut length = |width: u8| {
+        let digits = rest.split_off(..usize::from(width))?;
+        Some(digits.iter().fold(0, |length, digit| (length << 8) | u64::from(*digit)))
+    };
+    let (own, values) = match marker {
+        0x00..=0x7f | 0xc0 | 0xc2 | 0xc3 | 0xe0..=0xff => (0, 0),
+        0x80..=0x8f => (0, 2 * u64::from(marker & 0x0f)),
+        0x90..=0x9f => (0, u64::from(marker & 0x0f)),
+        0xa0..=0xbf => (u64::from(marker & 0x1f), 0),
+        0xc1 => return None,
+        0xc4..=0xc6 => (length(1 << (marker - 0xc4))?, 0),
+        0xc7..=0xc9 => (length(1 << (marker - 0xc7))? + 1, 0),
+        0xca..=0xd3 => (1 << (marker & 3), 0),
+        0xd4..=0xd8 => ((1 << (marker - 0xd4)) + 1, 0),
+        0xd9..=0xdb => (length(1 << (marker - 0xd9))?, 0),
+        0xdc | 0xdd => (0, length(2 << (marker - 0xdc))?),
+        0xde | 0xdf => (0, 2 * length(2 << (marker - 0xde))?),
+    };
+    let (bytes, rest) = rest.split_at_checked(usize::try_from(own).ok()?)?;
+    Some(Head { bytes, values, rest })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde::Deserialize;
+    use serde::de::IgnoredAny;
+
+    use super::{behind_first, fields};
+
+    fn as_serde_does(mut bytes: &[u8]) -> Option<&[u8]> {
+        IgnoredAny::deserialize(&mut rmp_serde::Deserializer::new(&mut bytes)).ok()?;
+        Some(bytes)
+    }
+
+    proptest! {
+        #[test]
+        fn a_value_of_any_kind_ends_where_serde_says(
+            // Many zeros, so that long lengths are small ones often enough.
+            tail in prop::collection::vec(prop_oneof![3 => Just(0), 2 => 0..4_u8, 1 => any::<u8>()], 0..48),
+        ) {
+            for marker in 0..=u8::MAX {
+                let bytes = [&[marker][..], &tail].concat();
+
+                prop_assert_eq!(behind_first(&bytes), as_serde_does(&bytes), "{:02x?}", bytes);
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_no_field_ends_a_map_and_is_told() {
+        let names = |map| fields(map).map(|field| Some(field?.name)).collect::<Vec<_>>();
+        let first = Some(&b"a"[..]);
+
+        assert_eq!(names(b"\x82\xa1a\x01\xa1b\x90\xff"), [first, Some(b"b")]);
+        assert_eq!(names(b"\x83\xa1a\x01\x07\x07\xa1c\x01"), [first, None]);
+        assert_eq!(names(b"\xdf\xff\xff\xff\xff\xa1a\x01"), [first, None]);
+        assert_eq!(names(b"\x92\xa1a\x01"), [None]);
+        assert_eq!(names(b"\x80"), []);
+    }
+}
