@@ -30,6 +30,7 @@ export CARGO_TARGET_DIR ?= $(CURDIR)/target
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 CLUSTER := config/local-cluster.sh
+unexport CLUSTER_FOLDER CLUSTER_FIRST_PORT
 
 .PHONY: help deps build programs release test check fmt-check clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
@@ -51,8 +52,10 @@ build: deps ## Build the binary, to run it here
 programs: deps ## Build the binary and the programs that test it
 	@$(BUILD) build --release --locked --workspace --bins $(FEATURES)
 
-release: deps ## Build the binary that ships: optimised in full, with RocksDB compiled into it
-	ROCKSDB_COMPILE=1 $(CARGO) build --release --locked --target-dir $(RELEASE)
+release: deps ## Build the binary that ships: optimised in full, by a run of it (TRAINING=none: without), RocksDB compiled
+	host=$$(rustc --print host-tuple) && trained=$$(config/training.sh) && \
+		ROCKSDB_COMPILE=1 $(CARGO) build --release --locked --target "$$host" --target-dir $(RELEASE) --config "$$trained" && \
+		install -D "$(RELEASE)/$$host/release/quorate" $(RELEASE)/release/quorate
 	@echo "$(RELEASE)/release/quorate"
 
 test: deps ## Run all tests, or some (TEST_ARGS="--lib s3::router")

@@ -11,7 +11,9 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
-LOCAL=$ROOT/.local
+# The cluster of config/training.sh has a folder and ports of its own.
+LOCAL=${CLUSTER_FOLDER:-$ROOT/.local}
+FIRST_PORT=${CLUSTER_FIRST_PORT:-9000}
 BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 NODES_MAX=50
 # How long a node may take to come up, and a cluster to become healthy, in tenths of a second.
@@ -20,7 +22,7 @@ PATIENCE=600
 say() { printf '%s\n' "$*"; }
 fail() { printf 'error: %s\n' "$*" >&2; exit 1; }
 
-port() { echo $((9000 + 10 * ($1 - 1) + $2)); }
+port() { echo $((FIRST_PORT + 10 * ($1 - 1) + $2)); }
 folder() { echo "$LOCAL/node-$1"; }
 
 # The nodes that have a folder, in order.
@@ -286,7 +288,7 @@ stop() {
 clean() {
     stop
     rm -rf "$LOCAL"
-    say "removed .local"
+    say "removed ${LOCAL#"$ROOT"/}"
 }
 
 with_env() {

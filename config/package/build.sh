@@ -12,6 +12,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 GLIBC=2.28
 MEBIBYTES_MAX=40
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
+export CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_INCREMENTAL=false CARGO_PROFILE_RELEASE_STRIP=symbols
 TOOLS=$CARGO_TARGET_DIR/package-tools
 export PATH=$TOOLS/bin:$PATH
 WORK=$(mktemp -d)
@@ -38,17 +39,24 @@ has_library() {
     [[ -d "$(rustc --print sysroot)/lib/rustlib/$target/lib" ]] || rustup target add "$target" >/dev/null 2>&1
 }
 
+# With what cargo-zigbuild sets when it builds for this machine: else functions would have other names there.
+training() {
+    __CARGO_TEST_CHANNEL_OVERRIDE_DO_NOT_USE_THIS=nightly CARGO_UNSTABLE_TARGET_APPLIES_TO_HOST=true \
+        CARGO_TARGET_APPLIES_TO_HOST=false CARGO_TARGET_DIR=$CARGO_TARGET_DIR/package config/training.sh
+}
+
 compile() {
-    local target=$1-unknown-linux-gnu newest
+    local target=$1-unknown-linux-gnu newest trained=()
     if [[ "$1" == aarch64 ]]; then
         # An allocator that was built for smaller pages than the machine has does not start; ARM has up to 64 KiB.
         export JEMALLOC_SYS_WITH_LG_PAGE=16
         # RocksDB asks the processor before it uses these.
         export CXXFLAGS_aarch64_unknown_linux_gnu=-march=armv8-a+crc+crypto
     fi
+    # Only a program for this machine can be run.
+    [[ "$1" != "$own" ]] || trained=(--config "$(training)")
     env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC \
-        CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_INCREMENTAL=false CARGO_PROFILE_RELEASE_STRIP=symbols \
-        cargo zigbuild --release --locked --bin quorate --target "$target.$GLIBC"
+        cargo zigbuild --release --locked --bin quorate --target "$target.$GLIBC" "${trained[@]}"
     PROGRAM=$CARGO_TARGET_DIR/$target/release/quorate
     newest=$(readelf --wide --version-info "$PROGRAM" | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -1)
     [[ "$(printf '%s\n' "$newest" "GLIBC_$GLIBC" | sort -V | tail -1)" == "GLIBC_$GLIBC" ]] ||
