@@ -13,7 +13,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[cfg(target_env = "gnu")]
 #[expect(
     unsafe_code,
-    reason = "with a cache of 128 MiB a node stays at 250 MiB, and else passes 430"
+    reason = "with a cache of 128 MiB a node took 246 MiB so, and else 429 and rising"
 )]
 fn limit_arenas() {
     if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
