@@ -14,6 +14,7 @@ use crate::catalog::{
     VersionId,
 };
 use crate::env::is_bulk;
+use crate::replication::Outcome;
 use crate::s3::body::Digests;
 use crate::s3::call::Call;
 use crate::s3::conditions::{self, Verdict};
@@ -131,7 +132,10 @@ pub(super) async fn copying<T: Send + 'static>(
     // The client may be gone; then nobody wants it.
     let task = async move { drop(tell.send(work.await)) }.in_current_span();
     let _task = call.catalog().coordinator().site().tasks.spawn_bulk("copy", Box::pin(task));
-    told.await.unwrap_or_else(|_| Err(Code::InternalError.into()))
+    // A task that ended without a word may have written the head.
+    let reason = || "the copy was broken off, as when the node stops".to_owned();
+    told.await
+        .map_err(|_| CatalogError::Unavailable { outcome: Outcome::Unknown, reason: reason() })?
 }
 
 #[async_trait]
