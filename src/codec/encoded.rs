@@ -1,4 +1,4 @@
-//! Steps over MessagePack without decoding it, which costs a fraction of what ignoring it through serde does.
+//! Steps over MessagePack without decoding it. Serde's `IgnoredAny` and rmp's `MessageLen` take about twice as long.
 //!
 //! Markers and lengths are those of the specification (github.com/msgpack/msgpack, `spec.md`, "Formats").
 
@@ -16,8 +16,8 @@ pub struct Named<'a> {
 /// The fields of the map that `message` begins with, in order. `None` stands for what is no field, and is the last.
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Option<Named<'_>>> {
     let is_map = matches!(message.first(), Some(0x80..=0x8f | 0xde | 0xdf));
-    let (mut left, mut rest) = match head(message).filter(|_| is_map) {
-        Some(Head { values, rest, .. }) => (values / 2, rest),
+    let (mut left, mut rest) = match front(message).filter(|_| is_map) {
+        Some(Front { values, rest, .. }) => (values / 2, rest),
         None => (1, &[][..]),
     };
     std::iter::from_fn(move || {
@@ -33,7 +33,7 @@ pub fn fields(message: &[u8]) -> impl Iterator<Item = Option<Named<'_>>> {
 
 fn first_field(bytes: &[u8]) -> Option<Named<'_>> {
     let is_text = matches!(bytes.first(), Some(0xa0..=0xbf | 0xd9..=0xdb));
-    let Head { bytes: name, rest, .. } = head(bytes).filter(|_| is_text)?;
+    let Front { bytes: name, rest, .. } = front(bytes).filter(|_| is_text)?;
     let after = behind_first(rest)?;
     Some(Named { name, value: &rest[..rest.len() - after.len()], after })
 }
@@ -43,14 +43,14 @@ pub(super) fn behind_first(mut bytes: &[u8]) -> Option<&[u8]> {
     let mut left = 1_u64;
     // Each turn takes a byte at least, whatever a map or array says that it holds.
     while left > 0 {
-        let Head { values, rest, .. } = head(bytes)?;
+        let Front { values, rest, .. } = front(bytes)?;
         (left, bytes) = ((left - 1).checked_add(values)?, rest);
     }
     Some(bytes)
 }
 
 /// A value but for the values within it.
-struct Head<'a> {
+struct Front<'a> {
     /// Its own bytes, behind its marker and length.
     bytes: &'a [u8],
     /// How many of the values that follow are within it.
@@ -59,7 +59,7 @@ struct Head<'a> {
 }
 
 #[inline]
-fn head(bytes: &[u8]) -> Option<Head<'_>> {
+fn front(bytes: &[u8]) -> Option<Front<'_>> {
     let (&marker, mut rest) = bytes.split_first()?;
     let mut length = |width: u8| {
         let digits = rest.split_off(..usize::from(width))?;
@@ -80,7 +80,7 @@ fn head(bytes: &[u8]) -> Option<Head<'_>> {
         0xde | 0xdf => (0, 2 * length(2 << (marker - 0xde))?),
     };
     let (bytes, rest) = rest.split_at_checked(usize::try_from(own).ok()?)?;
-    Some(Head { bytes, values, rest })
+    Some(Front { bytes, values, rest })
 }
 
 #[cfg(test)]

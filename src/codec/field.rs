@@ -2,7 +2,7 @@
 //! this release may not know.
 
 use super::encoded::{Named, fields};
-use super::format::Format;
+use super::format::{Format, payload_of};
 
 /// A field of a stored value, and all that stands around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,13 +30,6 @@ impl<'a> Field<'a> {
     pub fn with(&self, value: &[u8]) -> Vec<u8> {
         [self.before, value, self.after].concat()
     }
-}
-
-/// What follows the format number of a stored `T`; `None` if that is another than this release writes.
-#[must_use]
-pub fn payload_of<T: Format>(stored: &[u8]) -> Option<&[u8]> {
-    let (number, payload) = stored.split_first_chunk::<2>()?;
-    (T::NUMBER..=T::NEWEST).contains(&u16::from_le_bytes(*number)).then_some(payload)
 }
 
 #[cfg(test)]

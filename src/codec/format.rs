@@ -89,19 +89,26 @@ pub fn encode_format<T: Format>(value: &T) -> Result<Vec<u8>, EncodeError> {
     encode_behind(&value.number().to_le_bytes(), value)
 }
 
+/// What follows the format number of a stored `T`; `None` if that is another than this release writes.
+#[must_use]
+pub fn payload_of<T: Format>(stored: &[u8]) -> Option<&[u8]> {
+    let (number, payload) = stored.split_first_chunk::<2>()?;
+    (T::NUMBER..=T::NEWEST).contains(&u16::from_le_bytes(*number)).then_some(payload)
+}
+
 /// Decodes a stored value of this or an older format.
 ///
 /// # Errors
 /// [`FormatError`] names the kind of value and what is wrong with it.
 pub fn decode_format<T: Format>(bytes: &[u8]) -> Result<T, FormatError> {
+    if let Some(payload) = payload_of::<T>(bytes) {
+        return decode_message(payload)
+            .map_err(|source| FormatError::Damaged { name: T::NAME, source });
+    }
     let Some((number, payload)) = bytes.split_first_chunk::<2>() else {
         return Err(FormatError::Short { name: T::NAME, length: bytes.len() });
     };
     let number = u16::from_le_bytes(*number);
-    if (T::NUMBER..=T::NEWEST).contains(&number) {
-        return decode_message(payload)
-            .map_err(|source| FormatError::Damaged { name: T::NAME, source });
-    }
     if number > T::NEWEST {
         return Err(FormatError::Unknown { name: T::NAME, number, newest: T::NEWEST });
     }

@@ -16,8 +16,8 @@ mod murmur;
 
 pub use crc32c::Crc32c;
 pub use encoded::{Named, fields};
-pub use field::{Field, payload_of};
-pub use format::{Format, FormatError, decode_format, encode_format};
+pub use field::Field;
+pub use format::{Format, FormatError, decode_format, encode_format, payload_of};
 pub use md5::{Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
 pub use murmur::murmur128;

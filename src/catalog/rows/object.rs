@@ -236,8 +236,8 @@ impl ObjectRow {
         Ok(row.object.map(|object| ObjectHead { version, ..object.into_head(key, modified) }))
     }
 
-    /// A row that has the same object as the stored one; `None` if in any doubt. Only a whole decoding may say that there
-    /// is no object: damage must not be taken for absence.
+    /// A row that has the same object as the stored one; damage in what is not decoded goes unnoticed. `None` where
+    /// no object is found: only a whole decoding may say that, for damage must not be taken for absence.
     fn shown_of(stored: &[u8]) -> Option<Self> {
         let mut row = Self::nothing(BucketId::from_bytes([0; 16]), 0);
         let (mut written, mut rest) = (None, stored);
