@@ -30,7 +30,6 @@ export CARGO_TARGET_DIR ?= $(CURDIR)/target
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 CLUSTER := config/local-cluster.sh
-unexport CLUSTER_FOLDER CLUSTER_FIRST_PORT
 
 .PHONY: help deps build programs release test check fmt-check clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \

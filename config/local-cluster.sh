@@ -11,9 +11,9 @@ set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
+LOCAL=$ROOT/.local FIRST_PORT=9000
 # The cluster of config/training.sh has a folder and ports of its own.
-LOCAL=${CLUSTER_FOLDER:-$ROOT/.local}
-FIRST_PORT=${CLUSTER_FIRST_PORT:-9000}
+[[ -z "${CLUSTER_TRAINS_IN:-}" ]] || LOCAL=$CLUSTER_TRAINS_IN/training-cluster FIRST_PORT=19000
 BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 NODES_MAX=50
 # How long a node may take to come up, and a cluster to become healthy, in tenths of a second.

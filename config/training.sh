@@ -13,7 +13,8 @@ HOST=$(rustc --print host-tuple)
 WORK=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/training")
 MERGE=$(rustc --print sysroot)/lib/rustlib/$HOST/bin/llvm-profdata
 CLUSTER=config/local-cluster.sh
-export QUORATE_BIN=$WORK/$HOST/release/quorate CLUSTER_FOLDER=$WORK/cluster CLUSTER_FIRST_PORT=19000
+export QUORATE_BIN=$WORK/$HOST/release/quorate CLUSTER_TRAINS_IN=$WORK
+CLUSTER_FOLDER=$WORK/training-cluster
 LOAD_SECONDS=2
 
 # Writes a configuration of that name, whose flags cargo adds to those of .cargo/config.toml, and prints its path.
@@ -59,7 +60,8 @@ checksummed_puts() {
     done
 }
 
-# Code that is not run here is compiled to be small rather than quick, so all common ways are gone.
+# Code that is not run here is compiled to be small rather than quick. Not run are the key-value API, TLS to
+# clients, uploads in parts, copies, versions, and bodies in signed chunks.
 work() {
     local bucket
     for bucket in strong eventual coded; do
