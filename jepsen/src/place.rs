@@ -43,10 +43,15 @@ impl Place {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let streams: Vec<TcpListener> =
             (0..3 * count).map(|_| TcpListener::bind(any)).collect::<Result<_, _>>()?;
-        let datagrams: Vec<UdpSocket> =
-            (0..count).map(|_| UdpSocket::bind(any)).collect::<Result<_, _>>()?;
+        // A peer port takes its number for both protocols.
+        let both = |_| {
+            let stream = TcpListener::bind(any).ok()?;
+            Some((UdpSocket::bind(stream.local_addr().ok()?).ok()?, stream))
+        };
+        let peers: Vec<_> = (0..100 * count).filter_map(both).take(count).collect();
+        anyhow::ensure!(peers.len() == count, "no ports are free for both TCP and UDP");
         let mut places = Vec::new();
-        for (number, (streams, datagram)) in streams.chunks(3).zip(&datagrams).enumerate() {
+        for (number, (streams, (datagram, _))) in streams.chunks(3).zip(&peers).enumerate() {
             let [s3, kv, admin] = streams else { continue };
             let home = folder.join(format!("node-{}", number + 1));
             places.push(Self {

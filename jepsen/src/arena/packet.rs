@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-/// UDP's number in IPv4 headers.
+/// The protocols' numbers in IPv4 headers.
+const TCP: u8 = 6;
 const UDP: u8 = 17;
 
 /// From where to where a packet goes; `None` if it is no IPv4.
@@ -17,34 +18,51 @@ pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     Some((source, target))
 }
 
-/// Flips one bit of a UDP packet's payload, and removes the checksum so that the receiver's
+/// Flips one bit of a UDP or TCP packet's payload, and sees to its checksum so that the receiver's
 /// kernel lets it through. Whether there was a payload to damage.
 pub(super) fn damage(packet: &mut [u8], draw: u64) -> bool {
-    let Some(&first) = packet.first() else { return false };
-    let header = usize::from(first & 0x0f) * 4;
-    if first >> 4 != 4 || packet.get(9) != Some(&UDP) {
-        return false;
-    }
-    // Fragments after the first have no UDP header.
-    let offset = u16::from_be_bytes([packet[6] & 0x1f, packet[7]]);
-    let payload = header + 8;
-    if offset != 0 || packet.len() <= payload {
+    let Some(&ip) = packet.first_chunk::<20>() else { return false };
+    let header = usize::from(ip[0] & 0x0f) * 4;
+    let payload = match (ip[9], packet.get(header + 12)) {
+        (UDP, _) => header + 8,
+        (TCP, Some(words)) => header + usize::from(words >> 4).max(5) * 4,
+        _ => return false,
+    };
+    // Fragments after the first have no such header.
+    let offset = u16::from_be_bytes([ip[6] & 0x1f, ip[7]]);
+    if ip[0] >> 4 != 4 || offset != 0 || packet.len() <= payload {
         return false;
     }
     let bits = (packet.len() - payload) as u64 * 8;
     let bit = draw % bits;
     let at = payload + usize::try_from(bit / 8).unwrap_or_default();
+    let before = sum(&packet[header..]);
     packet[at] ^= 1 << (bit % 8);
-    packet[header + 6] = 0;
-    packet[header + 7] = 0;
+    if ip[9] == UDP {
+        packet[header + 6..header + 8].fill(0);
+        return true;
+    }
+    // TCP cannot go without one (RFC 1624, equation 3).
+    let (after, checksum) = (sum(&packet[header..]), &mut packet[header + 16..header + 18]);
+    let words = [!sum(checksum), !before, after].map(u16::to_be_bytes);
+    checksum.copy_from_slice(&(!sum(words.as_flattened())).to_be_bytes());
     true
+}
+
+/// The sum of words of 16 bits in ones' complement (RFC 1071).
+fn sum(bytes: &[u8]) -> u16 {
+    let words = bytes.chunks(2).map(|two| u16::from_be_bytes([two[0], *two.get(1).unwrap_or(&0)]));
+    words.fold(0, |sum, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
 
-    use super::{damage, ends};
+    use super::{damage, ends, sum};
 
     fn packet(protocol: u8, payload: &[u8]) -> Vec<u8> {
         let mut packet = vec![0; 28];
@@ -83,8 +101,22 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_udp_payload_is_left_alone() {
-        for mut other in [packet(6, b"tcp"), packet(17, b""), Vec::new()] {
+    fn a_damaged_tcp_packet_has_the_sum_that_it_had() {
+        for draw in 0..72 {
+            let whole = packet(6, b"\0\0\0\0\x50\0\0\0\x12\x34\0\0a payload");
+            let mut damaged = whole.clone();
+
+            assert!(damage(&mut damaged, draw));
+
+            assert_ne!(damaged[40..], whole[40..]);
+            assert_eq!(damaged[..36], whole[..36]);
+            assert_eq!(sum(&damaged[20..]), sum(&whole[20..]));
+        }
+    }
+
+    #[test]
+    fn what_has_no_such_payload_is_left_alone() {
+        for mut other in [packet(1, b"a ping"), packet(6, b"tcp"), packet(17, b""), Vec::new()] {
             let before = other.clone();
 
             assert!(!damage(&mut other, 7));
