@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::error::StoreError;
 
 /// One data folder: flat, named files.
@@ -100,6 +102,16 @@ pub trait DiskFile: Send + Sync + 'static {
         let filled = self.read_at(position, &mut buffer)?;
         buffer.truncate(filled);
         Ok(buffer)
+    }
+
+    /// Parts of these lengths, one after the other from `position` on; shorter ones if the file ends before. Who
+    /// keeps one part of a real file keeps no memory of the others.
+    ///
+    /// # Errors
+    /// If the system refuses.
+    fn read_parts(&self, position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
+        let mut rest = Bytes::from(self.read_new(position, lengths.iter().sum())?);
+        Ok(lengths.iter().map(|length| rest.split_to(rest.len().min(*length))).collect())
     }
 
     /// Makes all written bytes durable (fdatasync).

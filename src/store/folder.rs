@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
 
@@ -197,6 +198,20 @@ impl DiskFile for FolderFile {
         Ok(buffer)
     }
 
+    fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
+        if lengths.len() > 1 {
+            // The disk is asked for all of them at once. A file system that takes no advice is asked for each.
+            let all = NonZeroU64::new(lengths.iter().sum::<usize>() as u64);
+            let _taken = rustix::fs::fadvise(&self.file, position, all, Advice::WillNeed);
+        }
+        let read = |length: &usize| {
+            let part = self.read_new(position, *length);
+            position += *length as u64;
+            part.map(Bytes::from)
+        };
+        lengths.iter().map(read).collect()
+    }
+
     fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
     }
@@ -264,5 +279,8 @@ mod tests {
         assert_eq!(file.read_new(7, 9).unwrap(), b"789");
         assert_eq!(file.read_new(10, 9).unwrap(), b"");
         assert_eq!(file.read_new(0, 0).unwrap(), b"");
+        let parts = file.read_parts(1, &[2, 4, 5, 1]).unwrap();
+        assert_eq!(parts, ["12", "3456", "789", ""]);
+        assert!(parts[..3].iter().all(bytes::Bytes::is_unique), "each has memory of its own");
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::files::SegmentFiles;
 use super::index::{IndexRow, Located, Runs, chunks_key, extent_key};
-use super::record::{HEADER_BYTES, Kind, PAYLOAD_BYTES_MAX, Place, RecordHeader};
+use super::record::{HEADER_BYTES, Kind, PAYLOAD_BYTES_MAX, RecordHeader};
 use super::{FragmentKey, SealedExtent, widened};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
@@ -157,14 +157,11 @@ impl Reader {
         runs: &Runs,
         read: &mut Vec<Result<CheckedChunk, StoreError>>,
     ) -> usize {
-        let Some(start) = span.first() else { return 0 };
-        let bytes = span.iter().map(Located::bytes).sum::<u64>();
         // One unreadable sector must not take its neighbours along, so each chunk that fails is
         // read once more by itself: counted and logged in one place.
-        let mut rest = read_bytes(&self.files, start.place, bytes).unwrap_or_default();
+        let mut records = read_records(&self.files, span).unwrap_or_default().into_iter();
         for (index, (chunk, located)) in (first..).zip(span).enumerate() {
-            let length = usize::try_from(located.bytes()).unwrap_or(usize::MAX);
-            let record = rest.split_to(rest.len().min(length));
+            let record = records.next().unwrap_or_default();
             let checked = match check(self.disk, key, chunk, *located, &record) {
                 Ok(checked) => {
                     BYTES_READ.inc_by(u64::from(located.length));
@@ -194,7 +191,7 @@ pub(super) fn read_checked(
     chunk: u32,
     located: Located,
 ) -> Result<CheckedChunk, StoreError> {
-    let record = read_bytes(files, located.place, located.bytes())?;
+    let record = read_records(files, &[located])?.pop().unwrap_or_default();
     check(disk, key, chunk, located, &record)
 }
 
@@ -220,21 +217,25 @@ fn check(
     Ok((header.payload, payload))
 }
 
-fn read_bytes(files: &SegmentFiles, place: Place, length: u64) -> Result<Bytes, StoreError> {
+/// Reads records that touch. A slow client keeps one of them for long, so they share no memory.
+fn read_records(files: &SegmentFiles, span: &[Located]) -> Result<Vec<Bytes>, StoreError> {
+    let Some(place) = span.first().map(|first| first.place) else { return Ok(Vec::new()) };
     let unreadable = |error: StoreError| match error {
         // Nobody has looked at the bytes.
         StoreError::TooManyFiles { .. } => error,
         error => place.segment.damaged(error.to_string()),
     };
-    let length = usize::try_from(length).unwrap_or(usize::MAX);
+    let length_of = |located: &Located| usize::try_from(located.bytes()).unwrap_or(usize::MAX);
+    let lengths: Vec<usize> = span.iter().map(length_of).collect();
+    let length = lengths.iter().copied().fold(0, usize::saturating_add);
     if length > HEADER_BYTES + PAYLOAD_BYTES_MAX {
         return Err(place.segment.damaged("an index row names an impossible length"));
     }
     let file = files.existing(place.segment).map_err(unreadable)?;
-    let buffer = file.read_new(place.offset, length).map_err(unreadable)?;
-    if buffer.len() < length {
+    let records = file.read_parts(place.offset, &lengths).map_err(unreadable)?;
+    if records.iter().map(Bytes::len).sum::<usize>() < length {
         let reason = format!("it ends before {} + {length}", place.offset);
         return Err(place.segment.damaged(reason));
     }
-    Ok(Bytes::from(buffer))
+    Ok(records)
 }
