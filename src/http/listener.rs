@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use http::{Request, Response};
 use prometheus::{IntCounterVec, IntGaugeVec};
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +22,10 @@ use super::limits::Limits;
 use super::requests::Requests;
 use super::tls::Tls;
 use super::weight::Weight;
+
+/// The kernel takes no more of an answer while so much has not left (tcp(7)). It would hold MiB for each slow client,
+/// which count as this node's memory where that has a limit.
+const UNSENT_BYTES: u32 = 128 << 10;
 
 static OPEN: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges("quorate_http_connections", "Connections that are open.", &["listener"])
@@ -227,6 +232,9 @@ impl Accepting {
         };
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(listener = name, %error, "TCP_NODELAY was refused");
+        }
+        if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES) {
+            tracing::debug!(listener = name, %error, "TCP_NOTSENT_LOWAT was refused");
         }
         let weight = Weight::default();
         let connection = Connection {
