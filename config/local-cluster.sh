@@ -2,7 +2,7 @@
 # A cluster of several nodes on this machine, under .local/. Called by the Makefile.
 #
 # Node i (from 1) has its ports at 10 (i - 1) above the first node's: S3 9000, admin 9001,
-# peers 9002/udp, S3 over TLS 9003, KV 9004. Its folder is .local/node-i/: quorate.toml, data/, log, pid.
+# peers 9002, S3 over TLS 9003, KV 9004. Its folder is .local/node-i/: quorate.toml, data/, log, pid.
 # Processes are known by the pid that was recorded when they were started, and only if that pid
 # still runs this program with this configuration. A node whose data/ was removed is refilled if it is
 # started with QUORATE_REBUILD=1 in the environment, and else refuses to start. A node that is no member of the

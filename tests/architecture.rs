@@ -73,6 +73,7 @@ const DOORS: &[&str] = &[
     "membership/identity.rs",
     "net/drivers.rs",
     "net/endpoint.rs",
+    "net/pipe/",
     "net/quic.rs",
     "http/",
     "client/",

@@ -127,7 +127,7 @@ def configuration(options, moment):
             "Cmd": ["server"],
             "WorkingDir": "/data",
             "Volumes": {"/data": {}},
-            "ExposedPorts": {port: {} for port in ("9000/tcp", "9001/tcp", "9002/udp", "9004/tcp")},
+            "ExposedPorts": {port: {} for port in ("9000/tcp", "9001/tcp", "9002/tcp", "9002/udp", "9004/tcp")},
             "StopSignal": "SIGTERM",
             "Healthcheck": {
                 "Test": ["CMD", "quorate", "health"],

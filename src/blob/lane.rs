@@ -17,6 +17,9 @@ use super::wire::{BlobReply, BlobRequest, PieceHeader};
 /// How long one owner may hold back the others before its lane is given up.
 pub const STALL_MAX: Duration = Duration::from_secs(5);
 
+/// How much later than its refusal of more bytes an owner's reason may arrive.
+const REASON_AWAITED: Duration = Duration::from_millis(100);
+
 /// Chunks queued for one node: with n = 3 an upload holds at most 3 × 4 references to the same
 /// few chunks.
 pub(super) const LANE_CHUNKS: usize = 4;
@@ -173,14 +176,17 @@ async fn remote_lane(
             Piece::Seal { chunks, record } => (PieceHeader::Seal { chunks }, record, true),
         };
         // A node that takes nothing for so long was given up by the writer long ago.
-        let sent = async {
-            stream.sender.send(header.encode()).await?;
-            stream.sender.send(payload).await
-        };
+        let sent = stream.sender.send_both(header.encode(), payload);
         let until = deadline_in(&*site.clock, STALL_MAX * 2);
         match timeout_at(&*site.clock, until, sent).await {
             Some(Ok(())) => {}
-            Some(Err(error)) => return Err(failed(&error)),
+            Some(Err(error)) => {
+                // Who reads no further has said why: its disk may be full.
+                let until = deadline_in(&*site.clock, REASON_AWAITED);
+                let reply = timeout_at(&*site.clock, until, stream.receiver.next()).await;
+                let reason = reply.and_then(|reply| lane_result(&reply.ok()??).err());
+                return Err(reason.unwrap_or_else(|| failed(&error)));
+            }
             None => return Err(LaneError::Failed(format!("{} stalled", node.short()))),
         }
         if last {

@@ -107,10 +107,7 @@ impl Blobs {
         payload: Bytes,
     ) -> Result<(), String> {
         let clock = &*self.coordinator.site().clock;
-        let sent = async {
-            stream.sender.send(header.encode()).await?;
-            stream.sender.send(payload).await
-        };
+        let sent = stream.sender.send_both(header.encode(), payload);
         match timeout_at(clock, deadline_in(clock, STALL_MAX * 6), sent).await {
             Some(sent) => sent.map_err(|error| error.to_string()),
             None => Err("the owner takes nothing more".into()),

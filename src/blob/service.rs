@@ -337,8 +337,7 @@ impl Blobs {
                 match chunk {
                     Ok((crc, payload)) => {
                         let header = PieceHeader::Chunk { number, crc };
-                        stream.sender.send(header.encode()).await.map_err(failed)?;
-                        stream.sender.send(payload).await.map_err(failed)?;
+                        stream.sender.send_both(header.encode(), payload).await.map_err(failed)?;
                         number += 1;
                     }
                     Err(error) => {

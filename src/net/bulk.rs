@@ -13,8 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use super::figures;
 use super::frame::Header;
 use super::link::Link;
+use super::pipe::PipeError;
 use super::serve::{SMALL_BYTES_MAX, context_of, reason_of};
-use super::stream::{Inlet, InletError, Outlet, code};
+use super::stream::{Inlet, InletError, Outlet, Packed, code};
 use super::transport::{BulkReceiver, BulkSender, BulkStream, HandlerError, PeerError};
 
 /// The longest piece, in bytes.
@@ -111,24 +112,27 @@ struct Sender {
     give_back: Option<oneshot::Sender<Outlet>>,
 }
 
-#[async_trait]
-impl BulkSender for Sender {
-    async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
-        let length = piece.len();
-        if length > PIECE_BYTES_MAX || self.busy {
+impl Sender {
+    /// Sends pieces with one write.
+    async fn send_all(&mut self, pieces: &[Bytes]) -> Result<(), PeerError> {
+        if pieces.iter().any(|piece| piece.len() > PIECE_BYTES_MAX) || self.busy {
             self.outlet = None;
             return Err(self.link.lost("a piece was over 1 MiB, or an earlier one was cut"));
         }
         let Some(outlet) = &mut self.outlet else {
             return Err(self.link.lost("the transfer has ended already"));
         };
-        let prefix = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
+        let mut packed = Packed::default();
+        for piece in pieces {
+            packed.copy(&u32::try_from(piece.len()).unwrap_or(u32::MAX).to_le_bytes());
+            packed.add(piece.clone());
+        }
         self.busy = true;
-        let result = outlet.write(&mut [Bytes::copy_from_slice(&prefix), piece]).await;
+        let result = outlet.write(&mut packed.into_chunks()).await;
         self.busy = false;
         match result {
             Ok(()) => {
-                figures::sent(length);
+                figures::sent(pieces.iter().map(Bytes::len).sum());
                 Ok(())
             }
             Err(error) => {
@@ -136,6 +140,17 @@ impl BulkSender for Sender {
                 Err(write_failed(&self.link, &error))
             }
         }
+    }
+}
+
+#[async_trait]
+impl BulkSender for Sender {
+    async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
+        self.send_all(&[piece]).await
+    }
+
+    async fn send_both(&mut self, first: Bytes, second: Bytes) -> Result<(), PeerError> {
+        self.send_all(&[first, second]).await
     }
 
     async fn finish(&mut self) -> Result<(), PeerError> {
@@ -160,12 +175,12 @@ impl Drop for Sender {
     }
 }
 
-fn write_failed(link: &Link, error: &WriteError) -> PeerError {
+fn write_failed(link: &Link, error: &PipeError) -> PeerError {
     match error {
-        WriteError::Stopped(stopped) if *stopped == code::REFUSED => {
+        PipeError::Stopped(WriteError::Stopped(stopped)) if *stopped == code::REFUSED => {
             PeerError::Refused { peer: link.node(), reason: "it takes no transfer now".to_owned() }
         }
-        WriteError::Stopped(_) => link.lost("the peer reads no further"),
+        PipeError::Stopped(WriteError::Stopped(_)) => link.lost("the peer reads no further"),
         _ => link.lost(&error.to_string()),
     }
 }
@@ -208,7 +223,7 @@ impl Receiver {
         let word = match self.want {
             Some(word) => word,
             None => {
-                let Some(bytes) = self.inlet.take(4).await? else {
+                let Some(bytes) = self.inlet.begin(4).await? else {
                     return Ok(None);
                 };
                 let mut word = [0; 4];

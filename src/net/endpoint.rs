@@ -82,6 +82,8 @@ pub struct QuicLimits {
     pub calls_per_peer: usize,
     /// Bulk transfers of one peer that are served at once; more are refused as busy.
     pub bulk_per_peer: usize,
+    /// TCP connections for bulk, with all peers together. With none, no TCP port is listened on.
+    pub pipes: usize,
 }
 
 impl Default for QuicLimits {
@@ -93,6 +95,7 @@ impl Default for QuicLimits {
             // Twice what one gateway lets in, so that a full gateway is not refused halfway.
             calls_per_peer: 1024,
             bulk_per_peer: 512,
+            pipes: 0,
         }
     }
 }

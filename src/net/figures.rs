@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
+use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::purpose::Purpose;
 use super::transport::{Message, PeerError, ServiceId};
@@ -39,6 +39,29 @@ static FAR: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
+static PIPES: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_peer_tcp_connections", "Open TCP connections for bulk with peers")
+});
+
+static PIPE_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_tcp_dials_total",
+        "TCP connections for bulk that were dialled; while they fail, bulk goes by QUIC",
+        &["result"],
+    )
+});
+
+static PIPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_tcp_bytes_total",
+        "Bytes of frames and bulk pieces that went by TCP, before encryption",
+        &["direction"],
+    )
+});
+
+static PIPED_OUT: LazyLock<IntCounter> = LazyLock::new(|| PIPED.with_label_values(&["out"]));
+static PIPED_IN: LazyLock<IntCounter> = LazyLock::new(|| PIPED.with_label_values(&["in"]));
+
 static REFUSALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_refusals_total",
@@ -73,6 +96,18 @@ pub(super) fn dialled(purpose: Purpose) {
     FAR.inc_by(u64::from(purpose == Purpose::FarBulk));
 }
 
+pub(super) fn pipe_dialled(result: &'static str) {
+    PIPE_DIALS.with_label_values(&[result]).inc();
+}
+
+pub(super) fn piped_out(bytes: usize) {
+    PIPED_OUT.inc_by(bytes as u64);
+}
+
+pub(super) fn piped_in(bytes: usize) {
+    PIPED_IN.inc_by(bytes as u64);
+}
+
 pub(super) fn refused(reason: &'static str) {
     REFUSALS.with_label_values(&[reason]).inc();
 }
@@ -90,5 +125,21 @@ impl Counted {
 impl Drop for Counted {
     fn drop(&mut self) {
         CONNECTIONS.with_label_values(&[self.0]).dec();
+    }
+}
+
+/// An open pipe, counted until it is dropped.
+pub(super) struct CountedPipe(());
+
+impl CountedPipe {
+    pub(super) fn new() -> Self {
+        PIPES.inc();
+        Self(())
+    }
+}
+
+impl Drop for CountedPipe {
+    fn drop(&mut self) {
+        PIPES.dec();
     }
 }

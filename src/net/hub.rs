@@ -17,6 +17,7 @@ use super::figures;
 use super::identity::{name_of, node_of};
 use super::link::Link;
 use super::peer::{Peer, Route, Target};
+use super::pipe::{Port, tend};
 use super::purpose::Purpose;
 use super::serve::serve_link;
 use super::stream::code;
@@ -46,6 +47,7 @@ pub(super) struct Hub {
     pub(super) node: NodeId,
     pub(super) endpoint: Endpoint,
     pub(super) ways: Ways,
+    pub(super) port: Port,
     pub(super) limits: QuicLimits,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
@@ -160,6 +162,9 @@ impl Hub {
         tracing::debug!(peer = %node, address = %remote, ?class, "connected");
         let serving = serve_link(Arc::clone(&link));
         link.spawn("peer connection", serving);
+        if class == Class::Bulk {
+            self.tasks.spawn("idle pipes", Box::pin(tend(Arc::clone(&link)))).detach();
+        }
         Ok(link)
     }
 

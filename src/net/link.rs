@@ -18,7 +18,8 @@ use super::figures;
 use super::frame::{Header, Kind};
 use super::hub::{Hub, canonical};
 use super::peer::Peer;
-use super::stream::{Frame, Inlet, InletError, Outlet, code, pack};
+use super::pipe::Pipes;
+use super::stream::{Frame, Inlet, InletError, Outlet, code, halves, pack};
 use super::transport::{Message, PeerError, ServiceId};
 use crate::env::{Monotonic, timeout_at};
 use crate::types::NodeId;
@@ -41,6 +42,7 @@ pub(super) struct Link {
     pub(super) peer: Arc<Peer>,
     pub(super) connection: Connection,
     pub(super) class: Class,
+    pub(super) pipes: Pipes,
     lanes: Vec<mpsc::Sender<Frame>>,
     /// Who waits for which answer; `None` once the connection has ended.
     waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>,
@@ -67,6 +69,7 @@ impl Link {
             peer,
             connection,
             class,
+            pipes: Pipes::new(),
             lanes,
             waiting: Mutex::new(Some(BTreeMap::new())),
             next_id: AtomicU64::new(1),
@@ -126,7 +129,7 @@ impl Link {
 
     /// Sends a large request on a stream of its own and waits for its answer there.
     pub(super) async fn call_alone(
-        &self,
+        self: &Arc<Self>,
         service: ServiceId,
         request: Message,
         deadline: Monotonic,
@@ -153,11 +156,11 @@ impl Link {
 
     /// Opens a stream for one exchange; nothing is sent yet.
     pub(super) async fn open_stream(
-        &self,
+        self: &Arc<Self>,
         deadline: Monotonic,
     ) -> Result<(Outlet, Inlet), PeerError> {
         match timeout_at(&*self.hub.clock, deadline, self.connection.open_bi()).await {
-            Some(Ok((send, receive))) => Ok((Outlet::new(send), Inlet::new(receive))),
+            Some(Ok((send, receive))) => Ok(halves(self, send, receive)),
             Some(Err(error)) => Err(self.unreachable(&error.to_string())),
             None => Err(self.unreachable("too many transfers are open")),
         }
@@ -313,7 +316,7 @@ async fn read_answers(link: Arc<Link>, mut inlet: Inlet) {
             Ok(true) => {}
             Ok(false) => break,
             Err(InletError::Frame(error)) => return link.violated(&error),
-            Err(InletError::Cut | InletError::Stream(_)) => break,
+            Err(InletError::Cut | InletError::Stream(_) | InletError::Pipe(_)) => break,
         }
     }
     link.connection.close(code::BROKEN, b"a lane broke");

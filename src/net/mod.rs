@@ -1,4 +1,4 @@
-//! A typed request to a peer and its answer, over QUIC.
+//! A typed request to a peer and its answer, over QUIC; large writes take a pipe of TCP beside it where they can.
 //!
 //! # Invariants
 //! 1. Both ends of a connection proved that they know the cluster secret, and a peer's node id
@@ -46,6 +46,7 @@ mod hub;
 mod link;
 mod long_call;
 mod peer;
+mod pipe;
 mod quic;
 mod serve;
 mod silence;

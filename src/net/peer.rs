@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -51,6 +51,8 @@ pub(super) struct Peer {
     middling: Arc<Semaphore>,
     /// Whether it fell silent.
     pub(super) silence: Silence,
+    /// Times that a pipe showed it alive.
+    heard_by_pipes: AtomicU64,
 }
 
 impl Peer {
@@ -65,6 +67,7 @@ impl Peer {
             request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
             middling: Arc::new(Semaphore::new(MIDDLING_BYTES_MAX)),
             silence: Silence::default(),
+            heard_by_pipes: AtomicU64::new(0),
         }
     }
 
@@ -82,10 +85,20 @@ impl Peer {
         *self.address.lock()
     }
 
-    /// Packets that arrived on the connections that are alive.
+    /// Notes that it sent something through a pipe, or took something that had to wait.
+    pub(super) fn note_heard(&self) {
+        self.heard_by_pipes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn heard_by_pipes(&self) -> u64 {
+        self.heard_by_pipes.load(Ordering::Relaxed)
+    }
+
+    /// Packets that arrived on the connections that are alive, and signs of life in pipes.
     pub(super) fn packets_heard(&self) -> u64 {
         let links = self.routes.iter().filter_map(|route| route.live());
-        links.map(|link| link.connection.stats().udp_rx.datagrams).sum()
+        let packets: u64 = links.map(|link| link.connection.stats().udp_rx.datagrams).sum();
+        packets + self.heard_by_pipes()
     }
 
     /// Notes that it is one of those that this node is to know.

@@ -15,6 +15,11 @@ use crate::env::Entropy;
 /// From this round trip on a peer is far: the windows of near ones would allow a transfer less than 8 Gbit/s.
 const FAR_FROM: Duration = Duration::from_millis(2);
 
+/// Whether a peer with that shortest round trip is far.
+pub(super) fn is_far(round_trip: Duration) -> bool {
+    round_trip >= FAR_FROM
+}
+
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -42,7 +47,7 @@ impl Purpose {
     pub(super) fn of(class: Class, round_trip: Option<Duration>) -> Self {
         match class {
             Class::Control => Self::Control,
-            Class::Bulk if round_trip.is_some_and(|it| it >= FAR_FROM) => Self::FarBulk,
+            Class::Bulk if round_trip.is_some_and(is_far) => Self::FarBulk,
             Class::Bulk => Self::NearBulk,
         }
     }

@@ -20,6 +20,7 @@ use super::hub::{Complaints, Directory, GossipPacket, Hub, canonical};
 use super::identity::PeerIdentity;
 use super::link::{LANE_BYTES_MAX, Link, frame_of};
 use super::peer::{Peer, Target};
+use super::pipe::{self, Port};
 use super::purpose::Purpose;
 use super::serve::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_whole};
 use super::stream::{Outlet, code, over_bound, pack};
@@ -37,7 +38,7 @@ const NOBODY: NodeId = NodeId::from_bytes([0; 16]);
 /// Where and as whom to talk to peers.
 #[derive(Clone, Debug)]
 pub struct QuicConfig {
-    /// The UDP address to listen on and to dial from.
+    /// The UDP address to listen on and to dial from; the same for TCP, if the limits allow pipes.
     pub listen: SocketAddr,
     /// This node's certificate.
     pub identity: PeerIdentity,
@@ -49,7 +50,7 @@ pub struct QuicConfig {
 pub struct QuicTransport {
     pub(super) hub: Arc<Hub>,
     gossip: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
-    accepting: Mutex<Option<TaskHandle>>,
+    accepting: Mutex<Vec<TaskHandle>>,
 }
 
 impl QuicTransport {
@@ -74,6 +75,7 @@ impl QuicTransport {
             node: config.identity.node(),
             endpoint: endpoint.endpoint,
             ways: endpoint.ways,
+            port: Port::new(config.listen.ip(), config.limits.pipes),
             limits: config.limits,
             clock,
             entropy,
@@ -84,11 +86,13 @@ impl QuicTransport {
             directory: Mutex::new(Directory::default()),
             complaints: Complaints::default(),
         });
-        let accepting = hub.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&hub))));
+        let mut accepting =
+            vec![hub.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&hub))))];
+        accepting.extend(accept_pipes(&hub));
         Ok(Arc::new(Self {
             hub,
             gossip: Mutex::new(Some(inbox)),
-            accepting: Mutex::new(Some(accepting)),
+            accepting: Mutex::new(accepting),
         }))
     }
 
@@ -105,7 +109,7 @@ impl QuicTransport {
         self.hub.endpoint.close(code::CLOSED, b"the node stops");
         let deadline = self.hub.clock.monotonic() + patience;
         timeout_at(&*self.hub.clock, deadline, self.hub.endpoint.wait_idle()).await;
-        self.accepting.lock().take();
+        self.accepting.lock().clear();
     }
 
     /// Sends a gossip message to whoever listens at `address`. Never waits: without a
@@ -331,6 +335,16 @@ fn gossip_on(link: &Arc<Link>, message: Bytes) {
         timeout_at(&*clock, deadline, whole).await;
     };
     hub.tasks.spawn("peer gossip", Box::pin(sending)).detach();
+}
+
+/// Listens for pipes if it can: the node does without them.
+fn accept_pipes(hub: &Arc<Hub>) -> Option<TaskHandle> {
+    let address = hub.endpoint.local_addr().ok().filter(|_| hub.limits.pipes > 0)?;
+    let listener = pipe::listen(address).inspect_err(|error| {
+        tracing::warn!(%address, %error, "bulk from peers comes by QUIC, which takes more processor time: \
+            free this TCP port and start the node again, or set peer.tcp = false");
+    });
+    Some(hub.tasks.spawn("pipe accept", Box::pin(pipe::accept(Arc::clone(hub), listener.ok()?))))
 }
 
 /// Accepts peers until the endpoint closes.

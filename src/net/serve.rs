@@ -10,7 +10,7 @@ use super::figures;
 use super::frame::{FRAME_BYTES_MAX, Header, Kind};
 use super::hub::{GossipPacket, canonical};
 use super::link::{LANE_BYTES_MAX, Link, frame_of, write_frames};
-use super::stream::{Frame, Inlet, InletError, Outlet, code, over_bound, pack};
+use super::stream::{Frame, Inlet, InletError, Outlet, code, halves, over_bound, pack};
 use super::transport::{HandlerError, Message, RequestContext};
 
 /// Answers that wait for a lane's writer; handlers beyond wait, holding their permits.
@@ -31,8 +31,8 @@ pub(super) async fn serve_link(link: Arc<Link>) {
 
 async fn accept_bidi(link: &Arc<Link>) {
     while let Ok((send, receive)) = link.connection.accept_bi().await {
-        let serving = serve_stream(Arc::clone(link), Outlet::new(send), Inlet::new(receive));
-        link.spawn("peer stream", serving);
+        let (outlet, inlet) = halves(link, send, receive);
+        link.spawn("peer stream", serve_stream(Arc::clone(link), outlet, inlet));
     }
 }
 
@@ -64,7 +64,7 @@ async fn serve_uni(link: Arc<Link>, mut inlet: Inlet) {
         Ok(()) => {}
         Err(InletError::Frame(error)) => link.violated(&error),
         // The caller learns by its deadline, or by the end of the connection.
-        Err(InletError::Cut | InletError::Stream(_)) => {}
+        Err(InletError::Cut | InletError::Stream(_) | InletError::Pipe(_)) => {}
     }
 }
 

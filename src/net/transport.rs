@@ -105,6 +105,12 @@ pub trait BulkSender: Send {
     /// Sends one piece (at most 1 MiB), waiting while the peer's window is full.
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError>;
 
+    /// Sends two pieces, which may then share their packets.
+    async fn send_both(&mut self, first: Bytes, second: Bytes) -> Result<(), PeerError> {
+        self.send(first).await?;
+        self.send(second).await
+    }
+
     /// Tells the peer that no more pieces come. Dropping the sender without this tells the peer
     /// that the transfer was broken off.
     async fn finish(&mut self) -> Result<(), PeerError>;

@@ -89,20 +89,11 @@ fn user() -> u32 {
 
 /// Why this machine would not listen where `config` says.
 fn port_faults(config: &Config, next: Next) -> Vec<Fault> {
-    let served = [
-        ("s3.listen", Some(config.s3.listen)),
-        ("s3.tls_listen", config.s3.tls_listen),
-        ("kv.listen", Some(config.kv.listen)),
-        ("kv.tls_listen", config.kv.tls_listen),
-        ("admin.listen", Some(config.admin.listen)),
-        ("console.tls_listen", config.console.tls_listen),
-    ];
     let tcp = |address: SocketAddr| TcpListener::bind(address).map(drop);
     let udp = |address: SocketAddr| UdpSocket::bind(address).map(drop);
-    let served = served.into_iter().filter_map(|(key, address)| {
-        let address = address?;
-        fault_of(key, address, tcp(tried(address, next)), next)
-    });
+    let served = config.http_ports().into_iter();
+    let served =
+        served.filter_map(|(key, address)| fault_of(key, address, tcp(tried(address, next)), next));
     let peer = config.peer.listen;
     served.chain(fault_of("peer.listen", peer, udp(tried(peer, next)), next)).collect()
 }

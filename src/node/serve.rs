@@ -28,7 +28,7 @@ use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
 use crate::store::{
     Batch, Disk, Durability, Family, FolderDisk, FolderMounts, MetaOptions, MetaStore, RocksMeta,
-    connections_within, raise_descriptor_limit,
+    connections_within, pipes_within, raise_descriptor_limit,
 };
 use crate::types::{ByteCount, Zone};
 
@@ -120,7 +120,7 @@ impl Running {
         let secret = ClusterSecret::parse(secret.reveal())?;
 
         let former = recall(&config, &secret, &outside, empty).await?;
-        let connections = connections()?;
+        let connections = connections(&config)?;
         let seams = open_seams(&config, outside).await?;
         // From here on the folder is this process's own.
         drawn.map_or(Ok(()), |drawn| drawn.keep(&config.node.data_dir))?;
@@ -212,16 +212,21 @@ impl Stop {
 }
 
 /// How many connections all HTTP ports may have together, so that files can always be opened.
-fn connections() -> anyhow::Result<usize> {
-    let files = raise_descriptor_limit();
-    let connections = connections_within(files);
-    tracing::info!(files, connections, "files and connections may be open at once");
+fn connections(config: &Config) -> anyhow::Result<usize> {
+    let (files, tcp_with_peers) = (raise_descriptor_limit(), pipes(config));
+    let connections = connections_within(files).saturating_sub(tcp_with_peers);
+    tracing::info!(files, connections, tcp_with_peers, "files and connections may be open at once");
     ensure!(
         connections >= CONNECTIONS_MIN,
         "only {files} files may be open at once: raise the limit (LimitNOFILE in a unit of \
          systemd, else ulimit -n)"
     );
     Ok(connections)
+}
+
+/// How many TCP connections with peers there may be.
+fn pipes(config: &Config) -> usize {
+    if config.has_pipes() { pipes_within(raise_descriptor_limit()) } else { 0 }
 }
 
 async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> {
@@ -267,8 +272,9 @@ async fn join(
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
     let seams = &foundation.seams;
     let identity = PeerIdentity::derive(secret, foundation.identity.node)?;
+    let limits = QuicLimits { pipes: pipes(config), ..QuicLimits::default() };
     let transport = QuicTransport::bind(
-        QuicConfig { listen: config.peer.listen, identity, limits: QuicLimits::default() },
+        QuicConfig { listen: config.peer.listen, identity, limits },
         Arc::clone(&seams.clock),
         Arc::clone(&seams.entropy),
         Arc::clone(&seams.tasks),

@@ -15,6 +15,11 @@ const PART_OF_LIMIT: u64 = 8;
 const FILES_MIN: u64 = 32;
 const FILES_MAX: u64 = 512;
 
+/// Connections with peers get this part of what is beyond the usual limit, up to a bound.
+const USUAL_LIMIT: u64 = 1_024;
+const PIPES_PART: u64 = 16;
+const PIPES_MAX: u64 = 1_024;
+
 /// Raises the soft limit of open files to the hard one, and returns what it is now; `u64::MAX`
 /// stands for none. If the system refuses, it is as it was.
 pub fn raise_descriptor_limit() -> u64 {
@@ -31,6 +36,12 @@ pub fn raise_descriptor_limit() -> u64 {
 /// Files that the tables, and the segments, each keep open.
 pub(super) fn files_each() -> usize {
     narrowed(files_within(limit_now()))
+}
+
+/// How many of [those](connections_within) may be with peers: none under the usual limit.
+#[must_use]
+pub fn pipes_within(limit: u64) -> usize {
+    narrowed((limit.saturating_sub(USUAL_LIMIT) / PIPES_PART).min(PIPES_MAX))
 }
 
 /// How many connections all ports together may have where so many descriptors are allowed.
@@ -57,7 +68,7 @@ fn narrowed(count: u64) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{connections_within, files_within, raise_descriptor_limit};
+    use super::{connections_within, files_within, pipes_within, raise_descriptor_limit};
     use rustix::process::{Resource, getrlimit};
     use tokio::sync::Semaphore;
 
@@ -71,13 +82,14 @@ mod tests {
     #[test]
     fn connections_leave_twice_what_the_caches_of_open_files_hold() {
         let cases = [
-            (0, 32, 0),
-            (256, 32, 128),
-            (1_024, 128, 512),
-            (4_096, 512, 2_048),
-            (65_536, 512, 63_488),
+            (0, 32, 0, 0),
+            (256, 32, 0, 128),
+            (1_024, 128, 0, 512),
+            (4_096, 512, 192, 2_048),
+            (65_536, 512, 1_024, 63_488),
         ];
-        for (limit, files, connections) in cases {
+        for (limit, files, pipes, connections) in cases {
+            assert_eq!(pipes_within(limit), pipes);
             assert_eq!((files_within(limit), connections_within(limit)), (files, connections));
         }
         assert_eq!(connections_within(u64::MAX), Semaphore::MAX_PERMITS);

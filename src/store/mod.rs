@@ -31,7 +31,7 @@ mod rows;
 mod segment;
 
 pub use committer::CommitLimits;
-pub use descriptors::{connections_within, raise_descriptor_limit};
+pub use descriptors::{connections_within, pipes_within, raise_descriptor_limit};
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
 pub use folder::{FolderDisk, FolderMounts};

@@ -70,6 +70,7 @@ class Node:
         self.config = self.folder / "quorate.toml"
         self.log = self.folder / "log"
         self.binary = cluster.binary
+        self.variables = {}
         self.process = None
 
     @property
@@ -139,7 +140,7 @@ token = "{self.cluster.token}"
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 stdin=subprocess.DEVNULL,
-                env=clean_environment(),
+                env=clean_environment(**self.variables),
                 start_new_session=True,
             )
         if wait:

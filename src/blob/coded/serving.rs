@@ -95,8 +95,7 @@ impl Blobs {
         stream.sender.send(header.into()).await.map_err(|error| failed(&error))?;
         for (number, (crc, chunk)) in (first..).zip(chunks) {
             let header = PieceHeader::Chunk { number, crc }.encode();
-            stream.sender.send(header).await.map_err(|error| failed(&error))?;
-            stream.sender.send(chunk).await.map_err(|error| failed(&error))?;
+            stream.sender.send_both(header, chunk).await.map_err(|error| failed(&error))?;
         }
         stream.sender.finish().await.map_err(|error| failed(&error))
     }

@@ -118,6 +118,18 @@ impl Config {
         if !reachable {
             faults.add("peer.advertise", reason);
         }
+        let listeners = self.http_ports();
+        for (position, (key, address)) in listeners.iter().enumerate() {
+            let earlier = listeners[..position].iter().find(|(_, other)| collide(*other, *address));
+            if let Some((other, _)) = earlier {
+                faults.add(key, format!("is {other} already"));
+            }
+        }
+    }
+
+    /// Where HTTP is served, by key.
+    #[must_use]
+    pub fn http_ports(&self) -> Vec<(&'static str, SocketAddr)> {
         let listeners = [
             ("s3.listen", Some(self.s3.listen)),
             ("admin.listen", Some(self.admin.listen)),
@@ -126,14 +138,13 @@ impl Config {
             ("kv.tls_listen", self.kv.tls_listen),
             ("console.tls_listen", self.console.tls_listen),
         ];
-        let listeners: Vec<(&'static str, SocketAddr)> =
-            listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect();
-        for (position, (key, address)) in listeners.iter().enumerate() {
-            let earlier = listeners[..position].iter().find(|(_, other)| collide(*other, *address));
-            if let Some((other, _)) = earlier {
-                faults.add(key, format!("is {other} already"));
-            }
-        }
+        listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect()
+    }
+
+    /// Whether bulk may go by TCP: not if HTTP is served at the number of the peers' port.
+    #[must_use]
+    pub fn has_pipes(&self) -> bool {
+        self.peer.tcp && !self.http_ports().iter().any(|(_, it)| collide(*it, self.peer.listen))
     }
 
     /// Whether some port needs a certificate.

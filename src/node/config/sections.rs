@@ -121,16 +121,19 @@ impl Default for Cluster {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Peer {
-    /// Where QUIC listens (UDP).
+    /// Where QUIC listens (UDP), and TCP for bulk.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
     /// Where other nodes reach it.
     pub advertise: Option<HostPort>,
+    /// Whether bulk may go by TCP, at the same address.
+    #[serde(deserialize_with = "flag")]
+    pub tcp: bool,
 }
 
 impl Default for Peer {
     fn default() -> Self {
-        Self { listen: everywhere(9002), advertise: None }
+        Self { listen: everywhere(9002), advertise: None, tcp: true }
     }
 }
 

@@ -33,6 +33,15 @@ fn usable() -> Config {
 }
 
 #[test]
+fn bulk_goes_by_tcp_unless_that_is_forbidden_or_http_has_the_port() {
+    let has_pipes = |variable| load("", &[variable]).unwrap().has_pipes();
+
+    assert!(has_pipes(("QUORATE_PEER__LISTEN", "0.0.0.0:9012")));
+    assert!(!has_pipes(("QUORATE_PEER__LISTEN", "127.0.0.1:9000")));
+    assert!(!has_pipes(("QUORATE_PEER__TCP", "false")));
+}
+
+#[test]
 fn the_documented_file_is_the_default() {
     assert_eq!(load(DOCUMENTED, &[]).unwrap(), Config::default());
 }

@@ -40,6 +40,7 @@ impl Config {
                 "peer.advertise",
                 peer.advertise.as_ref().map(ToString::to_string).unwrap_or_default(),
             ),
+            ("peer.tcp", peer.tcp.to_string()),
             ("s3.listen", address(s3.listen)),
             ("s3.tls_listen", s3.tls_listen.map(address).unwrap_or_default()),
             ("s3.tls_cert", file(s3.tls_cert.as_ref())),

@@ -1,0 +1,235 @@
+//! The idle pipes of one connection, and when another is dialled.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::select;
+use parking_lot::Mutex;
+use tokio::io::{Interest, Ready};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::greeting::{PipeNumber, name_of};
+use super::port::dial;
+use super::record::Records;
+use crate::env::Monotonic;
+use crate::net::figures;
+use crate::net::link::Link;
+use crate::net::purpose::is_far;
+
+/// Pipes that one end of a connection may dial. Together they hold about as much unread as the connection itself may.
+const OUTWARD_MAX: usize = 64;
+/// Those that it accepts: some that their dialler has closed may still be read.
+const INWARD_MAX: usize = OUTWARD_MAX * 2;
+/// The dialler closes a pipe that was idle so long.
+const IDLE_MAX: Duration = Duration::from_secs(20);
+/// The acceptor does so later, if it has not heard of that: a stream may have been diverted, and its reader be slow.
+const INWARD_IDLE_MAX: Duration = Duration::from_secs(90);
+/// How often idle pipes are looked at.
+const SWEEP_EVERY: Duration = Duration::from_secs(5);
+/// The first pause after a failed dial; it doubles up to the longest.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The log tells of so many failed dials in a row: fewer happen while a node starts or stops.
+const FAILURES_TOLD: u32 = 4;
+
+/// One end of a pipe.
+pub(super) struct Pipe {
+    pub(super) socket: TcpStream,
+    pub(super) number: PipeNumber,
+    pub(super) records: Records,
+    _place: Place,
+    _counted: figures::CountedPipe,
+}
+
+/// What a pipe takes of the bounds of its node and of its connection.
+pub(super) struct Place {
+    _of_node: OwnedSemaphorePermit,
+    _of_connection: OwnedSemaphorePermit,
+}
+
+impl Pipe {
+    pub(super) fn new(
+        socket: TcpStream,
+        number: PipeNumber,
+        records: Records,
+        place: Place,
+    ) -> Self {
+        Self { socket, number, records, _place: place, _counted: figures::CountedPipe::new() }
+    }
+}
+
+struct Idle {
+    pipe: Pipe,
+    since: Monotonic,
+}
+
+impl Idle {
+    /// Whether it was idle for less than that, and the other end has not closed it.
+    fn is_of_use(&self, now: Monotonic, idle_max: Duration) -> bool {
+        let ready = self.pipe.socket.ready(Interest::READABLE).now_or_never();
+        let is_closed = ready.is_some_and(|ready| ready.map_or(true, Ready::is_read_closed));
+        now.since(self.since) < idle_max && !is_closed
+    }
+}
+
+/// The pipes of one connection.
+pub(in crate::net) struct Pipes {
+    outward_room: Arc<Semaphore>,
+    inward_room: Arc<Semaphore>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The last is used first, so that those that are not needed grow old.
+    outward: Vec<Idle>,
+    inward: BTreeMap<PipeNumber, Idle>,
+    last_number: PipeNumber,
+    is_dialling: bool,
+    failures: u32,
+    retry_at: Option<Monotonic>,
+}
+
+impl Pipes {
+    pub(in crate::net) fn new() -> Self {
+        Self {
+            outward_room: Arc::new(Semaphore::new(OUTWARD_MAX)),
+            inward_room: Arc::new(Semaphore::new(INWARD_MAX)),
+            state: Mutex::default(),
+        }
+    }
+
+    /// An idle pipe to the peer of `link`. If there is none, one may be dialled for the next who asks.
+    pub(super) fn take_outward(link: &Arc<Link>) -> Option<Pipe> {
+        let (pipes, now) = (&link.pipes, link.hub.clock.monotonic());
+        let mut state = pipes.state.lock();
+        while let Some(idle) = state.outward.pop() {
+            if idle.is_of_use(now, IDLE_MAX) {
+                return Some(idle.pipe);
+            }
+        }
+        if state.is_dialling || state.retry_at.is_some_and(|moment| now < moment) {
+            return None;
+        }
+        let place = Place {
+            _of_node: Arc::clone(&link.hub.port.descriptors).try_acquire_owned().ok()?,
+            _of_connection: Arc::clone(&pipes.outward_room).try_acquire_owned().ok()?,
+        };
+        state.is_dialling = true;
+        state.last_number = PipeNumber(state.last_number.0.wrapping_add(1));
+        let task = dial_one(Arc::clone(link), state.last_number, place);
+        drop(state);
+        link.hub.tasks.spawn("pipe dial", Box::pin(task)).detach();
+        None
+    }
+
+    /// Takes back a pipe that the peer has drained.
+    pub(super) fn keep_outward(&self, pipe: Pipe, now: Monotonic) {
+        if !pipe.records.is_worn() {
+            self.state.lock().outward.push(Idle { pipe, since: now });
+        }
+    }
+
+    /// A place for one more pipe from the peer.
+    pub(super) fn place_inward(&self, of_node: OwnedSemaphorePermit) -> Option<Place> {
+        let of_connection = Arc::clone(&self.inward_room).try_acquire_owned().ok()?;
+        Some(Place { _of_node: of_node, _of_connection: of_connection })
+    }
+
+    /// Ends the greeting of a pipe from the peer. Who reads `proof` may divert a stream at once, and it finds the pipe.
+    pub(super) fn admit(&self, pipe: Pipe, proof: &[u8], now: Monotonic) -> io::Result<()> {
+        let mut state = self.state.lock();
+        if pipe.socket.try_write(proof)? < proof.len() {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        state.inward.insert(pipe.number, Idle { pipe, since: now });
+        Ok(())
+    }
+
+    /// The idle pipe from the peer that has this number.
+    pub(super) fn take_inward(&self, number: PipeNumber) -> Option<Pipe> {
+        self.state.lock().inward.remove(&number).map(|idle| idle.pipe)
+    }
+
+    /// Takes back a pipe that was drained.
+    pub(super) fn keep_inward(&self, pipe: Pipe, now: Monotonic) {
+        self.state.lock().inward.insert(pipe.number, Idle { pipe, since: now });
+    }
+
+    /// Closes those that were idle too long, or that the peer has closed.
+    pub(super) fn sweep(&self, now: Monotonic) {
+        let mut state = self.state.lock();
+        state.outward.retain(|idle| idle.is_of_use(now, IDLE_MAX));
+        state.inward.retain(|_, idle| idle.is_of_use(now, INWARD_IDLE_MAX));
+    }
+
+    /// Closes the idle ones that this end dialled.
+    pub(super) fn close_outward(&self) {
+        self.state.lock().outward.clear();
+    }
+
+    /// The numbers of those that are idle: outward, then inward.
+    #[cfg(test)]
+    pub(super) fn idle(&self) -> [Vec<PipeNumber>; 2] {
+        let state = self.state.lock();
+        let outward = state.outward.iter().map(|idle| idle.pipe.number);
+        [outward.collect(), state.inward.keys().copied().collect()]
+    }
+
+    /// Dials that failed since the last good one; `None` while one is under way.
+    #[cfg(test)]
+    pub(super) fn failures(&self) -> Option<u32> {
+        let state = self.state.lock();
+        (!state.is_dialling).then_some(state.failures)
+    }
+}
+
+async fn dial_one(link: Arc<Link>, number: PipeNumber, place: Place) {
+    // To a far peer each pipe would have to find the pace of the link by itself, in a window that is too small.
+    let dialled = match is_far(link.connection.min_rtt()) {
+        true => None,
+        false => Some(dial(&link, number, place).await),
+    };
+    let now = link.hub.clock.monotonic();
+    let mut state = link.pipes.state.lock();
+    state.is_dialling = false;
+    match dialled {
+        None => state.retry_at = Some(now + PAUSE_MIN),
+        Some(Ok(pipe)) => {
+            figures::pipe_dialled("ok");
+            state.failures = 0;
+            state.outward.push(Idle { pipe, since: now });
+        }
+        Some(Err(error)) => {
+            figures::pipe_dialled("failed");
+            let pause = PAUSE_MIN * 2_u32.pow(state.failures.min(10));
+            state.retry_at = Some(now + pause.min(PAUSE_MAX));
+            state.failures = state.failures.saturating_add(1);
+            if state.failures == FAILURES_TOLD {
+                tracing::warn!(peer = %link.node(), %error, "bulk to a peer goes by QUIC, which takes more \
+                    processor time; unless that node is of an older release or has peer.tcp = false, let \
+                    TCP through to its peer port");
+            }
+        }
+    }
+}
+
+/// Lets the peer dial pipes for a connection, and closes idle ones, until it ends.
+pub(in crate::net) async fn tend(link: Arc<Link>) {
+    let Ok(name) = name_of(&link.connection) else { return };
+    let (clock, links) = (&link.hub.clock, &link.hub.port.links);
+    links.lock().insert(name, Arc::downgrade(&link));
+    let sweeping = async {
+        loop {
+            clock.sleep(SWEEP_EVERY).await;
+            link.pipes.sweep(clock.monotonic());
+        }
+    };
+    select(std::pin::pin!(link.connection.closed()), std::pin::pin!(sweeping)).await;
+    links.lock().remove(&name);
+    *link.pipes.state.lock() = State::default();
+}

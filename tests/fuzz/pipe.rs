@@ -1,0 +1,45 @@
+//! What comes to the TCP port of peers: greetings and records.
+
+use futures_util::FutureExt;
+
+use super::greeting::hello;
+use super::record::{Records, Secret, TAG_BYTES, length_in};
+use crate::fuzz::Target;
+
+pub(super) fn records(key: u8) -> Records {
+    Records::new(&Secret { key: [key; 16], nonce: [9; 12] }).unwrap()
+}
+
+pub(super) fn sealed(key: u8, texts: &[Vec<u8>]) -> Vec<u8> {
+    let (mut records, mut sealed) = (records(key), Vec::new());
+    texts.iter().for_each(|text| records.seal(text, &mut sealed).unwrap());
+    sealed
+}
+
+/// The texts before the first record that cannot be opened.
+pub(super) fn opened(mut records: Records, mut sealed: &[u8]) -> Vec<Vec<u8>> {
+    let next = move || {
+        let (header, rest) = sealed.split_first_chunk()?;
+        let length = length_in(*header).ok()?;
+        let (record, rest) = rest.split_at_checked(length + TAG_BYTES)?;
+        let mut record = record.to_vec();
+        records.open(&mut record).ok()?;
+        sealed = rest;
+        Some(record[..length].to_vec())
+    };
+    std::iter::from_fn(next).collect()
+}
+
+#[test]
+fn greetings_and_records_of_pipes() {
+    let texts = [b"a piece".to_vec(), vec![7; 300], Vec::new()];
+    let said = [&b"Qpi1"[..], &[5; 32], &sealed(1, &texts)].concat();
+    Target::binary("greetings and records of pipes", [said]).run(|mut bytes| {
+        if let Err(error) = hello(&mut bytes).now_or_never().unwrap() {
+            return error.to_string();
+        }
+        let opened = opened(records(1), bytes);
+        assert!(texts.starts_with(&opened));
+        format!("{} records", ["no", "one", "two", "all"][opened.len()])
+    });
+}
