@@ -48,7 +48,6 @@ impl Port {
 /// Listens on `address`.
 pub(in crate::net) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket_for(address)?;
-    socket.set_reuseaddr(true)?;
     // What is accepted inherits it.
     socket.set_recv_buffer_size(UNREAD_BYTES)?;
     socket.bind(address)?;
@@ -126,6 +125,8 @@ pub(super) async fn dial(link: &Link, number: PipeNumber, place: Place) -> io::R
     dialled.map_err(|error: io::Error| io::Error::other(format!("tcp {address}: {error}")))
 }
 
+/// No pipe keeps a server of this machine from listening on its port, whether it dialled from there or was accepted.
 fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
-    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true).map(|()| socket)
 }
