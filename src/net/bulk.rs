@@ -1,7 +1,7 @@
 //! Bulk transfers: a stream of its own each, pieces with a length in front.
 //!
-//! FIN is "finished"; a reset is "broken off"; a length with its top bit set announces the
-//! reason of a failure instead of a piece.
+//! FIN is "finished" and a reset is "broken off", unless the stream went on in a pipe (`pipe/`). A length with its top
+//! bit set announces the reason of a failure instead of a piece.
 
 use std::sync::Arc;
 

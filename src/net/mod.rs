@@ -21,7 +21,7 @@
 //!   resets is derived, not drawn), so callers need not wait for the silence.
 //! - *Two nodes dial each other at once.* Both connections stay and both are served; each side
 //!   sends on the newest it has.
-//! - *A call dropped midway.* Streams end with a reset unless they were finished on purpose,
+//! - *A call dropped midway.* Streams are broken off unless they were finished on purpose,
 //!   because quinn would end them as if all had been sent.
 //! - *A dead peer slows the living.* One dial serves all who wait; after it failed, calls fail
 //!   at once until the pause (0.1 to 2 s, jittered) is over.

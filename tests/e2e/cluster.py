@@ -36,9 +36,12 @@ def free_port(kind=socket.SOCK_STREAM):
         port = secrets.choice(PORTS)
         if port in GIVEN_PORTS:
             continue
-        with socket.socket(socket.AF_INET, kind) as probe:
+        # A port for peers takes its number for TCP, too.
+        with socket.socket(socket.AF_INET, kind) as probe, socket.socket() as stream:
             try:
                 probe.bind(("127.0.0.1", port))
+                if kind == socket.SOCK_DGRAM:
+                    stream.bind(("127.0.0.1", port))
             except OSError:
                 continue
             GIVEN_PORTS.add(port)

@@ -64,6 +64,11 @@ def test_nodes_whose_tcp_port_is_taken_or_not_wanted_get_their_copies_by_quic(un
 
         keys = puts_until(s3, lambda: first.metric("quorate_peer_tcp_dials_total") >= 2)
 
+        def have_all():
+            return all(node.metric("quorate_peer_bytes_total") > len(keys) * 3 * MIB for node in (second, third))
+
+        until(have_all, 30, unstarted.tails)
+
     assert [node.metric(PIPED) for node in unstarted.nodes] == [0, 0, 0]
     assert "free this TCP port" in second.log_text()
     with pytest.raises(ConnectionRefusedError), socket.socket() as probe:

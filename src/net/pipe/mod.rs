@@ -20,8 +20,8 @@
 //! - *Large packets get lost and small ones do not.* The greeting is many packets long, so no such pipe is used.
 //! - *Somebody changes, repeats or cuts off what passes.* The transfer breaks, as it does when a peer dies.
 //! - *Strangers at the port.* A few greetings are awaited at once, for a short time; others are turned away.
-//! - *TCP stops passing while UDP does.* Transfers that take a pipe stall. The first that is given up closes all idle
-//!   pipes, and new ones go by QUIC.
+//! - *TCP stops passing while UDP does.* Transfers that take a pipe stall. The first that has done so for some
+//!   seconds closes all idle pipes, and new ones go by QUIC.
 
 mod diversion;
 mod greeting;

@@ -1,6 +1,7 @@
 //! The sending end of a stream that was diverted into a pipe.
 
 use std::io::ErrorKind;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +23,9 @@ use crate::net::stream::code;
 const DIVERTED_FROM: usize = 128 << 10;
 /// The kernels of both ends take less than this, also for a peer that is dead or stands still.
 const BUFFERED_MAX: usize = 2 << 20;
-/// A pipe that is given up after nothing has moved for so long may be one of many through which nothing passes.
-const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// A pipe that is given up after nothing has moved for so long, or whose end is not drained by then, may be one of many
+/// through which nothing passes.
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(4);
 /// A stream that was finished is broken off if the peer has not drained it in this time. Nobody waits as long for what
 /// comes of it.
 const DRAINED_WITHIN: Duration = Duration::from_secs(60);
@@ -128,9 +130,15 @@ impl PipeOutlet {
     /// Ends the stream well, and keeps the pipe once the peer has drained it.
     pub(in crate::net) fn finish(self) {
         let link = Arc::clone(&self.progress.link);
-        let clock = Arc::clone(&link.hub.clock);
-        let until = deadline_in(&*clock, DRAINED_WITHIN);
-        link.spawn("pipe end", async move { drop(timeout_at(&*clock, until, self.end()).await) });
+        let ending = async move {
+            let link = Arc::clone(&self.progress.link);
+            let (clock, mut end) = (&*link.hub.clock, pin!(self.end()));
+            if timeout_at(clock, deadline_in(clock, STALLED_AFTER), &mut end).await.is_none() {
+                link.pipes.close_outward();
+                timeout_at(clock, deadline_in(clock, DRAINED_WITHIN), end).await;
+            }
+        };
+        link.spawn("pipe end", ending);
     }
 
     async fn end(mut self) -> Result<(), PipeError> {

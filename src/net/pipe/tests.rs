@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
+use super::outlet::STALLED_AFTER;
 use super::{accept, listen};
 use crate::env::{Monotonic, OsClock, OsEntropy, TokioTasks, deadline_in, timeout_at};
 use crate::net::endpoint::Class;
@@ -178,6 +179,14 @@ impl Pair {
         pair
     }
 
+    /// The same without the relay, which has buffers of its own.
+    async fn piped_directly() -> Self {
+        let mut pair = Self::new(Deed::Pass).await;
+        pair.sender.learn(pair.receiver.hub.node, pair.port);
+        pair.transfer_until(|link| !link.pipes.idle()[0].is_empty()).await;
+        pair
+    }
+
     fn soon(&self) -> Monotonic {
         deadline_in(&*self.sender.hub.clock, Duration::from_secs(30))
     }
@@ -302,6 +311,7 @@ async fn a_large_call_takes_a_pipe_and_gives_it_back_and_a_small_transfer_takes_
     let answer = pair.sender.call(pair.receiver.hub.node, SERVICE, request.clone(), pair.soon());
 
     assert!(answer.await.unwrap() == request);
+    assert!(pair.links()[1].peer.heard_by_pipes() > 0, "it is a sign of life");
     assert!(pair.relayed() - before > 1 << 20);
     pair.await_idle_pipe().await;
     assert_eq!(pair.links()[0].pipes.idle()[0], pipes);
@@ -359,7 +369,7 @@ async fn a_receiver_that_is_dropped_stops_its_sender_and_the_pipe_is_not_used_ag
 
 #[tokio::test]
 async fn a_refusal_reaches_a_sender_that_took_a_pipe() {
-    let mut pair = Pair::piped().await;
+    let mut pair = Pair::piped_directly().await;
     let places = Arc::clone(&pair.links()[1].peer.bulk);
     let _all = places.acquire_many(512).await.unwrap();
 
@@ -432,15 +442,32 @@ async fn an_idle_pipe_is_closed_by_its_dialler_first() {
     assert_eq!([0, 20, 90].map(idle_after), [[1, 1], [0, 1], [0, 0]]);
 }
 
-#[tokio::test]
-async fn a_pipe_that_stalls_takes_the_idle_ones_with_it() {
+/// A transfer in a pipe that has stopped passing, and an idle pipe that has, too.
+async fn stalled() -> (Pair, BulkStream, BulkStream) {
     let mut pair = Pair::piped().await;
-    let (from, _to) = pair.under_way().await;
+    let (mut from, to) = pair.under_way().await;
     pair.transfer_until(|link| !link.pipes.idle()[0].is_empty()).await;
     pair.relay.lock().deed = Deed::Swallow;
+    from.sender.send(pattern(CHUNK, 0)).await.unwrap();
+    (pair, from, to)
+}
 
-    pair.sender.hub.clock.sleep(Duration::from_secs(2)).await;
+#[tokio::test]
+async fn a_pipe_that_is_given_up_after_a_stall_takes_the_idle_ones_with_it() {
+    let (mut pair, from, _to) = stalled().await;
+
+    pair.sender.hub.clock.sleep(STALLED_AFTER).await;
     drop(from);
+
+    pair.transfer(&[CHUNK; 4]).await;
+}
+
+#[tokio::test]
+async fn a_pipe_whose_end_does_not_arrive_takes_the_idle_ones_with_it() {
+    let (mut pair, mut from, _to) = stalled().await;
+
+    from.sender.finish().await.unwrap();
+    pair.sender.hub.clock.sleep(STALLED_AFTER + Duration::from_secs(2)).await;
 
     pair.transfer(&[CHUNK; 4]).await;
 }
@@ -475,10 +502,7 @@ async fn who_was_called_sends_through_a_pipe_of_its_own() {
 
 #[tokio::test]
 async fn a_reader_that_reads_nothing_holds_its_sender_back_and_shows_no_life_by_the_pipe() {
-    let mut pair = Pair::new(Deed::Pass).await;
-    // The relay has buffers of its own.
-    pair.sender.learn(pair.receiver.hub.node, pair.port);
-    pair.transfer_until(|link| !link.pipes.idle()[0].is_empty()).await;
+    let mut pair = Pair::piped_directly().await;
     let (mut from, _to) = pair.open().await;
     let (clock, mut sent) = (&*pair.sender.hub.clock, 0);
 
