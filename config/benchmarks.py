@@ -98,6 +98,7 @@ def parsed_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", default=contenders.BUILT, help="Quorate's, which also makes the loads")
     parser.add_argument("--against", metavar="PROGRAM", help="another build of Quorate, to compare a change with")
+    parser.add_argument("--without-tcp", action="store_true", help="also Quorate with peer.tcp = false")
     parser.add_argument("--servers", nargs="+", metavar="NAME", help="only these, as the tables name them")
     parser.add_argument("--loads", nargs="+", metavar="WORDS", help="only those whose names begin so")
     parser.add_argument("--duration", default="4s", help="of each load")
@@ -115,6 +116,8 @@ def main():
         **contenders.installed(),
     }
     servers = {name: start for name, start in servers.items() if name in (options.servers or servers)}
+    if options.without_tcp:
+        servers["Quorate without TCP"] = functools.partial(contenders.quorate, options.program, of_peer="tcp = false")
     if options.against:
         servers["Other build"] = functools.partial(contenders.quorate, options.against)
     loads = [load for load in LOADS if load.name.startswith(tuple(options.loads or [""]))]

@@ -95,11 +95,11 @@ def local_pids():
 
 
 @contextlib.contextmanager
-def quorate(program, nodes=3, configuration=""):
+def quorate(program, nodes=3, configuration="", of_peer=""):
     """Three copies, each synced, at level `strong`; unless the configuration says something else."""
     if (ROOT / ".local").exists():
         raise SystemExit("there is a local cluster already; it would distort the figures: make cluster-clean")
-    environment = {**os.environ, "QUORATE_BIN": str(program), "MORE_CONFIG": configuration}
+    environment = {**os.environ, "QUORATE_BIN": str(program), "MORE_CONFIG": configuration, "MORE_PEER_CONFIG": of_peer}
     try:
         output(CLUSTER, "start", str(nodes), env=environment)
         said = dict(re.findall(r"export (\w+)=(.*)", (ROOT / ".local" / "cluster.env").read_text()))

@@ -62,7 +62,8 @@ healthy() {
     curl --noproxy '*' -fsS -m 2 -o /dev/null "http://127.0.0.1:$(port "$1" 1)/health/$2" 2>/dev/null
 }
 
-# Writes the configuration of node $1 of $2, in the zone of node $3 if that is given. MORE_CONFIG is added to it.
+# Writes the configuration of node $1 of $2, in the zone of node $3 if that is given. MORE_CONFIG is added to it,
+# and MORE_PEER_CONFIG to its section [peer].
 configure() {
     local i=$1 n=$2 dir peers="" j zones=(a b c) zone
     zone="zone = \"zone-${zones[$(((i - 1) % 3))]}\""
@@ -87,6 +88,7 @@ peers = [${peers%, }]
 [peer]
 listen = "127.0.0.1:$(port "$i" 2)"
 advertise = "127.0.0.1:$(port "$i" 2)"
+${MORE_PEER_CONFIG:-}
 
 [s3]
 listen = "127.0.0.1:$(port "$i" 0)"

@@ -78,10 +78,16 @@ def tombstones(cluster):
     print(f"the first key behind 30,000 deleted ones: {once:.0f} ms of processor time, and {again:.1f} ms from then on")
 
 
+def socket_mib():
+    """What all TCP sockets of this machine hold."""
+    pages = int(re.search(r"TCP:.* mem (\d+)", Path("/proc/net/sockstat").read_text())[1])
+    return pages * os.sysconf("SC_PAGE_SIZE") // MIB
+
+
 def slow_clients(cluster):
     cluster.s3.put_object(Bucket=BUCKET, Key="film", Body=os.urandom(64 * MIB))
     url = urllib.parse.urlsplit(cluster.s3.generate_presigned_url("get_object", {"Bucket": BUCKET, "Key": "film"}))
-    clients = []
+    clients, before = [], socket_mib()
     for _ in range(1000):
         clients.append(socket.create_connection((url.hostname, url.port)))
         clients[-1].sendall(f"GET {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n\r\n".encode())
@@ -90,7 +96,8 @@ def slow_clients(cluster):
         time.sleep(1)
         assert all(client.recv(20 << 10) for client in served), "a download was broken off"
         most = max(most, cluster.resident_mib())
-    print(f"1,000 clients that read 20 KiB/s: {len(served)} are served, by a node of {most} MiB")
+    print(f"1,000 clients that read 20 KiB/s: {len(served)} are served, by a node of {most} MiB,", end=" ")
+    print(f"and the kernel holds {socket_mib() - before} MiB for both ends")
     for client in clients:
         client.close()
 
