@@ -16,6 +16,7 @@ use super::greeting::{PipeNumber, name_of};
 use super::port::dial;
 use super::record::Records;
 use crate::env::Monotonic;
+use crate::net::endpoint::Class;
 use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::purpose::is_far;
@@ -189,8 +190,11 @@ impl Pipes {
 }
 
 async fn dial_one(link: Arc<Link>, number: PipeNumber, place: Place) {
+    // On a busy node all round trips among bulk may be long.
+    let control = link.peer.route(Class::Control).live();
+    let round_trip = control.map_or(Duration::MAX, |control| control.connection.min_rtt());
     // To a far peer each pipe would have to find the pace of the link by itself, in a window that is too small.
-    let dialled = match is_far(link.connection.min_rtt()) {
+    let dialled = match is_far(round_trip.min(link.connection.min_rtt())) {
         true => None,
         false => Some(dial(&link, number, place).await),
     };
