@@ -113,33 +113,26 @@ pub(super) fn refused(reason: &'static str) {
 }
 
 /// An open connection, counted until it is dropped.
-pub(super) struct Counted(&'static str);
+pub(super) struct Counted(IntGauge);
 
 impl Counted {
+    /// One of QUIC.
     pub(super) fn new(class: &'static str) -> Self {
-        CONNECTIONS.with_label_values(&[class]).inc();
-        Self(class)
+        Self::among(CONNECTIONS.with_label_values(&[class]))
+    }
+
+    pub(super) fn pipe() -> Self {
+        Self::among(PIPES.clone())
+    }
+
+    fn among(open: IntGauge) -> Self {
+        open.inc();
+        Self(open)
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        CONNECTIONS.with_label_values(&[self.0]).dec();
-    }
-}
-
-/// An open pipe, counted until it is dropped.
-pub(super) struct CountedPipe(());
-
-impl CountedPipe {
-    pub(super) fn new() -> Self {
-        PIPES.inc();
-        Self(())
-    }
-}
-
-impl Drop for CountedPipe {
-    fn drop(&mut self) {
-        PIPES.dec();
+        self.0.dec();
     }
 }

@@ -28,11 +28,15 @@ impl LinkFacts for NoFacts {
 }
 
 fn node(number: u8) -> Arc<QuicTransport> {
+    node_within(number, QuicLimits::default())
+}
+
+pub(super) fn node_within(number: u8, limits: QuicLimits) -> Arc<QuicTransport> {
     let secret = ClusterSecret::parse("a secret of the hostile peer").unwrap();
     let identity = PeerIdentity::derive(&secret, NodeId::from_bytes([number; 16])).unwrap();
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     QuicTransport::bind(
-        QuicConfig { listen, identity, limits: QuicLimits::default() },
+        QuicConfig { listen, identity, limits },
         Arc::new(OsClock::new()),
         Arc::new(OsEntropy::new()),
         Arc::new(TokioTasks::current()),

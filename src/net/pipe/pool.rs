@@ -43,7 +43,7 @@ pub(super) struct Pipe {
     pub(super) number: PipeNumber,
     pub(super) records: Records,
     _place: Place,
-    _counted: figures::CountedPipe,
+    _counted: figures::Counted,
 }
 
 /// What a pipe takes of the bounds of its node and of its connection.
@@ -59,7 +59,7 @@ impl Pipe {
         records: Records,
         place: Place,
     ) -> Self {
-        Self { socket, number, records, _place: place, _counted: figures::CountedPipe::new() }
+        Self { socket, number, records, _place: place, _counted: figures::Counted::pipe() }
     }
 }
 

@@ -16,30 +16,20 @@ use tokio::sync::mpsc;
 
 use super::outlet::STALLED_AFTER;
 use super::{accept, listen};
-use crate::env::{Monotonic, OsClock, OsEntropy, TokioTasks, deadline_in, timeout_at};
+use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::net::endpoint::Class;
+use crate::net::hostile_test::node_within;
 use crate::net::link::Link;
 use crate::net::stream::code;
 use crate::net::{
-    BulkStream, ClusterSecret, Handler, HandlerError, LinkFacts, Message, PeerError, PeerIdentity,
-    QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId, Transport,
+    BulkStream, Handler, HandlerError, Message, PeerError, QuicLimits, QuicTransport,
+    RequestContext, ServiceId, Transport,
 };
-use crate::types::NodeId;
 
 const SERVICE: ServiceId = ServiceId(1);
 const CHUNK: usize = 256 << 10;
 const LOOPBACK: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
-
-struct NoFacts;
-
-impl LinkFacts for NoFacts {
-    fn outgoing(&self) -> (u64, u64) {
-        (0, 0)
-    }
-
-    fn incoming(&self, _peer: NodeId, _layout_version: u64, _hybrid_time: u64) {}
-}
 
 /// Echoes calls, and hands transfers to the test.
 struct Serving(mpsc::Sender<BulkStream>);
@@ -95,17 +85,7 @@ struct Pair {
 }
 
 fn node(number: u8) -> Arc<QuicTransport> {
-    let secret = ClusterSecret::parse("a secret of those with pipes").unwrap();
-    let identity = PeerIdentity::derive(&secret, NodeId::from_bytes([number; 16])).unwrap();
-    let limits = QuicLimits { pipes: 100, ..QuicLimits::default() };
-    QuicTransport::bind(
-        QuicConfig { listen: LOOPBACK, identity, limits },
-        Arc::new(OsClock::new()),
-        Arc::new(OsEntropy::new()),
-        Arc::new(TokioTasks::current()),
-        Arc::new(NoFacts),
-    )
-    .unwrap()
+    node_within(number, QuicLimits { pipes: 100, ..QuicLimits::default() })
 }
 
 async fn relay_one(mut from: TcpStream, to: SocketAddr, relay: Arc<Mutex<Relay>>) {
