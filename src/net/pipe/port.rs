@@ -125,7 +125,7 @@ pub(super) async fn dial(link: &Link, number: PipeNumber, place: Place) -> io::R
     dialled.map_err(|error: io::Error| io::Error::other(format!("tcp {address}: {error}")))
 }
 
-/// No pipe keeps a server of this machine from listening on its port, whether it dialled from there or was accepted.
+/// A node may listen on a port that a pipe dialled from, or was accepted at (`SO_REUSEADDR` on both, socket(7)).
 fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true).map(|()| socket)
