@@ -39,7 +39,8 @@ struct Rumour {
     heartbeat: u64,
     revision: u64,
     address: SocketAddr,
-    facts: BTreeMap<String, String>,
+    /// Shared by all copies: an idle cluster does little else than pass rumours on.
+    facts: Arc<BTreeMap<String, String>>,
 }
 
 struct Entry {
@@ -119,7 +120,7 @@ impl SimGossip {
             heartbeat: 1,
             revision: 1,
             address: member.address,
-            facts: BTreeMap::new(),
+            facts: Arc::default(),
         };
         let own = Entry { rumour, heard: clock.monotonic(), liveness: Liveness::Up };
         let view = View {
@@ -274,7 +275,7 @@ impl Gossip for SimGossip {
     fn publish(&self, fact: &str, value: String) {
         let mut view = self.view.lock();
         if let Some(own) = view.entries.get_mut(&self.member.node) {
-            own.rumour.facts.insert(fact.to_owned(), value);
+            Arc::make_mut(&mut own.rumour.facts).insert(fact.to_owned(), value);
             own.rumour.revision += 1;
             // A rumour is told by its heartbeat, so that a revision is never overlooked.
             own.rumour.heartbeat += 1;
@@ -289,7 +290,7 @@ impl Gossip for SimGossip {
             boot: entry.rumour.boot,
             peer_address: entry.rumour.address,
             liveness: entry.liveness,
-            facts: entry.rumour.facts.clone(),
+            facts: BTreeMap::clone(&entry.rumour.facts),
         };
         view.entries.iter().map(state).collect()
     }

@@ -31,3 +31,7 @@ pub mod tasks;
 pub mod trace;
 pub mod work;
 pub mod world;
+
+/// The nodes' own, which is quicker than the system's.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -22,6 +22,10 @@ use stateright::{Checker, Model};
 use plan::{EVERYWHERE, Mutation, Plan};
 use world::NOTHING_BROKEN;
 
+/// A search copies its states all the time.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 /// A quick run that explores more states than this has got out of hand.
 const QUICK_STATES_MAX: usize = 3_000_000;
 /// Where a larger run of one plan stops if it has not seen everything.

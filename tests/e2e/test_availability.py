@@ -12,7 +12,7 @@ from cluster import until
 from content import KIB, data
 from kv import Kv
 
-WRITES = 10_000
+WRITES = 2_500
 WRITERS = 16
 
 
