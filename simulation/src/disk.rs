@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate::store::{Create, Disk, DiskFile, DiskSpace, StoreError};
 use rand::rngs::StdRng;
@@ -55,6 +56,8 @@ struct FileState {
     /// Writes that the next sync makes durable, oldest first.
     unsynced: Vec<Change>,
     unreadable: Vec<Range<u64>>,
+    /// What the machine found at its start is not in its page cache, and what it wrote since is.
+    cached_from: u64,
 }
 
 #[derive(Clone)]
@@ -398,6 +401,12 @@ impl DiskFile for SimFile {
         })?
     }
 
+    fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
+        let cached_from = self.with(&mut self.disk.state.lock(), |file| file.cached_from).ok()?;
+        let bytes = (position >= cached_from).then(|| self.read_new(position, length))?.ok()?;
+        (bytes.len() == length).then(|| bytes.into())
+    }
+
     fn sync(&self) -> Result<(), StoreError> {
         let mut state = self.disk.state.lock();
         survived(self.disk.step(&state, "disk: sync")?)?;
@@ -429,7 +438,8 @@ impl FileState {
     /// A file of which everything is durable.
     fn holding(bytes: Vec<u8>, unreadable: &[Range<u64>]) -> Self {
         let unreadable = unreadable.to_vec();
-        Self { durable: bytes.clone(), bytes, unsynced: Vec::new(), unreadable }
+        let cached_from = widened(bytes.len());
+        Self { durable: bytes.clone(), bytes, unsynced: Vec::new(), unreadable, cached_from }
     }
 
     fn write(&mut self, position: usize, bytes: Vec<u8>) {

@@ -27,6 +27,7 @@
 //! derived from its segments. The replicated table of [`ExtentRow`]s says which bytes *should*
 //! exist: an owner keeps an extent's bytes if and only if its own live row says so.
 
+mod at_hand;
 mod attached;
 mod coded;
 mod compaction;

@@ -112,7 +112,8 @@ impl Blobs {
         self.hot.read(&[extent], &range, self.coordinator.site().clock.monotonic(), read)
     }
 
-    fn read_placed(
+    /// As [`Blobs::read_placed`], by a task that asks disks and peers before the client asks it.
+    pub(super) fn read_ahead(
         &self,
         extents: Vec<Placed>,
         n: usize,
@@ -441,7 +442,8 @@ impl Progress {
         ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.upcoming)))
     }
 
-    fn next(&self) -> Option<u32> {
+    /// The next of them.
+    pub(super) fn next(&self) -> Option<u32> {
         (self.upcoming <= self.last).then_some(self.upcoming)
     }
 
@@ -451,6 +453,13 @@ impl Progress {
         (crc, payload): (Crc32c, Bytes),
         sink: &mut Sink<'_>,
     ) -> Result<bool, String> {
+        let number = self.upcoming;
+        let cut = self.advance(&payload)?;
+        Ok(sink.take(number, crc, payload, cut).await)
+    }
+
+    /// Goes past the next chunk, and says which of its bytes lie in the range.
+    pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
         let start = u64::from(self.upcoming) * CHUNK_BYTES as u64;
         let whole = (self.extent.length - start).min(CHUNK_BYTES as u64);
         if payload.len() as u64 != whole {
@@ -461,9 +470,8 @@ impl Progress {
         let (Ok(from), Ok(to)) = (usize::try_from(from), usize::try_from(to)) else {
             return Err("a chunk too long for memory".into());
         };
-        let number = self.upcoming;
         self.upcoming += 1;
-        Ok(sink.take(number, crc, payload, from..to).await)
+        Ok(from..to)
     }
 }
 

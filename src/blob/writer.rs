@@ -306,7 +306,7 @@ impl Flight {
 
     async fn end_stripe(&mut self) -> Result<(), BlobError> {
         let Some(coding) = &mut self.coding else { return Ok(()) };
-        let parity = coding.end_stripe(&self.blobs.coordinator.site().tasks).await?;
+        let parity = coding.end_stripe()?;
         self.send_fragments(parity).await
     }
 

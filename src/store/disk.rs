@@ -114,6 +114,12 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(lengths.iter().map(|length| rest.split_to(rest.len().min(*length))).collect())
     }
 
+    /// The `length` bytes from `position` on, if the system has all of them in memory. It waits for none that
+    /// are not, but it may order them from the disk, and that waits while the disk's queue is full.
+    fn read_cached(&self, _position: u64, _length: usize) -> Option<Bytes> {
+        None
+    }
+
     /// Makes all written bytes durable (fdatasync).
     ///
     /// # Errors

@@ -58,6 +58,14 @@ pub(super) static BYTES_READ: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_store_segment_bytes_read_total", "Chunk bytes read and verified.")
 });
 
+/// Those of them that no thread had to wait for.
+pub(super) static BYTES_READ_CACHED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segment_bytes_read_cached_total",
+        "Chunk bytes read and verified that were taken straight from the page cache.",
+    )
+});
+
 /// Chunks that could not be read or did not match their checksum.
 pub(super) static DAMAGED_READS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_store_damaged_reads_total", "Chunks that failed their check.")

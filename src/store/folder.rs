@@ -1,7 +1,7 @@
 //! The real data folder: a directory of flat files, locked by this process.
 
 use std::fs::{File, OpenOptions};
-use std::io::{ErrorKind, IoSlice};
+use std::io::{ErrorKind, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -12,10 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Access, Advice, FlockOperation};
+use rustix::io::ReadWriteFlags;
 
 use super::direct::Direct;
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
+use super::scratch::Scratch;
 
 /// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
@@ -212,6 +214,14 @@ impl DiskFile for FolderFile {
         lengths.iter().map(read).collect()
     }
 
+    /// `RWF_NOWAIT`, preadv2(2). Where a kernel or file system refuses it, or ends early, nothing is cached.
+    fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
+        let mut buffer = Scratch::new(length);
+        let into = &mut [IoSliceMut::new(buffer.as_mut())];
+        let read = rustix::io::preadv2(&self.file, into, position, ReadWriteFlags::NOWAIT);
+        (read == Ok(length)).then(|| buffer.into())
+    }
+
     fn sync(&self) -> Result<(), StoreError> {
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
     }
@@ -282,5 +292,16 @@ mod tests {
         let parts = file.read_parts(1, &[2, 4, 5, 1]).unwrap();
         assert_eq!(parts, ["12", "3456", "789", ""]);
         assert!(parts[..3].iter().all(bytes::Bytes::is_unique), "each has memory of its own");
+    }
+
+    #[test]
+    fn what_is_cached_is_read_whole_or_not_at_all() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[b"0123456789"]).unwrap();
+
+        // Not every file system has such reads; `tests/e2e/test_disks.py` sees that they are used where it has.
+        assert!(file.read_cached(2, 3).is_none_or(|bytes| bytes == "234"));
+        assert_eq!(file.read_cached(7, 4), None);
     }
 }

@@ -16,6 +16,7 @@
 mod disk;
 mod error;
 mod meta;
+mod scratch;
 
 mod descriptors;
 mod direct;
@@ -42,10 +43,11 @@ pub use meta::{
 pub use notes::{Note, NoteKeeper};
 pub use rocks::{MetaOptions, RocksMeta};
 pub use rows::{Decided, Edition, Rows};
+pub use scratch::Scratch;
 pub use segment::{
     CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep, DamagedSpan,
     DiskCondition, DiskFacts, DiskFolders, DiskRefusal, DiskToEmpty, Disks, DisksParts,
-    FreshExtent, HeldExtent, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog,
+    FreshExtent, HeldExtent, InMemory, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog,
     SegmentOptions, TornTail, VerifiedExtent, lacks_unflagged,
 };
 

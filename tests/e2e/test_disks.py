@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shutil
 import subprocess
 import time
@@ -10,7 +11,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from cluster import NodeEnded, until
-from content import KIB, MIB, data
+from content import CHUNK, EXTENT, KIB, MIB, data
 from load import Load
 
 BUCKET = "disks"
@@ -196,3 +197,27 @@ def test_a_capacity_is_a_limit_only_where_that_is_said(new_cluster):
     with_capacity("4000TiB", "capacity_is_limit = true")
     client.put_object(Bucket=BUCKET, Key="more", Body=body)
     assert "n1" in finding(node, "CAPACITY_EXCEEDS_DISKS")["summary"]
+
+
+def test_what_is_in_the_page_cache_is_taken_from_there_and_the_rest_from_the_disk(new_cluster):
+    (node,) = new_cluster(1).nodes
+    kind = subprocess.run(["stat", "-f", "-c", "%T", node.data_dir], capture_output=True, text=True)
+    if kind.stdout.strip() not in ("ext2/ext3", "xfs"):
+        pytest.skip("other file systems may not tell what they have in memory")
+    client, body = node.s3(), data("cached", EXTENT + 9 * MIB + 7)
+    client.create_bucket(Bucket=BUCKET)
+    client.put_object(Bucket=BUCKET, Key="k", Body=body)
+
+    def taken_from_cache(start=0, end=len(body)):
+        before = node.metric("quorate_store_segment_bytes_read_cached_total")
+        answer = client.get_object(Bucket=BUCKET, Key="k", Range=f"bytes={start}-{end - 1}")
+        assert answer["Body"].read() == body[start:end]
+        return node.metric("quorate_store_segment_bytes_read_cached_total") - before
+
+    taken_from_cache()
+    assert taken_from_cache() == len(body)
+    assert taken_from_cache(EXTENT - 1, EXTENT + 1) == 2 * CHUNK, "one chunk of each extent"
+
+    with open(min((node.data_dir / "segments").rglob("*.seg")), "rb") as segment:
+        os.posix_fadvise(segment.fileno(), 4 * MIB, 4 * MIB, os.POSIX_FADV_DONTNEED)
+    assert 3 * MIB < taken_from_cache(5) < len(body)

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use reed_solomon_erasure::galois_8::ReedSolomon;
 
+use crate::store::Scratch;
 use crate::types::Code;
 
 /// Each has its matrices, which take longer to compute than a stripe.
@@ -54,8 +55,8 @@ pub(super) fn parity_of(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Uncoda
     if length == 0 || data.len() > code.data() {
         return Err(uncodable(code, &format!("{} chunks of {length} bytes", data.len())));
     }
-    // These are written over. Zeros would cost more than a copy: the allocator gets them as fresh pages from the system.
-    let mut parity = vec![padded(&data[0], length); code.parity()];
+    // `encode_sep` writes all of them over.
+    let mut parity: Vec<Scratch> = (0..code.parity()).map(|_| Scratch::new(length)).collect();
     let is_full = data.len() == code.data() && data.iter().all(|chunk| chunk.len() == length);
     let encoded = if is_full {
         coder(code)?.encode_sep(data, &mut parity)

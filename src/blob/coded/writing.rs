@@ -1,14 +1,11 @@
 //! Cutting bytes into fragments on their way to the owners.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::blob::extent::NewBytes;
 use crate::blob::lane::Piece;
 use crate::blob::service::BlobError;
 use crate::codec::Crc32c;
-use crate::env::{Tasks, blocking};
 use crate::replication::Level;
 use crate::types::Code;
 
@@ -60,30 +57,21 @@ impl Coding {
         self.stripe.len() == self.code.data()
     }
 
-    /// Ends the stripe: the parity of what came since the last one.
-    pub(in crate::blob) async fn end_stripe(
-        &mut self,
-        tasks: &Arc<dyn Tasks>,
-    ) -> Result<Vec<Directed>, BlobError> {
+    /// Ends the stripe: the parity of what came since the last one. That takes less time than its MD5 did.
+    pub(in crate::blob) fn end_stripe(&mut self) -> Result<Vec<Directed>, BlobError> {
         let (code, data) = (self.code, std::mem::take(&mut self.stripe));
         if data.is_empty() {
             return Ok(Vec::new());
         }
         let number = self.stripes;
         self.stripes += 1;
-        let encode = move || {
-            let parity =
-                parity_of(code, &data)?.into_iter().map(|chunk| (Crc32c::of(&chunk), chunk));
-            Ok::<Vec<(Crc32c, Bytes)>, super::coder::Uncodable>(parity.collect())
-        };
-        let failed = |reason: String| BlobError::Uncoded { reason };
-        let parity =
-            blocking(tasks, encode).await.ok_or_else(|| failed("the node stops".into()))?;
-        let parity = parity.map_err(|error| failed(error.to_string()))?;
+        let parity = parity_of(code, &data);
+        let parity = parity.map_err(|error| BlobError::Uncoded { reason: error.to_string() })?;
         let numbered = (code.data() + 1..).zip(parity);
-        Ok(numbered
-            .map(|(fragment, (crc, chunk))| directed(fragment, number, crc, chunk))
-            .collect())
+        let piece = |(fragment, chunk): (usize, Bytes)| {
+            directed(fragment, number, Crc32c::of(&chunk), chunk)
+        };
+        Ok(numbered.map(piece).collect())
     }
 
     /// What all seals say.

@@ -65,12 +65,17 @@ impl SegmentFiles {
 
     /// The file of an existing segment.
     pub(super) fn existing(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
-        if let Some(file) = self.open.lock().get(number) {
+        if let Some(file) = self.opened(number) {
             return Ok(file);
         }
         let file = self.disk.open(&number.file_name(), Create::MustExist)?;
         self.open.lock().put(number, Arc::clone(&file), self.open_max);
         Ok(file)
+    }
+
+    /// The file of a segment, if it need not be opened.
+    pub(super) fn opened(&self, number: SegmentNumber) -> Option<Arc<dyn DiskFile>> {
+        self.open.lock().get(number)
     }
 
     /// Lets the system reuse the memory of these bytes of a segment, if it is open.

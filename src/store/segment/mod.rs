@@ -108,7 +108,7 @@ pub use disks::{
 };
 pub use inventory::{FreshExtent, HeldExtent, VerifiedExtent};
 pub use log::SegmentLog;
-pub use reader::CheckedChunk;
+pub use reader::{CheckedChunk, InMemory};
 pub use recovery::{DamagedSpan, RecoveryReport, TornTail};
 
 use super::error::StoreError;

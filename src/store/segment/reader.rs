@@ -13,8 +13,8 @@ use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::store::error::StoreError;
-use crate::store::figures::{BYTES_READ, DAMAGED_READS};
-use crate::store::meta::{Family, MetaStore};
+use crate::store::figures::{BYTES_READ, BYTES_READ_CACHED, DAMAGED_READS};
+use crate::store::meta::{Cached, Family, MetaStore};
 use crate::types::DiskId;
 
 /// Bytes of records that one call for many chunks reads, unless one chunk alone has more.
@@ -61,6 +61,14 @@ impl Reader {
             }
             _ => Err(self.damaged(key, "its row in the chunk index cannot be decoded")),
         }
+    }
+
+    /// A sealed extent, if memory alone knows where it lies.
+    pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<InMemory> {
+        let row = self.meta.get_cached(Family::Chunks, &chunks_key(key, self.disk));
+        let Ok(Cached::Known(Some(row))) = row else { return None };
+        let (IndexRow::Sealed(runs), []) = IndexRow::decode(&row)? else { return None };
+        Some(InMemory { reader: Arc::clone(self), key, runs })
     }
 
     /// Reads one chunk, which lay where `runs` say. Blocks.
@@ -180,6 +188,30 @@ impl Reader {
     fn damaged(&self, key: FragmentKey, reason: &str) -> StoreError {
         let path = std::path::PathBuf::from(format!("extent {} on disk {}", key.extent, self.disk));
         StoreError::Damaged { path, reason: reason.to_owned() }
+    }
+}
+
+/// What can be had of an extent without waiting for its disk.
+pub struct InMemory {
+    reader: Arc<Reader>,
+    key: FragmentKey,
+    runs: Runs,
+}
+
+impl InMemory {
+    /// A chunk, checked as any other. `None` says nothing of it: whether it has moved, is damaged, or only lies on
+    /// the disk, a read that may block finds out.
+    #[must_use]
+    pub fn chunk(&self, chunk: u32) -> Option<CheckedChunk> {
+        let located = self.runs.locate(chunk)?;
+        let length = usize::try_from(located.bytes()).ok();
+        let length = length.filter(|length| *length <= HEADER_BYTES + PAYLOAD_BYTES_MAX)?;
+        let file = self.reader.files.opened(located.place.segment)?;
+        let record = file.read_cached(located.place.offset, length)?;
+        let checked = check(self.reader.disk, self.key, chunk, located, &record).ok()?;
+        BYTES_READ.inc_by(u64::from(located.length));
+        BYTES_READ_CACHED.inc_by(u64::from(located.length));
+        Some(checked)
     }
 }
 

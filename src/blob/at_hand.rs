@@ -1,0 +1,82 @@
+//! Downloads of what this node has in its page cache: each chunk is read when the client asks for it, by who sends it.
+//!
+//! Nothing is read ahead and no thread is woken, and the chunk is still in the processor's cache when it is checked and
+//! sent. From the first chunk that cannot be had so, the rest is read as any other body is (`reader.rs`), which also
+//! finds out why.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+
+use crate::store::InMemory;
+
+use super::reader::{Placed, Progress};
+use super::service::{BlobError, Blobs, SHARE};
+
+/// A download, as far as it has come.
+struct AtHand {
+    blobs: Blobs,
+    extents: Vec<Placed>,
+    /// The bytes that are still to come.
+    range: Range<u64>,
+    /// The extent that they begin in, and where that begins.
+    place: usize,
+    start: u64,
+    reading: Option<(InMemory, Progress)>,
+}
+
+impl AtHand {
+    /// The next bytes; `None` at the end, and if they are not at hand.
+    fn next(&mut self) -> Option<Bytes> {
+        if self.reading.as_ref().is_none_or(|(_, progress)| progress.next().is_none()) {
+            self.reading = self.next_extent();
+        }
+        let (extent, progress) = self.reading.as_mut()?;
+        let (_, chunk) = extent.chunk(progress.next()?)?;
+        let bytes = chunk.slice(progress.advance(&chunk).ok()?);
+        self.range.start += bytes.len() as u64;
+        Some(bytes)
+    }
+
+    fn next_extent(&mut self) -> Option<(InMemory, Progress)> {
+        while !self.range.is_empty() {
+            let extent = self.extents.get(self.place)?.extent;
+            let end = self.start + extent.length;
+            if self.range.start < end {
+                // A fragment is not the extent's bytes.
+                let copied = extent.code.is_none().then_some(extent.id)?;
+                let inside = self.range.start - self.start..self.range.end.min(end) - self.start;
+                let in_memory = self.blobs.segments.in_memory(copied, SHARE)?;
+                return Some((in_memory, Progress::new(extent, inside)));
+            }
+            (self.place, self.start) = (self.place + 1, end);
+        }
+        None
+    }
+}
+
+impl Blobs {
+    /// The bytes of `range` of a body that consists of `extents`, each of which has `n` owners.
+    pub(super) fn read_placed(
+        &self,
+        extents: Vec<Placed>,
+        n: usize,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, BlobError>> {
+        let blobs = self.clone();
+        let at_hand = AtHand { blobs, extents, range, place: 0, start: 0, reading: None };
+        let parts = stream::unfold(Some(at_hand), move |at_hand| async move {
+            let mut at_hand = at_hand.filter(|at_hand| !at_hand.range.is_empty())?;
+            Some(match at_hand.next() {
+                Some(bytes) => (stream::iter([Ok(bytes)]).left_stream(), Some(at_hand)),
+                None => {
+                    let AtHand { blobs, extents, range, .. } = at_hand;
+                    (blobs.read_ahead(extents, n, range).right_stream(), None)
+                }
+            })
+        });
+        parts.flatten().boxed()
+    }
+}

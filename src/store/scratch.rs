@@ -1,0 +1,88 @@
+//! Memory for a chunk that is about to be written over from end to end.
+//!
+//! A chunk is too large for the allocator's quick ways, and new memory would have to be filled before safe code may
+//! write to it. So the last few that were let go are kept, and these are likely to be in the processor's cache, too.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+/// Lengths for which memory is kept: a whole chunk, with or without the header of its record.
+const KEPT_LENGTHS: RangeInclusive<usize> = 256 << 10..=257 << 10;
+/// How many are kept, by the whole process.
+const KEPT_MAX: usize = 16;
+
+static KEPT: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+
+/// Bytes of no meaning. They may be those of another client: **write all of them** before any is shown.
+pub struct Scratch(Vec<u8>);
+
+impl Scratch {
+    /// So many bytes.
+    #[must_use]
+    pub fn new(length: usize) -> Self {
+        let mut bytes = match KEPT_LENGTHS.contains(&length) {
+            true => KEPT.lock().pop().unwrap_or_else(|| Vec::with_capacity(*KEPT_LENGTHS.end())),
+            // Memory that is asked for as zeros comes from the system, page by page, so the compiler is not to see that.
+            false => std::hint::black_box(Vec::with_capacity(length)),
+        };
+        bytes.resize(length, 0);
+        Self(bytes)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if KEPT_LENGTHS.contains(&self.0.len()) {
+            let mut kept = KEPT.lock();
+            if kept.len() < KEPT_MAX {
+                kept.push(std::mem::take(&mut self.0));
+            }
+        }
+    }
+}
+
+impl AsRef<[u8]> for Scratch {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl AsMut<[u8]> for Scratch {
+    fn as_mut(&mut self) -> &mut [u8] {
+        &mut self.0
+    }
+}
+
+impl From<Scratch> for Bytes {
+    fn from(written: Scratch) -> Self {
+        Self::from_owner(written)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::{KEPT, KEPT_LENGTHS, KEPT_MAX, Scratch};
+
+    #[test]
+    fn memory_is_not_used_again_while_a_part_of_it_is_held_and_little_is_kept() {
+        let (chunk, record) = (*KEPT_LENGTHS.start(), KEPT_LENGTHS.start() + 48);
+        let filled = |length, byte| {
+            let mut scratch = Scratch::new(length);
+            scratch.as_mut().fill(byte);
+            Bytes::from(scratch)
+        };
+        let held = filled(record, 1).slice(48..);
+
+        for length in [record, chunk, record, 7, 0, 3 * chunk] {
+            let many: Vec<Bytes> = (0..2 * KEPT_MAX).map(|_| filled(length, 2)).collect();
+            assert!(many.iter().all(|bytes| bytes.len() == length));
+        }
+
+        assert!(held == vec![1; chunk]);
+        assert!(KEPT.lock().len() <= KEPT_MAX);
+    }
+}
