@@ -1,6 +1,6 @@
 //! Downloads of what this node has in its page cache: each chunk is read when the client asks for it, by who sends it.
 //!
-//! Nothing is read ahead and no thread is woken, and the chunk is still in the processor's cache when it is checked and
+//! Nothing is read ahead and no other task is woken, and the chunk is still in the processor's cache when it is checked and
 //! sent. From the first chunk that cannot be had so, the rest is read as any other body is (`reader.rs`), which also
 //! finds out why.
 
@@ -15,6 +15,10 @@ use crate::store::InMemory;
 use super::reader::{Placed, Progress};
 use super::service::{BlobError, Blobs, SHARE};
 
+/// Others get the thread after so many chunks. They also get it after the first: a connection goes to the threads for
+/// bulk only when it waits.
+const TURN_CHUNKS: u64 = 4;
+
 /// A download, as far as it has come.
 struct AtHand {
     blobs: Blobs,
@@ -25,6 +29,7 @@ struct AtHand {
     place: usize,
     start: u64,
     reading: Option<(InMemory, Progress)>,
+    chunks_read: u64,
 }
 
 impl AtHand {
@@ -37,6 +42,7 @@ impl AtHand {
         let (_, chunk) = extent.chunk(progress.next()?)?;
         let bytes = chunk.slice(progress.advance(&chunk).ok()?);
         self.range.start += bytes.len() as u64;
+        self.chunks_read += 1;
         Some(bytes)
     }
 
@@ -66,9 +72,13 @@ impl Blobs {
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let blobs = self.clone();
-        let at_hand = AtHand { blobs, extents, range, place: 0, start: 0, reading: None };
+        let at_hand =
+            AtHand { blobs, extents, range, place: 0, start: 0, reading: None, chunks_read: 0 };
         let parts = stream::unfold(Some(at_hand), move |at_hand| async move {
             let mut at_hand = at_hand.filter(|at_hand| !at_hand.range.is_empty())?;
+            if at_hand.chunks_read % TURN_CHUNKS == 1 {
+                tokio::task::yield_now().await;
+            }
             Some(match at_hand.next() {
                 Some(bytes) => (stream::iter([Ok(bytes)]).left_stream(), Some(at_hand)),
                 None => {

@@ -82,7 +82,7 @@ pub(crate) struct Placed {
 impl Blobs {
     /// The bytes of `range` of a body that consists of `extents`, each placed by its own id.
     ///
-    /// The stream reads ahead as far as its pace calls for, and stops when it is dropped.
+    /// What is not at hand is read ahead as far as the stream's pace calls for, until it is dropped.
     #[must_use]
     pub fn read(
         &self,

@@ -74,7 +74,7 @@ impl Decryptor {
         let wanted = length.saturating_sub(self.pending.len());
         let piece = stored.split_to(wanted.min(stored.len()));
         let block = if self.pending.is_empty() && piece.len() == length {
-            // Nobody else has it, as a rule: then it is decrypted where it is.
+            // It is decrypted where it is, unless its memory is shared, or lent as that of cached chunks is.
             piece.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]))
         } else {
             if self.pending.capacity() == 0 {

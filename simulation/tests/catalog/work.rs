@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt};
 use quorate::catalog::{CatalogLimits, Deletion, ListEntry, ListObjects};
 use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
@@ -185,6 +186,26 @@ fn deleted_keys_that_a_listing_has_passed_are_not_read_again_and_hide_no_later_p
         assert_eq!(listed(node, bucket, "queue/", 9).await, [name(700), name(1_600)]);
         delete(node, bucket, &name(700)).await;
         list().await;
+    });
+}
+
+#[test]
+fn a_cached_body_waits_for_no_task_and_leaves_its_thread_to_others_in_turns() {
+    with_options(as_shipped(3, 0), 6, |rig| async move {
+        let (bucket, node, size) = (&*at_rest(&rig).await, &*rig.node(1), 3 << 20);
+        put(node, bucket, "cached", size).await.unwrap();
+        rig.pause(1).await;
+        let object = node.catalog.get_object(bucket, &key("cached"), None).await.unwrap();
+        let mut body = object.read(0..object.head.size);
+
+        // Nothing else runs between these polls.
+        let polls = (0..16).map(|_| match body.next().now_or_never() {
+            Some(Some(chunk)) => chunk.map(|_| 'c').unwrap(),
+            Some(None) => '.',
+            None => ' ',
+        });
+
+        assert_eq!(polls.collect::<String>(), "c cccc cccc ccc.");
     });
 }
 

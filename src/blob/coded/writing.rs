@@ -57,7 +57,7 @@ impl Coding {
         self.stripe.len() == self.code.data()
     }
 
-    /// Ends the stripe: the parity of what came since the last one. That takes less time than its MD5 did.
+    /// Ends the stripe: the parity of what came since the last one.
     pub(in crate::blob) fn end_stripe(&mut self) -> Result<Vec<Directed>, BlobError> {
         let (code, data) = (self.code, std::mem::take(&mut self.stripe));
         if data.is_empty() {

@@ -23,6 +23,9 @@ const READ_BYTES_MAX: u64 = 4 << 20;
 /// How often one read looks for bytes that went elsewhere while it read.
 const MOVES_FOLLOWED_MAX: u32 = 16;
 
+/// A disk for which so many reads wait may soon have no place in its queue.
+const BUSY_FROM: usize = 8;
+
 /// A chunk that matched the checksum stored with it.
 pub type CheckedChunk = (Crc32c, Bytes);
 
@@ -30,11 +33,13 @@ pub(super) struct Reader {
     disk: DiskId,
     meta: Arc<dyn MetaStore>,
     files: Arc<SegmentFiles>,
+    /// Every read of many chunks holds a clone for as long as it blocks.
+    under_way: Arc<()>,
 }
 
 impl Reader {
     pub(super) fn new(disk: DiskId, meta: Arc<dyn MetaStore>, files: Arc<SegmentFiles>) -> Self {
-        Self { disk, meta, files }
+        Self { disk, meta, files, under_way: Arc::default() }
     }
 
     pub(super) fn meta(&self) -> &dyn MetaStore {
@@ -63,8 +68,11 @@ impl Reader {
         }
     }
 
-    /// A sealed extent, if memory alone knows where it lies.
+    /// A sealed extent, if memory alone knows where it lies, and the disk is not busy.
     pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<InMemory> {
+        if Arc::strong_count(&self.under_way) > BUSY_FROM {
+            return None;
+        }
         let row = self.meta.get_cached(Family::Chunks, &chunks_key(key, self.disk));
         let Ok(Cached::Known(Some(row))) = row else { return None };
         let (IndexRow::Sealed(runs), []) = IndexRow::decode(&row)? else { return None };
@@ -115,6 +123,7 @@ impl Reader {
         runs: &Runs,
         chunks: Range<u32>,
     ) -> Vec<Result<CheckedChunk, StoreError>> {
+        let _under_way = Arc::clone(&self.under_way);
         let mut read = Vec::new();
         let mut room = READ_BYTES_MAX;
         let mut next = chunks.start;

@@ -24,9 +24,6 @@ const MOVES_FOLLOWED_MAX: u32 = 8;
 /// Reads that are under way on one disk at most: each holds a thread for as long as its disk hangs.
 const READS_AT_ONCE: usize = 32;
 
-/// A disk with so many reads under way may soon have no place in its queue.
-const BUSY_FROM: usize = 8;
-
 impl Disks {
     /// What is durable of an extent.
     ///
@@ -57,9 +54,7 @@ impl Disks {
     #[must_use]
     pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<InMemory> {
         let Spread::One(log) = &self.inner.spread else { return None };
-        let waiting = READS_AT_ONCE - self.turns(self.inner.parts.home_id).available_permits();
-        (waiting < BUSY_FROM)
-            .then(|| log.inner.reader.in_memory(FragmentKey { extent, fragment }))?
+        log.inner.reader.in_memory(FragmentKey { extent, fragment })
     }
 
     /// The first chunks of a range, as [`SegmentLog::read_many`] gives them; only one, if that is
@@ -73,15 +68,12 @@ impl Disks {
         fragment: u8,
         chunks: Range<u32>,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+        let first = |it: InMemory| it.chunk(chunks.clone().next()?);
+        if let Some(chunk) = self.in_memory(extent, fragment).and_then(first) {
+            return Ok(Some(vec![Ok(chunk)]));
+        }
         let neighbours = match &self.inner.spread {
-            Spread::One(log) => {
-                let first = |it: InMemory| it.chunk(chunks.clone().next()?);
-                if let Some(chunk) = self.in_memory(extent, fragment).and_then(first) {
-                    return Ok(Some(vec![Ok(chunk)]));
-                }
-                let _turn = self.turns(self.inner.parts.home_id).acquire_owned().await;
-                return log.read_many(extent, fragment, chunks).await;
-            }
+            Spread::One(log) => return log.read_many(extent, fragment, chunks).await,
             Spread::Several(neighbours) => Arc::clone(neighbours),
         };
         let key = FragmentKey { extent, fragment };
@@ -102,14 +94,10 @@ impl Disks {
         .await
     }
 
-    fn turns(&self, disk: DiskId) -> Arc<Semaphore> {
-        let all = || Arc::new(Semaphore::new(READS_AT_ONCE));
-        Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all))
-    }
-
     /// Waits until a disk has few enough reads under way; nobody waits for one that is out.
     async fn turn_to_read(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
-        let turns = self.turns(disk);
+        let all = || Arc::new(Semaphore::new(READS_AT_ONCE));
+        let turns = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
         match self.working_log(disk) {
             Ok(_) => turns.acquire_owned().await.map_err(|_closed| StoreError::Stopping),
             Err(out) => turns.try_acquire_owned().map_err(|_taken| out),
