@@ -15,8 +15,7 @@ use crate::store::InMemory;
 use super::reader::{Placed, Progress};
 use super::service::{BlobError, Blobs, SHARE};
 
-/// Others get the thread after so many chunks. They also get it after the first: a connection goes to the threads for
-/// bulk only when it waits.
+/// Others may have the thread after so many chunks: who gathers a range never waits.
 const TURN_CHUNKS: u64 = 4;
 
 /// A download, as far as it has come.
@@ -76,7 +75,7 @@ impl Blobs {
             AtHand { blobs, extents, range, place: 0, start: 0, reading: None, chunks_read: 0 };
         let parts = stream::unfold(Some(at_hand), move |at_hand| async move {
             let mut at_hand = at_hand.filter(|at_hand| !at_hand.range.is_empty())?;
-            if at_hand.chunks_read % TURN_CHUNKS == 1 {
+            if at_hand.chunks_read > 0 && at_hand.chunks_read.is_multiple_of(TURN_CHUNKS) {
                 tokio::task::yield_now().await;
             }
             Some(match at_hand.next() {

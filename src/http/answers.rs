@@ -67,8 +67,9 @@ impl Answers {
         Self { clock, under_way: Arc::default(), weight }
     }
 
-    /// The same answer, which is under way until its last byte was written, and has `slot` as long.
-    pub(super) fn begin(
+    /// The same answer, which is under way until its last byte was written, and has `slot` as long. With a
+    /// large one the connection goes among bulk first.
+    pub(super) async fn begin(
         &self,
         answer: Response<Body>,
         slot: Option<OwnedSemaphorePermit>,
@@ -76,12 +77,14 @@ impl Answers {
         let turn = Turn::new(self.clock.monotonic());
         let clock = Arc::clone(&self.clock);
         let reset = STREAM.try_with(CancellationToken::clone).ok();
-        let _heavy = self.weight.add(length_of(&answer));
-        let progress = Arc::new(Progress { clock, turn: Mutex::new(turn), reset, slot, _heavy });
-        let mut under_way = self.under_way.lock();
-        under_way.retain(|other| other.strong_count() > 0);
-        under_way.push(Arc::downgrade(&progress));
-        drop(under_way);
+        let heavy = self.weight.add(length_of(&answer));
+        let progress = Arc::new(Progress { clock, turn: Mutex::new(turn), reset, slot, heavy });
+        self.under_way.lock().retain(|other| other.strong_count() > 0);
+        self.under_way.lock().push(Arc::downgrade(&progress));
+        if progress.heavy.is_some() {
+            // The body cannot do this: hyper asks one that waits once more before it lets go of the thread.
+            tokio::task::yield_now().await;
+        }
         answer.map(|body| Answer { body, ended: false, progress })
     }
 
@@ -125,7 +128,7 @@ struct Progress {
     reset: Option<CancellationToken>,
     /// The request counts as long as this is held.
     slot: Option<OwnedSemaphorePermit>,
-    _heavy: Option<Heavy>,
+    heavy: Option<Heavy>,
 }
 
 /// Whether an answer waits for the client or for the server.

@@ -155,7 +155,7 @@ impl Connection {
                     None => requests.admit(service(request), room).await,
                 };
                 remainder.settle(&mut answer, &*clock).await;
-                Ok::<_, Infallible>(begun.begin(answer, slot))
+                Ok::<_, Infallible>(begun.begin(answer, slot).await)
             }
         });
         let builder = self.builder();

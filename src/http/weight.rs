@@ -90,11 +90,14 @@ mod tests {
 
     const LARGE: usize = (256 << 10) + 1;
 
+    /// An answer of this length is made without ever waiting.
+    const AT_ONCE: usize = LARGE + 1;
+
     /// Where this task runs after a while, beside a body of that length. It can only move while it waits, and on a busy
     /// machine a pause may be over before that.
     async fn place_beside(length: usize) -> &'static str {
         let is_among_bulk = || std::thread::current().name() == Some("bulk");
-        for _ in 0..250 {
+        for _ in 0..if length == AT_ONCE { 0 } else { 250 } {
             OsClock::new().sleep(Duration::from_millis(20)).await;
             if is_among_bulk() == (length >= LARGE) {
                 break;
@@ -158,9 +161,9 @@ mod tests {
 
     #[test]
     fn a_connection_is_among_bulk_for_as_long_as_a_large_body_passes() {
-        let requests = [[LARGE - 1, LARGE - 1], [LARGE, 2], [0, LARGE], [1, 2]];
+        let requests = [[LARGE - 1, LARGE - 1], [LARGE, 2], [0, LARGE], [1, 2], [0, AT_ONCE]];
         for version in [http::Version::HTTP_11, http::Version::HTTP_2] {
-            assert_eq!(places(version, &requests), ["ss", "Bs", "sB", "ss"], "{version:?}");
+            assert_eq!(places(version, &requests), ["ss", "Bs", "sB", "ss", "sB"], "{version:?}");
         }
     }
 }

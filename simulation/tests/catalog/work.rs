@@ -199,13 +199,13 @@ fn a_cached_body_waits_for_no_task_and_leaves_its_thread_to_others_in_turns() {
         let mut body = object.read(0..object.head.size);
 
         // Nothing else runs between these polls.
-        let polls = (0..16).map(|_| match body.next().now_or_never() {
+        let polls = (0..15).map(|_| match body.next().now_or_never() {
             Some(Some(chunk)) => chunk.map(|_| 'c').unwrap(),
             Some(None) => '.',
             None => ' ',
         });
 
-        assert_eq!(polls.collect::<String>(), "c cccc cccc ccc.");
+        assert_eq!(polls.collect::<String>(), "cccc cccc cccc.");
     });
 }
 
