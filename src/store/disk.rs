@@ -1,4 +1,5 @@
-//! The seam to one data folder's files. Calls block; callers go through `env::blocking`.
+//! The seam to one data folder's files. Calls block, and callers go through `env::blocking`, unless a call says
+//! otherwise.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -115,7 +116,8 @@ pub trait DiskFile: Send + Sync + 'static {
     }
 
     /// The `length` bytes from `position` on, if the system has all of them in memory. It waits for none that
-    /// are not, but it may order them from the disk, and that waits while the disk's queue is full.
+    /// are not, but it may order them from the disk, and that waits while the disk's queue is full. Async code may call it
+    /// where it can bear that.
     fn read_cached(&self, _position: u64, _length: usize) -> Option<Bytes> {
         None
     }

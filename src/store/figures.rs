@@ -58,7 +58,7 @@ pub(super) static BYTES_READ: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_store_segment_bytes_read_total", "Chunk bytes read and verified.")
 });
 
-/// Those of them that no thread had to wait for.
+/// Those of them that were read without a hop to a thread that may block.
 pub(super) static BYTES_READ_CACHED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_store_segment_bytes_read_cached_total",

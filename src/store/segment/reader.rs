@@ -200,7 +200,7 @@ impl Reader {
     }
 }
 
-/// What can be had of an extent without waiting for its disk.
+/// What the page cache has of an extent. See [`super::Disks::in_memory`] for when a read of it may wait all the same.
 pub struct InMemory {
     reader: Arc<Reader>,
     key: FragmentKey,
