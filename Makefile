@@ -31,7 +31,7 @@ RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 CLUSTER := config/local-cluster.sh
 
-.PHONY: help deps build programs release test check fmt-check clippy doc fix \
+.PHONY: help deps build programs release test check fmt-check lint clippy doc fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
@@ -60,10 +60,13 @@ release: deps ## Build the binary that ships: optimised in full, by a run of it 
 test: deps ## Run all tests, or some (TEST_ARGS="--lib s3::router")
 	@$(BUILD) test --release --locked --workspace $(FEATURES) $(TEST_ARGS)
 
-check: fmt-check clippy doc test ## Format, lints, documentation and tests: what must pass
+check: fmt-check lint clippy doc test ## Format, lints, documentation and tests: what must pass
 
 fmt-check: ## Check the formatting
 	$(CARGO) fmt --all --check
+
+lint: ## Lint the Python, shell and JavaScript files, and type-check those that are not tests
+	@config/lint/run.sh
 
 clippy: deps ## Check the lints
 	@# Clippy hands on only the options that come behind its name.

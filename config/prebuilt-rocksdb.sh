@@ -13,8 +13,6 @@ set -euo pipefail
 [[ "${ROCKSDB:-}" != compile && -z "${ROCKSDB_LIB_DIR:-}" ]] || exit 0
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 directory=${1:-$HOME/.cache/quorate/rocksdb}
-# A mirror can take its place: the sums in the lock file hold there, too.
-channel=${CONDA_CHANNEL:-conda-forge}
 
 compiles_instead() {
     echo "rocksdb: $1: the build compiles it instead, which takes 15 to 30 minutes on two cores" >&2
@@ -30,28 +28,6 @@ gives_up() {
 
 locked() {
     sed -n "s/^$1 //p" config/rocksdb.lock
-}
-
-# Conda's own library for Python, in a folder of its own.
-rattler() {
-    local client=$directory/client
-    config/install-deps.sh venv >&2 &&
-        python3 -m venv --clear "$client" >&2 &&
-        "$client/bin/pip" --quiet install --require-hashes -r <(locked pip) >&2 &&
-        timeout 600 "$client/bin/python" - "$@" <<'PYTHON'
-import asyncio
-import sys
-
-from rattler import VirtualPackage, install, solve
-
-
-async def main(prefix, channel, *packages):
-    records = await solve([channel], packages, virtual_packages=VirtualPackage.detect())
-    await install(records, prefix, show_progress=False)
-
-
-asyncio.run(main(*sys.argv[1:]))
-PYTHON
 }
 
 # One archive of both, so that programs need neither on the machine where they run. RocksDB also names functions of
@@ -91,11 +67,7 @@ if [[ ! -e "$built/librocksdb.a" ]]; then
     work=$directory/installing
     rm -rf "$work" "$built"
     mkdir "$built"
-    if command -v micromamba >/dev/null; then
-        timeout 600 micromamba create -y -q -p "$work" -c "$channel" "${packages[@]}" >&2
-    else
-        rattler "$work" "$channel" "${packages[@]}"
-    fi || gives_up "conda-forge's build could not be installed"
+    config/conda-install.sh "$work" "${packages[@]}" >&2 || gives_up "conda-forge's build could not be installed"
     merge "$work" "$work/merged.a" || gives_up "conda-forge's build could not be unpacked"
     mv "$work/merged.a" "$built/librocksdb.a"
     rm -rf "$work"
