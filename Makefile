@@ -132,9 +132,13 @@ benchmark-strain: release ## Measure deleted keys, slow clients, many buckets, a
 e2e: build ## Run the clients' tests against clusters of their own (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
 
-upgrade-test: build ## Replace nodes of the oldest commit that can be upgraded by this one, under load
-	@eval "$$(config/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/e2e/former.sh $(CARGO_TARGET_DIR)/former
-	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate tests/e2e/run.sh test_upgrade.py
+upgrade-test: build ## Upgrade clusters of the commits 7b597d4 and e5f7cb7 to this one, node by node and under load
+	@eval "$$(config/prebuilt-rocksdb.sh)" && export CARGO="$(QUICK)" && \
+		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former 7b597d4 && \
+		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former-e5f7cb7 e5f7cb7
+	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
+		QUORATE_E5F7CB7_BIN=$(CARGO_TARGET_DIR)/former-e5f7cb7/release/quorate \
+		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py
 
 install-test: deps ## Install the committed state with cargo, and have it store an object (PROGRAM=FILE: that program)
 	@eval "$$(config/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the oldest commit whose folders and peers this one must understand, as DIR/release/quorate.
+# Builds a commit whose data and peers this one must understand, as DIR/release/quorate. The default is the oldest one.
 set -euo pipefail
 
-COMMIT=7b597d4
-target=${1:?usage: former.sh DIR}
+COMMIT=${2:-7b597d4}
+target=${1:?usage: former.sh DIR [COMMIT]}
 
 [[ ! -x $target/release/quorate ]] || exit 0
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
