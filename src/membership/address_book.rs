@@ -39,6 +39,13 @@ pub struct Acquaintance {
     /// Whether it told [`facts::KEPT`].
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_kept: bool,
+    /// The [`facts::REVISION`] that it reported last.
+    #[serde(rename = "r", default, skip_serializing_if = "is_zero")]
+    pub revision: u32,
+}
+
+const fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Format for Acquaintance {
@@ -94,7 +101,8 @@ impl AddressBook {
             sign.into_iter().for_each(|sign| lives.hear(sign));
             let (node, address) = (peer.node, peer.peer_address);
             let knows_kept = peer.facts.contains_key(facts::KEPT);
-            let now = Acquaintance { node, name: name.clone(), address, lives, knows_kept };
+            let (name, revision) = (name.clone(), facts::revision(&peer.facts));
+            let now = Acquaintance { node, name, address, lives, knows_kept, revision };
             if known != Some(&now) {
                 entries.insert(node, Entry { known: now, stored: false });
             }

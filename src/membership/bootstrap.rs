@@ -62,6 +62,16 @@ pub mod facts {
     pub const CLASSES: &str = "classes";
     /// There if it knows encrypted and coded bytes, storage classes and quotas.
     pub const KEPT: &str = "kept";
+    /// The node's feature revision, a number. A node that does not report it has revision 0.
+    pub const REVISION: &str = "revision";
+    /// The feature revision of this release. Raise it for a feature that older members would ignore or misread.
+    pub const CURRENT_REVISION: u32 = 1;
+
+    /// The feature revision in a node's facts.
+    #[must_use]
+    pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
+        facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
 }
 
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -567,6 +577,7 @@ pub fn own_facts(name: &str, zone: &Zone, capacity: Capacity) -> BTreeMap<&'stat
         (facts::VERSION, env!("CARGO_PKG_VERSION").to_owned()),
         (facts::SEATS, "1".to_owned()),
         (facts::KEPT, "1".to_owned()),
+        (facts::REVISION, facts::CURRENT_REVISION.to_string()),
         (facts::LAYOUT, "0".to_owned()),
         // Last: a node counts as there once its zone is known.
         (facts::ZONE, zone.to_string()),

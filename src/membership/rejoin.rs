@@ -228,7 +228,7 @@ mod tests {
         let lives = Remembered::default();
         let node_id = NodeId::from_bytes([node; 16]);
         let (name, address) = (name.to_owned(), at(node));
-        Acquaintance { node: node_id, name, address, lives, knows_kept: true }
+        Acquaintance { node: node_id, name, address, lives, knows_kept: true, revision: 0 }
     }
 
     #[test]

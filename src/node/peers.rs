@@ -28,6 +28,8 @@ struct Known {
     is_idle: bool,
     /// `None` as long as it does not serve, and so tells nothing of itself.
     knows_kept: Option<bool>,
+    /// The peer's feature revision; `None` like `knows_kept`.
+    revision: Option<u32>,
 }
 
 type Snapshot = BTreeMap<NodeId, Known>;
@@ -83,6 +85,10 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                     .facts
                     .contains_key(facts::ZONE)
                     .then(|| peer.facts.contains_key(facts::KEPT)),
+                revision: peer
+                    .facts
+                    .contains_key(facts::ZONE)
+                    .then(|| facts::revision(&peer.facts)),
             };
             (peer.node, known)
         })
@@ -106,6 +112,11 @@ impl PeerView for KnownPeers {
     fn knows_kept(&self, node: NodeId) -> bool {
         let told = self.snapshot.load().get(&node).and_then(|known| known.knows_kept);
         told.unwrap_or_else(|| self.book.get(node).is_some_and(|known| known.knows_kept))
+    }
+
+    fn revision(&self, node: NodeId) -> u32 {
+        let reported = self.snapshot.load().get(&node).and_then(|known| known.revision);
+        reported.or_else(|| Some(self.book.get(node)?.revision)).unwrap_or(0)
     }
 
     fn names(&self) -> BTreeMap<NodeId, String> {

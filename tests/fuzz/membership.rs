@@ -52,8 +52,14 @@ fn requests_and_answers() {
 fn acquaintances_and_identities() {
     let lives = Remembered { boot: 1, life: 2, alive: 3, before: 4 };
     let address = "[::1]:9002".parse().unwrap();
-    let known =
-        Acquaintance { node: NODE, name: "n1".to_owned(), address, lives, knows_kept: true };
+    let known = Acquaintance {
+        node: NODE,
+        name: "n1".to_owned(),
+        address,
+        lives,
+        knows_kept: true,
+        revision: 1,
+    };
     stored_values("acquaintances", &[known]);
     let identity = Identity {
         format: 1,

@@ -230,6 +230,18 @@ impl Stamps {
         Ok(behind.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
     }
 
+    /// The name of the first member whose [feature revision](crate::membership::facts::REVISION) is below `revision`.
+    /// A member that is down counts with the revision that it reported last.
+    ///
+    /// # Errors
+    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
+        let layout = self.layout()?;
+        let mut members = layout.members().iter().map(|member| member.node);
+        let older = members.find(|node| self.peers.revision(*node) < revision);
+        Ok(older.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
+    }
+
     /// Somebody serves that epoch of a partition: this node looks for the layout that began it, if it has none so
     /// late.
     pub(in crate::replication) fn hear_of(&self, epoch: Epoch) {

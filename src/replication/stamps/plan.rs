@@ -166,6 +166,11 @@ pub trait PeerView: Send + Sync {
     /// Whether `node` told [`facts::KEPT`](crate::membership::facts::KEPT), now or when it was seen last.
     fn knows_kept(&self, node: NodeId) -> bool;
 
+    /// The [feature revision](crate::membership::facts::REVISION) that `node` reported last; 0 if it reported none.
+    fn revision(&self, _node: NodeId) -> u32 {
+        0
+    }
+
     /// The round trip to `node` in microseconds; a large number if it was never measured.
     fn round_trip_micros(&self, node: NodeId) -> u64;
 }
