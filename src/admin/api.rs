@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::directory::settings::{Amount, KvMode, Quota, Right, StorageClass};
+use crate::directory::settings::{Amount, KvMode, OpenUploads, Quota, Right, StorageClass};
 use crate::replication::Level;
 use crate::types::{BucketId, ClusterId, Code};
 
@@ -178,6 +178,10 @@ pub struct BucketInfo {
     /// How much it holds; told of one bucket, not in lists.
     #[serde(default)]
     pub holds: Option<Amount>,
+    /// The bucket's open multipart uploads, whose bytes count towards quotas in addition to `holds`. Lists of buckets
+    /// omit it.
+    #[serde(default)]
+    pub open_uploads: Option<OpenUploads>,
     /// Credentials that may do part of what its owner may.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,

@@ -146,6 +146,7 @@ impl ClusterControl for Double {
             kept_as: "copies".to_owned(),
             quota: Quota::default(),
             holds: None,
+            open_uploads: None,
             grants: Vec::new(),
             public: false,
         })

@@ -5,7 +5,7 @@
 //! time goes into counting. If a gateway died while it replaced a version, that version may be in its head and in a row
 //! of its own, and counts twice until its key is written again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +16,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use crate::codec::decode_format;
-use crate::directory::settings::Amount;
+use crate::directory::settings::{Amount, OpenUploads, Usage};
 use crate::env::Monotonic;
 use crate::replication::{Record, ReplicationError, TableId};
+use crate::types::UploadId;
 
 use super::error::CatalogError;
-use super::rows::{ObjectRow, VersionRow};
+use super::keys::upload_part_of;
+use super::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow};
 use super::service::Catalog;
 
 /// At most one of so many parts of the time goes into counting.
@@ -36,13 +38,22 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Counted {
     pub(super) amount: Amount,
+    /// Older nodes do not count uploads.
+    #[serde(default)]
+    pub(super) open_uploads: OpenUploads,
     pub(super) age_millis: u64,
+}
+
+impl Counted {
+    pub(super) const fn usage(self) -> Usage {
+        Usage { objects: self.amount, open_uploads: self.open_uploads }
+    }
 }
 
 /// One count of one index shard.
 #[derive(Clone, Copy)]
 struct Count {
-    amount: Amount,
+    usage: Usage,
     begun: Monotonic,
     took: Duration,
 }
@@ -74,6 +85,35 @@ fn in_version(record: &[u8]) -> Amount {
     let kept = decode_format::<VersionRow>(record).ok().and_then(|row| row.kept);
     let object = kept.and_then(|kept| kept.object);
     object.map(|object| Amount::one(object.size)).unwrap_or_default()
+}
+
+/// Counts the open uploads of one index shard. It relies on upload rows sorting before all part rows.
+#[derive(Default)]
+struct UploadCounter {
+    open: BTreeSet<UploadId>,
+    total: OpenUploads,
+}
+
+impl UploadCounter {
+    fn visit(&mut self, sort: &[u8], record: &[u8]) {
+        let Some((_, upload)) = upload_part_of(sort) else { return };
+        let Ok(row) = decode_format::<UploadRow>(record) else { return };
+        match row.kind {
+            UploadKind::Upload {
+                state: UploadState::Open | UploadState::Completing { .. },
+                ..
+            } => {
+                self.open.insert(upload);
+                self.total.uploads += 1;
+            }
+            // The part rows of a closed upload remain until they are collected, and no longer count.
+            UploadKind::Part { size, .. } if self.open.contains(&upload) => {
+                self.total.parts += 1;
+                self.total.bytes = self.total.bytes.saturating_add(size);
+            }
+            UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Gone => {}
+        }
+    }
 }
 
 impl Catalog {
@@ -111,27 +151,32 @@ impl Catalog {
         let count = match known.filter(is_fresh) {
             Some(count) => count,
             None => {
-                let amount = self.count_rows(shard).await?;
+                let usage = self.count_rows(shard).await?;
                 let took = clock.monotonic().since(begun);
-                *known.insert(Count { amount, begun, took })
+                *known.insert(Count { usage, begun, took })
             }
         };
         let age = clock.monotonic().since(count.begun).as_millis();
         let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
-        Ok(Counted { amount: count.amount, age_millis })
+        let Usage { objects, open_uploads } = count.usage;
+        Ok(Counted { amount: objects, open_uploads, age_millis })
     }
 
-    async fn count_rows(&self, shard: &Bytes) -> Result<Amount, CatalogError> {
+    async fn count_rows(&self, shard: &Bytes) -> Result<Usage, CatalogError> {
         let partition = self.coordinator.layout()?.partition_of(shard);
+        let replica = self.coordinator.replica();
+        // Uploads come first: one that is completed during the count is then counted twice rather than not at all.
+        let slice = (partition, shard.clone());
+        let uploads = replica.fold_slice_rows(TableId::Uploads, slice, UploadCounter::visit).await;
+        let open_uploads = uploads.map_err(ReplicationError::from)?.total;
         let mut all = Amount::default();
         for (table, count) in
             [(TableId::Objects, in_head as fn(&[u8]) -> Amount), (TableId::Versions, in_version)]
         {
             let add = move |sum: &mut Amount, record: &[u8]| *sum += count(record);
-            let replica = self.coordinator.replica();
             let counted = replica.fold_slice(table, (partition, shard.clone()), add).await;
             all += counted.map_err(ReplicationError::from)?;
         }
-        Ok(all)
+        Ok(Usage { objects: all, open_uploads })
     }
 }

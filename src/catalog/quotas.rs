@@ -3,6 +3,8 @@
 //! The first living owner of each index shard says how much it holds. To that the gateway adds what it let in itself
 //! since. So what other gateways let in since the last count may come on top of a quota, and no more.
 //!
+//! The bytes of a multipart upload count from the moment each part is stored. Its completion adds only the object.
+//!
 //! # What can go wrong, and what answers it
 //! - *Objects were deleted or overwritten since the count.* Before a write is refused all is counted anew.
 //! - *There are very many objects.* They are counted less often, so that counting takes a small part of the time, and
@@ -19,7 +21,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
-use crate::directory::settings::{Amount, Quota};
+use crate::directory::settings::{Amount, Quota, Usage};
 use crate::directory::{BucketRecord, OwnerId, ask, shards};
 use crate::env::{Clock, Monotonic, metrics, probe};
 use crate::types::{BucketId, NodeId};
@@ -224,7 +226,7 @@ impl Catalog {
         let ages = told.iter().filter_map(|(_, counted)| Some(counted.as_ref()?.age_millis));
         let age = ages.max().unwrap_or_default();
         let counted = Monotonic(asked.0.saturating_sub(Duration::from_millis(age)));
-        let amount = |counted: Option<Counted>| counted.map(|counted| counted.amount);
+        let amount = |counted: Option<Counted>| counted.map(|it| it.usage().charged());
         let told = told.into_iter().map(|(shard, counted)| (shard, amount(counted))).collect();
         let mut known = book.known.lock();
         known.asked = Some(asked);
@@ -287,8 +289,13 @@ impl Catalog {
 
     /// How much a bucket holds, as far as its owners answer.
     pub async fn amount_in(&self, bucket: &Arc<BucketRecord>) -> Amount {
+        self.usage_of(bucket).await.objects
+    }
+
+    /// Counts a bucket's objects and open uploads, as far as its replicas respond.
+    pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
         let told = self.ask_owners(std::slice::from_ref(bucket), Duration::ZERO).await;
-        told.into_iter().filter_map(|(_, counted)| Some(counted?.amount)).sum()
+        told.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()
     }
 }
 

@@ -208,6 +208,11 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
     let holds = bucket.holds.map_or_else(String::new, |Amount { bytes, objects }| {
         format!("  {:<13} {} in {objects} objects\n", "Holds", ByteCount(bytes))
     });
+    let uploads =
+        bucket.open_uploads.filter(|open| open.uploads > 0).map_or_else(String::new, |open| {
+            let (bytes, parts, uploads) = (ByteCount(open.bytes), open.parts, open.uploads);
+            format!("  {:<13} {bytes} in {parts} parts of {uploads} uploads\n", "Open uploads")
+        });
     let grants = bucket.grants.iter().map(|grant| {
         let name = grant.name.as_deref().unwrap_or("a deleted credential");
         let key = grant.access_key_id.as_deref().unwrap_or("-");
@@ -223,7 +228,7 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
         ),
         false => String::new(),
     };
-    format!("Bucket {}\n{}{holds}{grants}{next}", bucket.name, lines.concat())
+    format!("Bucket {}\n{}{holds}{uploads}{grants}{next}", bucket.name, lines.concat())
 }
 
 /// A bucket after its level was changed.

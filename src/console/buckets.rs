@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use serde::Serialize;
 
-use crate::directory::settings::{Amount, Quota, Right, Rights, StorageClass};
+use crate::directory::settings::{Amount, OpenUploads, Quota, Right, Rights, StorageClass};
 use crate::directory::{BucketRecord, Credential, Directory, Versioning};
 use crate::replication::Level;
 
@@ -31,6 +31,8 @@ pub(super) struct SeenBucket {
     quota: Quota,
     /// Told of one bucket, not in lists.
     holds: Option<Amount>,
+    /// Present whenever `holds` is.
+    open_uploads: Option<OpenUploads>,
     /// The name of the credential that requests are signed with; none if no credential may use the bucket.
     used_as: Option<String>,
     /// What that one may do there.
@@ -90,6 +92,7 @@ impl Shared {
             is_public: bucket.settings.is_open(),
             quota: bucket.settings.quota,
             holds: None,
+            open_uploads: None,
             used_as: credential.as_ref().map(|credential| credential.name.clone()),
             rights: credential.map(|credential| rights(bucket, &credential)).unwrap_or_default(),
         })
@@ -117,6 +120,7 @@ pub(super) async fn one(
     let seen = shared.seen(&holder, &bucket).ok_or_else(missing)?;
     // Who may only write is not told what others wrote.
     let may_know = holder == Holder::Operator || seen.rights.contains(&Right::Read);
-    let holds = if may_know { Some(catalog.amount_in(&bucket).await) } else { None };
-    Ok(Json(SeenBucket { holds, ..seen }))
+    let usage = if may_know { Some(catalog.usage_of(&bucket).await) } else { None };
+    let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
+    Ok(Json(SeenBucket { holds, open_uploads, ..seen }))
 }

@@ -193,6 +193,7 @@ impl Control {
             },
             quota: bucket.settings.quota,
             holds: None,
+            open_uploads: None,
             grants: self.grants(bucket),
             public: bucket.settings.is_open(),
         }
@@ -391,8 +392,9 @@ impl ClusterControl for Control {
 
     async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
         let bucket = self.bucket_record(name)?;
-        let holds = Some(self.node.catalog.amount_in(&bucket).await);
-        Ok(BucketInfo { holds, ..self.bucket_info(&bucket) })
+        let usage = self.node.catalog.usage_of(&bucket).await;
+        let (holds, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
+        Ok(BucketInfo { holds, open_uploads, ..self.bucket_info(&bucket) })
     }
 
     async fn set_bucket(

@@ -34,8 +34,9 @@ export function crumbs(bucket, prefix, more = {}) {
 
 /** One line about the bucket. */
 export function summary(bucket) {
-  const { level, n, holds } = bucket;
-  const parts = [level, counted(n, 'copy', 'copies'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`];
+  const { level, n, holds, open_uploads: open } = bucket;
+  const parts = [level, counted(n, 'copy', 'copies'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`,
+    open?.uploads && `${counted(open.uploads, 'open upload')}, ${bytes(open.bytes)}`];
   return h('p.note.badges.summary', null, parts.filter(Boolean).join(' · '), traits(bucket));
 }
 

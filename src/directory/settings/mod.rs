@@ -34,7 +34,7 @@ pub use encryption::{DefaultEncryption, DefaultKey};
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjects};
 pub use policy::Policy;
-pub use quota::{Amount, Quota};
+pub use quota::{Amount, OpenUploads, Quota, Usage};
 pub use tags::{InvalidTag, Tags};
 
 /// The settings of one bucket.

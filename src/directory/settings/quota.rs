@@ -58,6 +58,47 @@ impl std::iter::Sum for Amount {
     }
 }
 
+/// The multipart uploads that are neither completed nor aborted. Their bytes count towards quotas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenUploads {
+    /// The number of uploads.
+    pub uploads: u64,
+    /// The number of parts that they have stored.
+    pub parts: u64,
+    /// The total size of those parts, in bytes.
+    pub bytes: u64,
+}
+
+/// The contents of a bucket, or of one of its index shards, as quotas count them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The objects, including their noncurrent versions.
+    pub objects: Amount,
+    /// The open multipart uploads.
+    pub open_uploads: OpenUploads,
+}
+
+impl Usage {
+    /// The amount that is compared with a quota. An open upload adds its bytes, but is not an object yet.
+    #[must_use]
+    pub fn charged(self) -> Amount {
+        self.objects + Amount { bytes: self.open_uploads.bytes, objects: 0 }
+    }
+}
+
+impl std::iter::Sum for Usage {
+    fn sum<I: Iterator<Item = Self>>(usages: I) -> Self {
+        usages.fold(Self::default(), |sum, Self { objects, open_uploads: more }| Self {
+            objects: sum.objects + objects,
+            open_uploads: OpenUploads {
+                uploads: sum.open_uploads.uploads.saturating_add(more.uploads),
+                parts: sum.open_uploads.parts.saturating_add(more.parts),
+                bytes: sum.open_uploads.bytes.saturating_add(more.bytes),
+            },
+        })
+    }
+}
+
 /// The most that a bucket, or all buckets of an owner, may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -68,15 +68,29 @@ impl Replica {
     pub async fn fold_slice<T: Default + Send + 'static>(
         &self,
         table: TableId,
-        (partition, routing): (Partition, Bytes),
+        slice: (Partition, Bytes),
         visit: impl Fn(&mut T, &[u8]) + Send + 'static,
     ) -> Result<T, StoreError> {
-        let range = KeyRange::prefix(stored_key(partition, &routing, b"").to_vec());
+        self.fold_slice_rows(table, slice, move |all, _, record| visit(all, record)).await
+    }
+
+    /// As [`Replica::fold_slice`], but `visit` gets each row's sort key before its record, in the order of the keys.
+    ///
+    /// # Errors
+    /// If the rows cannot be read.
+    pub async fn fold_slice_rows<T: Default + Send + 'static>(
+        &self,
+        table: TableId,
+        (partition, routing): (Partition, Bytes),
+        visit: impl Fn(&mut T, &[u8], &[u8]) + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let prefix = stored_key(partition, &routing, b"").to_vec();
+        let (sort_offset, range) = (prefix.len(), KeyRange::prefix(prefix));
         let folded = self.rows().scan_with(move |meta| {
             let mut all = T::default();
-            meta.scan(table.family(), &range, &mut |_, value| {
+            meta.scan(table.family(), &range, &mut |key, value| {
                 if RowFlags::of(value).presence != Presence::Gone {
-                    visit(&mut all, record_in(value));
+                    visit(&mut all, key.get(sort_offset..).unwrap_or_default(), record_in(value));
                 }
                 Visit::Next
             })?;
