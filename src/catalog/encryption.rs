@@ -22,6 +22,7 @@ use crate::replication::Outcome;
 use crate::types::Key;
 
 use super::error::CatalogError;
+use super::kms_attributes::{BoundAttributes, KmsAttributes};
 use super::records::PartFacts;
 use super::service::Catalog;
 
@@ -116,6 +117,9 @@ pub struct Encryption {
     /// The salt of each of its bodies: of its parts, or of the whole.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     salts: Vec<Salt>,
+    /// The SSE-KMS attributes, if the writer set any.
+    #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
+    kms: Option<Box<BoundAttributes>>,
     /// The object's own key while a request has it. It is never stored.
     #[serde(skip)]
     own: Option<ObjectKey>,
@@ -124,7 +128,26 @@ pub struct Encryption {
 impl Encryption {
     /// As it is stored, of bodies with these salts.
     pub(super) fn of_bodies(&self, salts: Vec<Salt>) -> Self {
-        Self { kept_by: self.kept_by.clone(), wrapped: self.wrapped.clone(), salts, own: None }
+        Self { salts, own: None, ..self.clone() }
+    }
+
+    /// Attaches SSE-KMS attributes to the result of [`Catalog::new_encryption`].
+    ///
+    /// # Errors
+    /// [`EncryptionError::NeedsClientsKey`] if the object's key is not unwrapped.
+    pub fn with_kms_attributes(self, attributes: KmsAttributes) -> Result<Self, CatalogError> {
+        if attributes == KmsAttributes::default() {
+            return Ok(self);
+        }
+        let key = self.own.as_ref().ok_or(EncryptionError::NeedsClientsKey)?;
+        let kms = Some(Box::new(BoundAttributes::bind(attributes, key)?));
+        Ok(Self { kms, ..self })
+    }
+
+    /// The SSE-KMS attributes, if the writer set any.
+    #[must_use]
+    pub fn kms_attributes(&self) -> Option<&KmsAttributes> {
+        self.kms.as_ref().map(|bound| &bound.attributes)
     }
 
     /// Whether it is the same key of the same object, wrapped alike.
@@ -242,7 +265,24 @@ impl Catalog {
         random[SALT_BYTES..].copy_from_slice(&entropy.next_id());
         let (own, salt) = (ObjectKey::new(random), Salt::new(entropy.next_id()));
         let wrapped = secret.wrap_key(&own, &subject(bucket, key), salt)?.into();
-        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), own: Some(own) })
+        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: Some(own) })
+    }
+
+    /// Derives an SSE-S3 object key from `seed` and the cluster key `under`, so that several gateways arrive at the
+    /// same key without coordination.
+    pub(super) fn derive_encryption(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        under: &NamedKey,
+        seed: Salt,
+    ) -> Result<Encryption, CatalogError> {
+        let subject = subject(bucket, key);
+        let own = under.secret.derive_key(seed, &subject)?;
+        let salt = Salt::new(self.coordinator.site().entropy.next_id());
+        let wrapped = under.secret.wrap_key(&own, &subject, salt)?.into();
+        let kept_by = KeptBy::Cluster { generation: under.generation };
+        Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: None })
     }
 
     /// The same with its key under the newest generation of the one that it is wrapped under; `None` if it is, or if
@@ -272,8 +312,7 @@ impl Catalog {
             KeptBy::Named { .. } => KeptBy::Named { name, generation: newest.generation },
             _ => KeptBy::Cluster { generation: newest.generation },
         };
-        let salts = old.salts.clone();
-        Ok(Some(Box::new(Encryption { kept_by, wrapped, salts, own: None })))
+        Ok(Some(Box::new(Encryption { kept_by, wrapped, own: None, ..old.clone() })))
     }
 
     /// Opens the key of an object, or of an upload, for the request at hand. `clients` is the key that came with the
@@ -312,7 +351,11 @@ impl Catalog {
             }
         };
         let own = secret.unwrap_key(&encryption.wrapped, &subject(bucket, key));
-        encryption.own = Some(own.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
+        let own = own.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
+        if let Some(kms) = &encryption.kms {
+            kms.verify(&own)?;
+        }
+        encryption.own = Some(own);
         Ok(())
     }
 
@@ -344,6 +387,6 @@ impl Encryption {
     pub(super) fn sample() -> Self {
         let (kept_by, wrapped) =
             (KeptBy::Cluster { generation: 1 }, Bytes::from_static(b"wrapped"));
-        Self { kept_by, wrapped, salts: vec![Salt::new([7; 16])], own: None }
+        Self { kept_by, wrapped, salts: vec![Salt::new([7; 16])], kms: None, own: None }
     }
 }

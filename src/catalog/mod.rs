@@ -20,6 +20,7 @@ mod encryption;
 mod error;
 mod head;
 mod keys;
+mod kms_attributes;
 mod locks;
 mod lost_writes;
 mod objects;
@@ -45,6 +46,7 @@ pub use contents::BucketContents;
 pub use encryption::{Encryption, EncryptionError, KeptBy, NewEncryption};
 pub use error::CatalogError;
 pub use head::PutReceipt;
+pub use kms_attributes::KmsAttributes;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
 pub use objects::{
@@ -53,7 +55,9 @@ pub use objects::{
 };
 pub use outer_keys::{KeeperError, OuterKeeper};
 pub use reclaim::CollectionSettings;
-pub use records::{NewObject, ObjectHead, ObjectSettings, PartFacts, PartSummary, UploadSummary};
+pub use records::{
+    LateKey, NewObject, ObjectHead, ObjectSettings, PartFacts, PartSummary, UploadSummary,
+};
 pub use rows::{InvalidVersionId, VersionId, VersionName};
 pub use service::{Catalog, CatalogLimits};
 pub use start::CatalogParts;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cipher::Salt;
 use crate::directory::OwnerId;
 use crate::directory::settings::{Acl, StorageClass, Tags};
 use crate::env::UnixMillis;
@@ -62,9 +63,36 @@ pub struct NewObject {
     /// How its bytes are to be encrypted, if they are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Box<Encryption>>,
+    /// The headers of the request that created an upload, as far as bucket policies test them. Uploads of older
+    /// releases have `None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_headers: Option<Vec<(String, String)>>,
+    /// The key state of an upload that was created without encryption. The catalog sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub late_key: Option<LateKey>,
+}
+
+/// The key state of an upload that was created without encryption. Such an upload becomes encrypted when a part is
+/// copied into it from an encrypted object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LateKey {
+    /// The upload is not encrypted. Its key would be derived from this random seed.
+    #[serde(rename = "s")]
+    Seed(Salt),
+    /// The upload is encrypted. Its key was derived with this generation of the cluster's default key.
+    #[serde(rename = "d")]
+    Derived(u32),
 }
 
 impl NewObject {
+    /// The generation with which the upload's key was derived, if the upload was encrypted after its creation.
+    pub(super) const fn late_generation(&self) -> Option<u32> {
+        match self.late_key {
+            Some(LateKey::Derived(generation)) => Some(generation),
+            Some(LateKey::Seed(_)) | None => None,
+        }
+    }
+
     /// It as an upload keeps it, so that releases that know the first algorithms only can read it.
     pub(super) fn kept(self) -> Self {
         match self.checksum {

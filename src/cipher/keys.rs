@@ -18,6 +18,8 @@ pub const WRAPPING_BYTES: u32 = (SALT_BYTES + super::blocks::TAG_BYTES) as u32;
 const FOR_WRAPPING: &[u8] = b"quorate wrapping 1";
 const FOR_A_BODY: &[u8] = b"quorate body 1";
 const FOR_A_TAG: &[u8] = b"quorate tag 1";
+const FOR_A_CONTEXT: &[u8] = b"quorate context 1";
+const FOR_AN_UPLOAD: &[u8] = b"quorate upload 1";
 
 /// Bytes that do not decrypt: under another key, or because they are damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -99,6 +101,17 @@ impl ObjectKey {
         derive(&self.0, Salt([0; SALT_BYTES]), &[FOR_A_TAG, md5], Length(tag.len()), &mut tag)?;
         Ok(tag)
     }
+
+    /// Computes the MAC that binds an encryption context to this key.
+    ///
+    /// # Errors
+    /// As [`ObjectKey::tag`].
+    pub fn context_mac(&self, context: &[u8]) -> Result<[u8; 16], CannotDecrypt> {
+        let mut mac = [0; 16];
+        let purpose = [FOR_A_CONTEXT, context];
+        derive(&self.0, Salt([0; SALT_BYTES]), &purpose, Length(mac.len()), &mut mac)?;
+        Ok(mac)
+    }
 }
 
 impl fmt::Debug for ObjectKey {
@@ -151,6 +164,16 @@ impl WrappingKey {
             .len();
         text.truncate(length);
         Ok(text)
+    }
+
+    /// Derives an object key from a seed. Nodes that use the same seed and subject get the same key.
+    ///
+    /// # Errors
+    /// As [`ObjectKey::tag`].
+    pub fn derive_key(&self, seed: Salt, subject: &[u8]) -> Result<ObjectKey, CannotDecrypt> {
+        let mut key = [0; KEY_BYTES];
+        derive(&self.0, seed, &[FOR_AN_UPLOAD, subject], Length(KEY_BYTES), &mut key)?;
+        Ok(ObjectKey(key))
     }
 
     /// Wraps the key of an object.

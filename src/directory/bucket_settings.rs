@@ -39,6 +39,9 @@ impl Directory {
         if change.is_new() {
             self.check_members_know()?;
         }
+        if let Some(feature) = change.needs_upgraded_members() {
+            self.require_upgraded_members(feature)?;
+        }
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change_bucket(DirectoryRequest::ChangeSettings { name, id, change }, bucket).await
     }
@@ -48,6 +51,18 @@ impl Directory {
         let Some(behind) = self.coordinator.member_behind()? else { return Ok(()) };
         let reason =
             format!("node {behind} is of a release that does not know this setting: upgrade it");
+        Err(DirectoryError::Unavailable { outcome: Outcome::None, reason })
+    }
+
+    /// Rejects the use of `feature` until every member has feature revision 1 or later.
+    ///
+    /// # Errors
+    /// Unavailable, with the name of a member to upgrade.
+    pub fn require_upgraded_members(&self, feature: &str) -> Result<(), DirectoryError> {
+        let Some(older) = self.coordinator.member_below(1)? else { return Ok(()) };
+        let reason = format!(
+            "node {older} runs a release that does not support {feature}; upgrade it first"
+        );
         Err(DirectoryError::Unavailable { outcome: Outcome::None, reason })
     }
 

@@ -30,6 +30,9 @@ const ENCRYPTS_ALL: &str = "key:*";
 const NAME_MAX: usize = 128;
 
 /// The name of a key: up to 128 ASCII letters, digits, dots, hyphens and underscores.
+///
+/// A slash between two segments is read as a dot, so the AWS alias `hr/data` is the key `hr.data`. AWS aliases cannot
+/// contain dots, so distinct aliases stay distinct, and the name remains valid for Vault and for older releases.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyName(String);
@@ -60,8 +63,9 @@ impl FromStr for KeyName {
 
     fn from_str(name: &str) -> Result<Self, InvalidKeyName> {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-        match (1..=NAME_MAX).contains(&name.len()) && name.chars().all(legal) {
-            true => Ok(Self(name.to_owned())),
+        let is_segment = |segment: &str| !segment.is_empty() && segment.chars().all(legal);
+        match name.len() <= NAME_MAX && name.split('/').all(is_segment) {
+            true => Ok(Self(name.replace('/', "."))),
             false => Err(InvalidKeyName(name.to_owned())),
         }
     }
@@ -268,7 +272,7 @@ mod tests {
 
     #[test]
     fn names_that_could_be_taken_for_more_are_refused() {
-        for name in ["", "a:b", "a/b", "a b", "ä", &"a".repeat(129)] {
+        for name in ["", "a:b", "/a", "a/", "a//b", "a b", "ä", &"a".repeat(129)] {
             assert!(name.parse::<KeyName>().is_err(), "{name}");
         }
     }

@@ -15,23 +15,26 @@
 //! 1. Operations get buckets and objects from [`Access`] only, and only [`authorize`] makes one.
 //! 2. What depends on an object is decided by the very head that is then served or changed, not
 //!    by one that was read before.
+//! 3. A request that names a multipart upload gets its bucket only after [`Access::with_upload`] has
+//!    judged it by the upload's creation.
 
 use std::sync::Arc;
 
-use crate::catalog::{ObjectSettings, VersionId};
+use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
 use crate::directory::settings::policy::{Opinion, Question, Stage};
 use crate::directory::settings::{Groups, Tags};
 use crate::directory::{BucketRecord, Directory, OwnerId};
 use crate::replication::Level;
 
 use super::caller::Caller;
-use super::circumstances::{Circumstances, Known, Seen};
+use super::circumstances::{Circumstances, Known, NamedUpload, Seen};
 use super::error::{Code, S3Error};
 use super::headers::LEVEL_HEADER;
 use super::operation::Operation;
-use super::ops::locks::{HOLD_HEADER, RETENTION_HEADERS};
+use super::ops::locks::{self, HOLD_HEADER, RETENTION_HEADERS};
 use super::ops::version;
 use super::permission::{Action, List, Need, On, needed};
+use super::upload_creation::UploadCreation;
 use super::{acl, tagging};
 
 /// The object that a question is about.
@@ -116,6 +119,8 @@ impl Case {
             Object::Found(settings) => (Seen::Tags(&settings.tags), Stage::Final),
             Object::Any => (Seen::Nothing, Stage::Final),
         };
+        let upload = self.circumstances.upload.as_ref().filter(|_| action == Action::PutObject);
+        let stage = if matches!(upload, Some(NamedUpload::Unread)) { Stage::Early } else { stage };
         let name = self.bucket.name.as_str();
         let resource = match action.on() {
             On::Bucket => Some(name.to_owned()),
@@ -128,6 +133,7 @@ impl Case {
             seen,
             version: self.version,
             etag: self.etag.as_deref(),
+            upload,
         };
         policy.opinion(&Question {
             who: self.caller.who(),
@@ -215,6 +221,8 @@ enum Extent {
     ByObject,
     /// Each key that is named decides.
     ByKey,
+    /// The creation of the multipart upload that is named decides.
+    ByUpload,
 }
 
 /// What a caller may do to a bucket, or may if its objects allow it.
@@ -238,7 +246,7 @@ impl Permit {
     fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
         match self.extent {
             Extent::Decided => Ok(&self.case.bucket),
-            Extent::ByObject | Extent::ByKey => Err(Code::AccessDenied.into()),
+            Extent::ByObject | Extent::ByKey | Extent::ByUpload => Err(Code::AccessDenied.into()),
         }
     }
 
@@ -320,6 +328,27 @@ impl Access {
     /// AccessDenied if the operation was not authorised for one, or each object decides.
     pub(crate) fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
         self.target()?.bucket()
+    }
+
+    /// Decides a request that names a multipart upload, now that the upload was read.
+    ///
+    /// # Errors
+    /// AccessDenied.
+    pub(super) fn with_upload(&self, creation: UploadCreation) -> Result<Self, S3Error> {
+        let Permit { case, action, .. } = self.target()?;
+        let mut case = Case::clone(case);
+        case.circumstances.upload = Some(NamedUpload::Found(Arc::new(creation)));
+        case.check(*action, Object::Unread)?;
+        let target = Permit { case: Arc::new(case), action: *action, extent: Extent::Decided };
+        Ok(Self { target: Some(target), ..self.clone() })
+    }
+
+    /// The same access, now that the lock is known which the request's document sets.
+    pub(super) fn with_lock(mut self, lock: ObjectLock) -> Self {
+        if let Some(permit) = &mut self.target {
+            Arc::make_mut(&mut permit.case).circumstances.lock = Some(lock);
+        }
+        self
     }
 
     /// The bucket, if the same may be done to that key in it, or to a version of it, on condition that the object has
@@ -406,18 +435,25 @@ pub(crate) fn authorize(
         _ if operation.sets_tags() => Some(tagging::of_header(&request.headers)?),
         _ => Some(Tags::default()),
     };
+    circumstances.lock = match operation {
+        Operation::PutObjectRetention(_) | Operation::PutObjectLegalHold(_) => None,
+        _ if operation.writes_object() => Some(locks::asked(&request)?),
+        _ => Some(ObjectLock::default()),
+    };
+    circumstances.upload = operation.names_upload().then_some(NamedUpload::Unread);
     let (action, extent) = match needed(operation) {
         Need::Nothing => return Ok(Access::default()),
         Need::Signature if caller.owner().is_some() => return Ok(Access::default()),
         Need::Signature => return Err(Code::AccessDenied.into()),
         Need::Permission(action) if action.needs_object() => (action, Extent::ByObject),
+        Need::Permission(action) if operation.names_upload() => (action, Extent::ByUpload),
         Need::Permission(action) => (action, Extent::Decided),
         Need::PermissionOnKeys(action) => (action, Extent::ByKey),
     };
     let version = match extent {
         // Each line of the document names its own.
         Extent::ByKey => None,
-        Extent::Decided | Extent::ByObject => version::asked(&request)?,
+        Extent::Decided | Extent::ByObject | Extent::ByUpload => version::asked(&request)?,
     };
     let action = if version.is_some() { action.of_version() } else { action };
     let asked = operation.asked_level(&request)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Case, Object};
-use crate::catalog::{ObjectSettings, VersionId};
+use crate::catalog::{ObjectLock, ObjectSettings, VersionId};
 use crate::directory::settings::policy::Policy;
 use crate::directory::settings::{
     Acl, BucketSettings, CannedAcl, Grantee, Ownership, Permission, PublicAccessBlock, Right,
@@ -53,6 +53,8 @@ fn case(caller: Caller, settings: BucketSettings) -> Case {
         now: UnixMillis(0),
         copy_source: None,
         tags: Some(Tags::default()),
+        lock: Some(ObjectLock::default()),
+        upload: None,
     };
     let key = Some("dir/key".into());
     Case { bucket: Arc::new(bucket), caller, key, version: None, etag: None, circumstances }

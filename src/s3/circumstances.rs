@@ -4,16 +4,19 @@ use std::sync::Arc;
 
 use http::header;
 
-use crate::catalog::VersionId;
+use crate::catalog::{ObjectLock, VersionId};
 use crate::directory::settings::Tags;
+use crate::directory::settings::lifecycle::DAY;
 use crate::directory::settings::policy::{Fact, Facts};
 use crate::env::UnixMillis;
 use crate::http::Caller as Peer;
 
 use super::caller::Caller;
 use super::dates;
+use super::ops::locks;
 use super::request::Request;
 use super::router::{self, Route};
+use super::upload_creation::{POLICY_HEADERS, UploadCreation};
 
 /// Longer headers and parameters are not compared with the patterns of a policy: each pattern would
 /// take its time, at every key. Browsers cut a referrer at this length.
@@ -32,6 +35,19 @@ pub(crate) struct Circumstances {
     pub(crate) copy_source: Option<String>,
     /// The tags that it sets; `None` until its document was read.
     pub(crate) tags: Option<Tags>,
+    /// The retention and legal hold that it sets; `None` until its document was read.
+    pub(crate) lock: Option<ObjectLock>,
+    /// The multipart upload that it continues, if it names one.
+    pub(crate) upload: Option<NamedUpload>,
+}
+
+/// The multipart upload that a request names.
+#[derive(Clone)]
+pub(crate) enum NamedUpload {
+    /// The upload has not been read yet.
+    Unread,
+    /// The upload was read, with the facts about its creation.
+    Found(Arc<UploadCreation>),
 }
 
 /// The object that a request is about, as far as it was read.
@@ -60,18 +76,78 @@ pub(super) struct Known<'a> {
     pub(super) version: Option<VersionId>,
     /// The ETag that a line of the request's document demands.
     pub(super) etag: Option<&'a str>,
+    /// The upload whose creation describes the new object in place of the request.
+    pub(super) upload: Option<&'a NamedUpload>,
+}
+
+impl Known<'_> {
+    /// The tags of the new object; `None` if they are not known yet.
+    fn new_tags(&self) -> Option<&Tags> {
+        match self.upload {
+            None => self.circumstances.tags.as_ref(),
+            Some(NamedUpload::Unread) => None,
+            Some(NamedUpload::Found(creation)) => Some(&creation.tags),
+        }
+    }
+
+    /// The values of a fact about the lock that is being set; `None` if the lock is not known yet.
+    fn lock_values(&self, fact: &Fact) -> Option<Vec<String>> {
+        let (ObjectLock { retention, hold }, now) = match self.upload {
+            None => (self.circumstances.lock?, self.circumstances.now),
+            Some(NamedUpload::Unread) => return None,
+            Some(NamedUpload::Found(creation)) => (creation.lock, creation.time),
+        };
+        let days_until = |until: UnixMillis| {
+            u128::from(until.0.saturating_sub(now.0)).div_ceil(DAY.as_millis()).to_string()
+        };
+        let value = match fact {
+            Fact::LockMode => retention.map(|it| locks::mode_name(it.mode).to_owned()),
+            Fact::LockRetainUntil => retention.map(|it| dates::iso(it.until)),
+            Fact::LockRemainingDays => retention.map(|it| days_until(it.until)),
+            Fact::LockLegalHold => hold.map(|hold| locks::hold_name(hold).to_owned()),
+            _ => None,
+        };
+        Some(value.into_iter().collect())
+    }
+
+    /// The values of a header; `None` if they are not known.
+    fn header_values(&self, name: &str) -> Option<Vec<String>> {
+        let request = &self.circumstances.request;
+        match (name, self.upload.filter(|_| POLICY_HEADERS.contains(&name))) {
+            (_, Some(NamedUpload::Unread)) => None,
+            (_, Some(NamedUpload::Found(creation))) => sent(creation.header(name)),
+            // A write that spares one ETag replaces every other object: only `*` replaces none.
+            ("if-none-match", None) if !reads(request) => {
+                maybe(request.header(name).filter(|tags| tags.trim() == "*"))
+            }
+            // Each key has its own.
+            ("if-match", None) if router::route(request) == Route::DeleteObjects => match self.seen
+            {
+                Seen::NoKey => None,
+                _ => sent(self.etag),
+            },
+            (_, None) => sent(request.header(name)),
+        }
+    }
+}
+
+/// A fact that is known, and has one value or none.
+fn maybe(text: Option<&str>) -> Option<Vec<String>> {
+    Some(text.map(str::to_owned).into_iter().collect())
+}
+
+/// As [`maybe`], for a client's text. A text that is too long counts as unknown, so it allows nothing.
+fn sent(text: Option<&str>) -> Option<Vec<String>> {
+    match text {
+        Some(text) if text.len() > COMPARED_BYTES_MAX => None,
+        text => maybe(text),
+    }
 }
 
 impl Facts for Known<'_> {
     fn values(&self, fact: &Fact) -> Option<Vec<String>> {
-        let Circumstances { request, peer, now, copy_source, tags } = self.circumstances;
+        let Circumstances { request, peer, now, copy_source, .. } = self.circumstances;
         let one = |text: String| Some(vec![text]);
-        let maybe = |text: Option<&str>| Some(text.map(str::to_owned).into_iter().collect());
-        // What is too long counts as unknown, so it opens nothing.
-        let sent = |text: Option<&str>| match text {
-            Some(text) if text.len() > COMPARED_BYTES_MAX => None,
-            text => maybe(text),
-        };
         let who = self.caller.who();
         match fact {
             Fact::CurrentTime => one(dates::iso(*now)),
@@ -107,18 +183,7 @@ impl Facts for Known<'_> {
                 let creates = creates_object(request);
                 Some(creates.map(|creates| creates.to_string()).into_iter().collect())
             }
-            // A write that spares one ETag replaces every other object: only `*` replaces none.
-            Fact::Header("if-none-match") if !reads(request) => {
-                maybe(request.header("if-none-match").filter(|tags| tags.trim() == "*"))
-            }
-            // Each key has its own.
-            Fact::Header("if-match") if router::route(request) == Route::DeleteObjects => {
-                match self.seen {
-                    Seen::NoKey => None,
-                    _ => sent(self.etag),
-                }
-            }
-            Fact::Header(name) => sent(request.header(name)),
+            Fact::Header(name) => self.header_values(name),
             Fact::Parameter(name) => match self.seen {
                 // Whether a key may be told to be absent is whether it could be listed.
                 Seen::Absence(key) if *name == "prefix" => one(key.to_owned()),
@@ -129,10 +194,14 @@ impl Facts for Known<'_> {
                 Seen::Absence(_) | Seen::Irrelevant | Seen::NoKey => Some(Vec::new()),
                 Seen::Tags(tags) => maybe(tags.get(key)),
             },
-            Fact::RequestObjectTag(key) => tags.as_ref().and_then(|tags| maybe(tags.get(key))),
+            Fact::RequestObjectTag(key) => self.new_tags().and_then(|tags| maybe(tags.get(key))),
             Fact::RequestObjectTagKeys => {
-                tags.as_ref().map(|tags| tags.iter().map(|(key, _)| key.to_owned()).collect())
+                self.new_tags().map(|tags| tags.iter().map(|(key, _)| key.to_owned()).collect())
             }
+            Fact::LockMode
+            | Fact::LockRetainUntil
+            | Fact::LockRemainingDays
+            | Fact::LockLegalHold => self.lock_values(fact),
         }
     }
 }

@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::catalog::{Encryption, EncryptionError, KeptBy, NewEncryption};
+use crate::catalog::{Encryption, EncryptionError, KeptBy, KmsAttributes, NewEncryption};
 use crate::cipher::WrappingKey;
 use crate::codec::Md5;
 use crate::directory::KeyName;
@@ -14,13 +14,15 @@ use crate::types::Key;
 use super::authorize::Permit;
 use super::call::Call;
 use super::error::{Code, S3Error};
+use super::kms::{self, BUCKET_KEY, CONTEXT, KEY_ID, key_name};
 use super::operation::Operation;
 use super::reply::{self, Reply};
 use super::request::Request;
 
-const METHOD: &str = "x-amz-server-side-encryption";
-const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
+/// The header that selects SSE-S3 or SSE-KMS.
+pub(super) const METHOD: &str = "x-amz-server-side-encryption";
+/// The header that selects SSE-C.
+pub(super) const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 
 /// The value of [`METHOD`] for the cluster's own key.
 pub(crate) const OWN_KEY: &str = "AES256";
@@ -36,7 +38,7 @@ pub(crate) struct ClientsKey {
 
 /// The key of the object that a request is about.
 pub(crate) const OF_OBJECT: ClientsKey = ClientsKey {
-    algorithm: "x-amz-server-side-encryption-customer-algorithm",
+    algorithm: CUSTOMER_ALGORITHM,
     key: "x-amz-server-side-encryption-customer-key",
     md5: "x-amz-server-side-encryption-customer-key-md5",
 };
@@ -107,6 +109,11 @@ impl ClientsKey {
 /// InvalidArgument.
 fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     let (method, key_id) = (request.header(METHOD), request.header(KEY_ID));
+    if request.headers.contains_key(CONTEXT) && method != Some(NAMED_KEY) {
+        let message =
+            "An encryption context requires the header x-amz-server-side-encryption: aws:kms";
+        return Err(S3Error::argument(CONTEXT, "", message));
+    }
     if let Some(key) = OF_OBJECT.of(request)? {
         return match method.map(|method| (METHOD, method)).or(key_id.map(|id| (KEY_ID, id))) {
             None => Ok(Some(NewEncryption::Client(key))),
@@ -134,18 +141,14 @@ fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     }
 }
 
-/// The key that a client names: by its name, or as AWS's tools write it (`alias/NAME`, `arn:aws:kms:…:key/NAME`).
+/// Whether a copy onto itself can change the object's encryption: by the request's headers, or by the bucket's rule.
 ///
 /// # Errors
-/// KMS.NotFoundException for what can be no name.
-fn key_name(id: &str) -> Result<KeyName, S3Error> {
-    let name = id.rsplit('/').next().unwrap_or(id);
-    name.parse().map_err(|_| EncryptionError::NoSuchKey { name: id.to_owned() }.into())
-}
-
-/// Whether `request` says how its object is to be encrypted.
-pub(crate) fn is_asked(request: &Request) -> bool {
-    request.header(METHOD).is_some() || OF_OBJECT.is_in(request).is_some()
+/// As [`default_of`].
+pub(crate) fn may_change(call: &Call) -> Result<bool, S3Error> {
+    let request = &call.request;
+    let has_customer_key = OF_OBJECT.is_in(request).or(OF_SOURCE.is_in(request)).is_some();
+    Ok(request.header(METHOD).is_some() || has_customer_key || default_of(call)?.is_some())
 }
 
 /// How the bucket at hand encrypts objects whose writers do not say it.
@@ -154,26 +157,144 @@ pub(crate) fn is_asked(request: &Request) -> bool {
 /// AccessDenied if the caller was authorised for none.
 pub(crate) fn default_of(call: &Call) -> Result<Option<DefaultEncryption>, S3Error> {
     let own = call.bucket()?.settings.encryption.clone();
-    let of_cluster = || DefaultEncryption { under: DefaultKey::Cluster, bucket_key: false };
+    let of_cluster =
+        || DefaultEncryption { under: DefaultKey::Cluster, bucket_key: false, blocked: None };
     Ok(own.or_else(|| call.directory().encrypts_all().then(of_cluster)))
 }
 
 /// The encryption of a new object: as its request says, or else as its bucket does.
 ///
 /// # Errors
-/// InvalidArgument, KMS.NotFoundException, and the catalogue's.
+/// InvalidArgument, KMS.NotFoundException, AccessDenied if the bucket blocks it, and the catalogue's.
 pub(crate) async fn new(call: &Call, key: &Key) -> Result<Option<Box<Encryption>>, S3Error> {
-    let wanted = match (asked(&call.request)?, default_of(call)?) {
-        (Some(wanted), _) => wanted,
-        (None, None) => return Ok(None),
-        (None, Some(default)) => match default.under {
-            DefaultKey::Cluster => NewEncryption::Cluster,
-            DefaultKey::Named(None) => NewEncryption::Named(None),
-            DefaultKey::Named(Some(id)) => NewEncryption::Named(Some(key_name(&id)?)),
-        },
-    };
-    let encryption = call.catalog().new_encryption(call.bucket()?, key, &wanted).await?;
+    of_copy(call, key, None).await
+}
+
+/// As [`new`], for a copy whose source has that encryption. A copy of an encrypted object is always encrypted.
+///
+/// # Errors
+/// As [`new`].
+pub(crate) async fn of_copy(
+    call: &Call,
+    key: &Key,
+    source: Option<&Encryption>,
+) -> Result<Option<Box<Encryption>>, S3Error> {
+    let Some((wanted, attributes)) = choose(call, source)? else { return Ok(None) };
+    if matches!(wanted, NewEncryption::Client(_)) {
+        check_customer_keys_allowed(call)?;
+    }
+    let mut encryption = call.catalog().new_encryption(call.bucket()?, key, &wanted).await?;
+    if matches!(wanted, NewEncryption::Named(_)) {
+        encryption = encryption.with_kms_attributes(attributes)?;
+    }
     Ok(Some(Box::new(encryption)))
+}
+
+/// Chooses by the first of these that applies: the request, the bucket's rule, the SSE-KMS key of an object that is
+/// copied onto itself, and SSE-S3 if the source or the whole cluster is encrypted.
+fn choose(
+    call: &Call,
+    source: Option<&Encryption>,
+) -> Result<Option<(NewEncryption, KmsAttributes)>, S3Error> {
+    let rule = call.bucket()?.settings.encryption.as_ref();
+    let mut attributes = kms::attributes(&call.request)?;
+    if rule.is_some_and(|rule| rule.bucket_key) {
+        attributes.bucket_key.get_or_insert(true);
+    }
+    let own_key = source.and_then(kms_key).filter(|_| call.access.is_onto_itself());
+    let wanted = match (asked(&call.request)?, rule.map(|rule| &rule.under), own_key) {
+        (Some(wanted), _, _) => wanted,
+        (None, Some(DefaultKey::Cluster), _) => NewEncryption::Cluster,
+        (None, Some(DefaultKey::Named(id)), _) => {
+            attributes.key_id.clone_from(id);
+            NewEncryption::Named(id.as_deref().map(key_name).transpose()?)
+        }
+        (None, None, Some(name)) => {
+            // As at AWS, the source's context is not copied.
+            if let Some(before) = source.and_then(Encryption::kms_attributes) {
+                attributes.key_id.clone_from(&before.key_id);
+                attributes.bucket_key = attributes.bucket_key.or(before.bucket_key);
+            }
+            NewEncryption::Named(Some(name.clone()))
+        }
+        (None, None, None) if source.is_some() || call.directory().encrypts_all() => {
+            NewEncryption::Cluster
+        }
+        (None, None, None) => return Ok(None),
+    };
+    Ok(Some((wanted, attributes)))
+}
+
+/// The name of the key, if the encryption is SSE-KMS.
+fn kms_key(encryption: &Encryption) -> Option<&KeyName> {
+    match &encryption.kept_by {
+        KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => Some(name),
+        KeptBy::Cluster { .. } | KeptBy::Client => None,
+    }
+}
+
+fn check_customer_keys_allowed(call: &Call) -> Result<(), S3Error> {
+    let rule = call.bucket()?.settings.encryption.as_ref();
+    if !rule.is_some_and(DefaultEncryption::blocks_customer_keys) {
+        return Ok(());
+    }
+    let message = "This bucket has blocked upload requests that specify Server Side Encryption with \
+                   Customer provided keys (SSE-C). Please specify a different server-side \
+                   encryption type.";
+    Err(S3Error::with(Code::AccessDenied, message))
+}
+
+/// Rejects a part or the completion of an SSE-C upload if the bucket has blocked SSE-C since the upload was created.
+///
+/// # Errors
+/// AccessDenied.
+pub(crate) fn check_not_blocked(call: &Call, upload: Option<&Encryption>) -> Result<(), S3Error> {
+    match upload.map(|upload| &upload.kept_by) {
+        Some(KeptBy::Client) => check_customer_keys_allowed(call),
+        _ => Ok(()),
+    }
+}
+
+/// Checks the encryption headers that a completion repeats, as minio-go does, against the upload's encryption.
+///
+/// # Errors
+/// InvalidArgument, naming the header that differs.
+pub(crate) fn check_repeated(
+    request: &Request,
+    upload: Option<&Encryption>,
+) -> Result<(), S3Error> {
+    let sent = kms::attributes(request)?;
+    let stored = upload.and_then(Encryption::kms_attributes).cloned().unwrap_or_default();
+    let stored_key = upload.and_then(kms_key);
+    let stored_method = upload.and_then(|upload| match upload.kept_by {
+        KeptBy::Cluster { .. } => Some(OWN_KEY),
+        KeptBy::Named { .. } | KeptBy::Outer { .. } => Some(NAMED_KEY),
+        KeptBy::Client => None,
+    });
+    let pairs = |context: Option<&str>| {
+        context.and_then(|context| kms::context_pairs(context).ok()).unwrap_or_default()
+    };
+    let is_stored_key = |id: &str| key_name(id).is_ok_and(|name| Some(&name) == stored_key);
+    // The flag has no meaning without SSE-KMS, and is ignored then.
+    let is_stored_flag = |flag| stored_key.is_none() || flag == stored.bucket_key.unwrap_or(false);
+    let comparisons = [
+        (METHOD, request.header(METHOD).is_none_or(|method| Some(method) == stored_method)),
+        (KEY_ID, sent.key_id.as_deref().is_none_or(is_stored_key)),
+        (BUCKET_KEY, sent.bucket_key.is_none_or(is_stored_flag)),
+        (
+            CONTEXT,
+            sent.context.is_none()
+                || pairs(sent.context.as_deref()) == pairs(stored.context.as_deref()),
+        ),
+    ];
+    let Some((name, _)) = comparisons.into_iter().find(|(_, matches)| !matches) else {
+        return Ok(());
+    };
+    let message = format!(
+        "The header {name} differs from the encryption with which the upload was created. Omit it, or \
+         repeat its value from CreateMultipartUpload."
+    );
+    Err(S3Error::argument(name, request.header(name).unwrap_or_default(), message))
 }
 
 /// Opens the key of an object that was found by that permit, with the client's if it needs that.
@@ -191,22 +312,37 @@ pub(crate) async fn open(
     Ok(call.catalog().open_key(bucket, key, encryption, clients.as_ref()).await?)
 }
 
+/// The request headers that select this encryption, without any customer key.
+pub(super) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
+    match &encryption.kept_by {
+        KeptBy::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
+        KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => {
+            let id = encryption.kms_attributes().and_then(|kms| kms.key_id.clone());
+            vec![(METHOD, NAMED_KEY.to_owned()), (KEY_ID, id.unwrap_or_else(|| name.to_string()))]
+        }
+        KeptBy::Client => vec![(CUSTOMER_ALGORITHM, OWN_KEY.to_owned())],
+    }
+}
+
 /// The headers that tell how an object is encrypted.
 pub(crate) fn headers(
     encryption: Option<&Encryption>,
     request: &Request,
 ) -> Vec<(&'static str, String)> {
-    match encryption.map(|encryption| &encryption.kept_by) {
-        None => Vec::new(),
-        Some(KeptBy::Cluster { .. }) => vec![(METHOD, OWN_KEY.to_owned())],
-        Some(KeptBy::Named { name, .. } | KeptBy::Outer { name, .. }) => {
-            vec![(METHOD, NAMED_KEY.to_owned()), (KEY_ID, name.to_string())]
-        }
-        Some(KeptBy::Client) => {
-            let given = [OF_OBJECT.algorithm, OF_OBJECT.md5].into_iter();
-            given.filter_map(|name| Some((name, request.header(name)?.to_owned()))).collect()
-        }
+    let Some(encryption) = encryption else { return Vec::new() };
+    if encryption.kept_by == KeptBy::Client {
+        let given = [OF_OBJECT.algorithm, OF_OBJECT.md5].into_iter();
+        return given.filter_map(|name| Some((name, request.header(name)?.to_owned()))).collect();
     }
+    let mut headers = selecting_headers(encryption);
+    if let Some(kms) = encryption.kms_attributes() {
+        headers.extend(kms.bucket_key.map(|flag| (BUCKET_KEY, flag.to_string())));
+        // AWS returns the context only to the request that sets it.
+        let sets_context = request.headers.contains_key(CONTEXT) && !request.query.has("uploadId");
+        let context = kms.context.as_ref().filter(|_| sets_context);
+        headers.extend(context.map(|context| (CONTEXT, context.clone())));
+    }
+    headers
 }
 
 /// Tells how an object is encrypted.
@@ -222,8 +358,9 @@ pub(crate) fn tell(reply: &mut Reply, encryption: Option<&Encryption>, request: 
 /// InvalidArgument, naming the header.
 pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<(), S3Error> {
     let makes = operation.writes_object();
-    let of_new = [METHOD, KEY_ID, BUCKET_KEY].into_iter().filter(|_| !makes);
-    let of_new = of_new.into_iter().find(|name| request.header(name).is_some());
+    let repeats = matches!(operation, Operation::CompleteMultipartUpload(_));
+    let of_new = [METHOD, KEY_ID, BUCKET_KEY, CONTEXT].into_iter().filter(|_| !makes && !repeats);
+    let of_new = of_new.into_iter().find(|name| request.headers.contains_key(*name));
     let of_object = || OF_OBJECT.is_in(request).filter(|_| !makes && !operation.needs_object_key());
     let of_source = || OF_SOURCE.is_in(request).filter(|_| operation.copy_source().is_none());
     match of_new.or_else(of_object).or_else(of_source) {

@@ -294,8 +294,15 @@ impl S3Front {
         let copy_source = operation.copy_source().map(ToString::to_string);
         // A copy takes room and time as an upload does.
         let brings_bytes = operation.content() == Content::Bytes || copy_source.is_some();
-        let (head, tags, now) = (Arc::clone(&request), None, shared.clock.wall());
-        let circumstances = Circumstances { request: head, peer, now, copy_source, tags };
+        let circumstances = Circumstances {
+            request: Arc::clone(&request),
+            peer,
+            now: shared.clock.wall(),
+            copy_source,
+            tags: None,
+            lock: None,
+            upload: None,
+        };
         let access = authorize(shared.catalog.directory(), &caller, &operation, circumstances)
             .map_err(|error| {
                 let is_callers = |name: &str| self.may_be_meant(&request, name, &caller);

@@ -24,7 +24,7 @@ const KEPT: [&str; 6] = [
 const METADATA_BYTES_MAX: usize = 2048;
 
 /// `x-amz-*` headers that some operation reads or that change nothing.
-const KNOWN: [&str; 67] = [
+const KNOWN: [&str; 68] = [
     "x-amz-acl",
     "x-amz-api-version",
     "x-amz-bucket-object-lock-enabled",
@@ -81,6 +81,7 @@ const KNOWN: [&str; 67] = [
     "x-amz-server-side-encryption",
     "x-amz-server-side-encryption-aws-kms-key-id",
     "x-amz-server-side-encryption-bucket-key-enabled",
+    "x-amz-server-side-encryption-context",
     "x-amz-server-side-encryption-customer-algorithm",
     "x-amz-server-side-encryption-customer-key",
     "x-amz-server-side-encryption-customer-key-md5",
@@ -311,7 +312,6 @@ mod tests {
     #[test]
     fn what_would_change_semantics_is_refused_and_what_changes_nothing_is_not() {
         for (name, value) in [
-            ("x-amz-server-side-encryption-context", "e30="),
             ("x-amz-api-version", "2030-01-01"),
             ("x-amz-website-redirect-location", "/"),
             ("x-amz-checksum-sha384", "AAAA"),
@@ -328,6 +328,8 @@ mod tests {
             ("x-amz-te", "append-md5"),
             // Terraform sends it with lifecycle rules.
             ("x-amz-transition-default-minimum-object-size", "all_storage_classes_128K"),
+            // Thanos sends the empty context with every SSE-KMS write.
+            ("x-amz-server-side-encryption-context", "e30="),
             ("x-amz-meta-a", "b"),
             ("x-amzn-trace-id", "t"),
             // CloudFront sends it with every request.

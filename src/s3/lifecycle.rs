@@ -104,11 +104,17 @@ fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
             "Filter" if filter.is_none() => filter = Some(filter_of(child)?),
             "Expiration" => (rule.expiration, rule.keeps_markers) = expiration(child)?,
             "NoncurrentVersionExpiration" => {
-                rule.noncurrent = Some(noncurrent(child, "NoncurrentVersionExpiration")?);
+                let message = "'NoncurrentDays' for NoncurrentVersionExpiration action must be a \
+                               positive integer";
+                let days = days(child.child("NoncurrentDays"), message)?;
+                rule.noncurrent = Some(noncurrent(child, days)?);
             }
             "Transition" => rule.transitions.push(transition(child)?),
             "NoncurrentVersionTransition" => {
-                let after = noncurrent(child, "NoncurrentVersionTransition")?;
+                let message =
+                    "'NoncurrentDays' in NoncurrentVersionTransition action must be nonnegative";
+                let after =
+                    noncurrent(child, days_or_zero(child.child("NoncurrentDays"), message)?)?;
                 let class = target(child)?;
                 rule.noncurrent_transitions.push(NoncurrentTransition { after, class });
             }
@@ -247,9 +253,14 @@ fn filter_of(element: &Element) -> Result<LifecycleFilter, S3Error> {
 }
 
 /// A number of days that there must be.
-fn days(text: Option<&str>, message: impl Into<Cow<'static, str>>) -> Result<u32, S3Error> {
+fn days(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
+    Some(days_or_zero(text, message)?).filter(|days| *days > 0).ok_or_else(|| invalid(message))
+}
+
+/// As [`days`], for transitions, which may be due after zero days.
+fn days_or_zero(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
     let days = text.ok_or_else(malformed)?.trim().parse::<i64>().map_err(|_| malformed())?;
-    u32::try_from(days).ok().filter(|days| *days > 0).ok_or_else(|| invalid(message))
+    u32::try_from(days).map_err(|_| invalid(message))
 }
 
 /// When objects expire, and whether it is said that delete markers do not.
@@ -292,9 +303,8 @@ fn target(element: &Element) -> Result<StorageClass, S3Error> {
 fn transition(element: &Element) -> Result<Transition, S3Error> {
     let after = match (element.child("Days"), element.child("Date")) {
         (Some(text), None) => {
-            let days = text.trim().parse::<i64>().map_err(|_| malformed())?;
             let message = "'Days' in Transition action must be nonnegative";
-            TransitionTime::Days(u32::try_from(days).map_err(|_| invalid(message))?)
+            TransitionTime::Days(days_or_zero(Some(text), message)?)
         }
         (None, Some(text)) => TransitionTime::Date(midnight(text)?),
         _ => return Err(malformed()),
@@ -302,9 +312,7 @@ fn transition(element: &Element) -> Result<Transition, S3Error> {
     Ok(Transition { after, class: target(element)? })
 }
 
-fn noncurrent(element: &Element, action: &str) -> Result<NoncurrentExpiration, S3Error> {
-    let message = format!("'NoncurrentDays' for {action} action must be a positive integer");
-    let days = days(element.child("NoncurrentDays"), message)?;
+fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Error> {
     let kept = element.child("NewerNoncurrentVersions").map(|text| {
         let kept = text.trim().parse::<u32>().map_err(|_| malformed())?;
         let message = "'NewerNoncurrentVersions' must be between 1 and 100";
@@ -555,7 +563,7 @@ mod tests {
         let to = |when: &str, class: &str| {
             format!("<Transition>{when}<StorageClass>{class}</StorageClass></Transition>")
         };
-        let old = |days: u8, class: &str| {
+        let old = |days: i8, class: &str| {
             format!(
                 "<NoncurrentVersionTransition><NoncurrentDays>{days}</NoncurrentDays>\
                  <StorageClass>{class}</StorageClass></NoncurrentVersionTransition>"
@@ -565,6 +573,7 @@ mod tests {
         let date = "<Date>2017-09-27T00:00:00Z</Date>";
         for inner in [
             to(zero, "GLACIER"),
+            old(0, "GLACIER"),
             to(one, "STANDARD_IA") + &to("<Days>2</Days>", "DEEP_ARCHIVE"),
             old(1, "ONEZONE_IA") + &old(2, "GLACIER_IR"),
         ] {
@@ -582,7 +591,7 @@ mod tests {
             (to(one, "STANDARD_IA") + &to(date, "GLACIER"), Code::InvalidRequest),
             (to(date, "GLACIER") + DAYS, Code::InvalidRequest),
             (to(one, "GLACIER") + DAYS, Code::InvalidArgument),
-            (old(0, "GLACIER"), Code::InvalidArgument),
+            (old(-1, "GLACIER"), Code::InvalidArgument),
             (old(1, "GLACIER") + ends, Code::InvalidArgument),
         ] {
             assert_eq!(parsed(&rule(&format!("{OLD}{inner}"))).err(), Some(code), "{inner}");

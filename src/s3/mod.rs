@@ -30,6 +30,7 @@ mod form;
 mod front;
 mod headers;
 mod health;
+mod kms;
 mod lifecycle;
 mod metrics;
 mod neighbours;
@@ -44,6 +45,7 @@ mod router;
 mod shares;
 mod slow;
 mod tagging;
+mod upload_creation;
 mod welcome;
 mod xml;
 

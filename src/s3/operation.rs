@@ -225,6 +225,18 @@ impl Operation {
         matches!(self, Self::PutObject(_) | Self::CopyObject(_) | Self::CreateMultipartUpload(_))
     }
 
+    /// Whether it acts on an existing multipart upload.
+    pub(crate) const fn names_upload(&self) -> bool {
+        matches!(
+            self,
+            Self::UploadPart(_)
+                | Self::UploadPartCopy(_)
+                | Self::ListParts(_)
+                | Self::CompleteMultipartUpload(_)
+                | Self::AbortMultipartUpload(_)
+        )
+    }
+
     /// Whether it needs the key of an object that its client encrypted with one.
     pub(crate) const fn needs_object_key(&self) -> bool {
         matches!(

@@ -66,13 +66,15 @@ impl From<(Xml, Served)> for Done {
 type Outcome = Result<Done, S3Error>;
 type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// The answer to `work`, at once if it is done soon.
+/// The answer to `work`, at once if it is done soon. A response that begins before `work` is done has the `announced`
+/// headers: Mountpoint exits if a completion does not report the encryption that it requested.
 ///
 /// # Errors
 /// Those of `work`, if they come soon; later ones are sent as `late` says.
 pub(crate) async fn answer<D: Into<Done>>(
     call: &Call,
     late: LateFailure,
+    announced: Vec<(&'static str, String)>,
     work: impl Future<Output = Result<D, S3Error>> + Send + 'static,
 ) -> Result<Reply, S3Error> {
     let work: Work = Box::pin(async move { work.await.map(Into::into) });
@@ -86,7 +88,13 @@ pub(crate) async fn answer<D: Into<Done>>(
             }
             Ok(reply)
         }
-        Either::Right(((), work)) => Ok(drip(call.clone(), late, work)),
+        Either::Right(((), work)) => {
+            let mut reply = drip(call.clone(), late, work);
+            for (name, value) in announced {
+                reply::set(&mut reply, name, &value);
+            }
+            Ok(reply)
+        }
     }
 }
 

@@ -174,7 +174,7 @@ install_javascript
 install_go
 if wanted test_backups.py; then install_backups; fi
 if wanted test_console.py; then install_browser; fi
-if wanted test_mc.py test_image.py; then install_minio_client; fi
+if wanted test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
 if wanted test_tables.py test_libraries.py test_balanced.py; then install_tables; fi

@@ -109,7 +109,7 @@ def test_a_clients_key_is_needed_for_whatever_reads_or_adds(s3, bucket):
     refused(s3.get_object_attributes, "InvalidRequest", **attributes)
     refused(s3.copy_object, "InvalidRequest", Bucket=bucket, Key="copy", CopySource=here)
 
-    begun = s3.create_multipart_upload(**here, **OURS)
+    begun = s3.create_multipart_upload(ChecksumAlgorithm="CRC32", **here, **OURS)
     into = {"UploadId": begun["UploadId"], "PartNumber": 1, **here}
     for wrong in [{}, OTHER]:
         refused(s3.upload_part, "InvalidRequest", Body=b"part", **into, **wrong)
@@ -167,7 +167,7 @@ def test_copies_are_encrypted_anew(s3, bucket, source, target):
 
         got = s3.get_object(Bucket=bucket, Key="to", **to_read(target))
         assert got["Body"].read() == body
-        assert ("ServerSideEncryption" in got) == (target == "s3")
+        assert ("ServerSideEncryption" in got) == (target == "s3" or (target == "none" and source != "none"))
 
 
 def test_an_object_is_encrypted_by_a_copy_onto_itself(s3, bucket):

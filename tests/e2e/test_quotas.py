@@ -59,7 +59,7 @@ def test_all_gateways_heed_a_number_of_objects(cluster, clients, bucket):
 
 def test_each_version_counts_and_so_do_uploads_when_they_are_completed(cluster, s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    limit(cluster, bucket, "--max-objects", "2", "--quota", "8MiB")
+    limit(cluster, bucket, "--max-objects", "2", "--quota", "12MiB")
     first = s3.put_object(Bucket=bucket, Key="k", Body=b"1")["VersionId"]
     s3.put_object(Bucket=bucket, Key="k", Body=b"2")
     with refused("QuotaExceeded", status=403):
@@ -72,11 +72,11 @@ def test_each_version_counts_and_so_do_uploads_when_they_are_completed(cluster, 
     for number in (1, 2):
         tag = s3.upload_part(**where, UploadId=upload, PartNumber=number, Body=data("p", 5 * MIB))
         parts.append({"PartNumber": number, "ETag": tag["ETag"]})
-        # Parts alone are not counted for long.
-        time.sleep(1)
+    # The parts fit, but the object would be the third.
+    s3.put_object(Bucket=bucket, Key="k", Body=b"4")
     with refused("QuotaExceeded", status=403):
         s3.complete_multipart_upload(**where, UploadId=upload, MultipartUpload={"Parts": parts})
-    limit(cluster, bucket, "--quota", "20MiB")
+    limit(cluster, bucket, "--max-objects", "3")
     s3.complete_multipart_upload(**where, UploadId=upload, MultipartUpload={"Parts": parts})
 
 

@@ -24,7 +24,7 @@ pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {
     [
         complaint(complete_upload::parse(input)),
         complaint(delete_objects::parse(input)),
-        complaint(create_bucket::tags_of(input, "us-east-1")),
+        complaint(create_bucket::configuration(input, "us-east-1")),
         complaint(bucket_cors::parse(input)),
         complaint(bucket_encryption::parse(input)),
         complaint(public_access_block::parse(input)),

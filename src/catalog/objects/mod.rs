@@ -22,7 +22,7 @@ pub use location::{KeyLocation, OwnerHolds};
 pub use rewrap::Rewrapped;
 pub use settings::ObjectSettingsChange;
 
-pub(super) use bodies::new_bytes;
+pub(super) use bodies::{StoredBody, new_bytes};
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;

@@ -226,6 +226,7 @@ fn samples() -> Vec<(&'static str, Vec<u8>)> {
         later_checksums: Vec::new(),
         body: BodyPlace::Extents(vec![extent]),
         salt: None,
+        late_generation: None,
     };
     let completed = UploadState::Completed {
         head: Box::new(live(BodyPlace::Extents(vec![extent]))),

@@ -82,6 +82,9 @@ pub(crate) enum UploadKind {
         /// The salt of its bytes, if they are encrypted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         salt: Option<Salt>,
+        /// The generation with which its upload's key was derived, if the upload was encrypted after its creation.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        late_generation: Option<u32>,
     },
     /// One or the other was taken back, for ever: after its upload was closed.
     #[serde(rename = "g")]

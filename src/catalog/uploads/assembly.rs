@@ -40,7 +40,8 @@ impl Catalog {
         }
         let stored = self.scan_parts(bucket, key, upload, 0, usize::from(u16::MAX)).await?;
         let chosen = choose_parts(stored, named)?;
-        self.check_key(bucket, key, (object, &chosen), asked).await?;
+        self.check_key(bucket, key, object, asked).await?;
+        self.check_part_keys(bucket, (key, upload), object, &chosen).await?;
         let etag = multipart_etag(chosen.iter().map(|part| part.summary.etag.as_str()))
             .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
         let mut parts: Vec<PartFacts> = chosen.iter().map(|part| facts_of(&part.summary)).collect();
@@ -74,22 +75,23 @@ impl Catalog {
             class: object.class.unwrap_or_default(),
             encryption,
         };
-        self.let_in(bucket, Amount::one(live.size)).await?.done();
+        // The bytes count towards quotas already, as parts of an open upload.
+        self.let_in(bucket, Amount::one(0)).await?.done();
         Ok((live, extents))
     }
 
-    /// Checks the client's key, if one came, or must: that is so if the parts have checksums (S3 API reference,
-    /// "CompleteMultipartUpload").
+    /// Checks the customer key if the request has one. The key is required only if the upload was created with a
+    /// checksum algorithm (S3 API reference, "CompleteMultipartUpload").
     async fn check_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        (object, parts): (&NewObject, &[StoredPart]),
+        object: &NewObject,
         asked: &Completion,
     ) -> Result<(), CatalogError> {
         let is_clients = |it: &Encryption| it.kept_by == KeptBy::Client;
-        let must = object.encryption.as_deref().is_some_and(is_clients)
-            && parts.iter().any(|part| !part.summary.checksums.is_empty());
+        let must =
+            object.encryption.as_deref().is_some_and(is_clients) && object.begun_with().is_some();
         if asked.clients_key.is_none() && !must {
             return self.check_kept(object.encryption.as_deref());
         }

@@ -34,7 +34,7 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::head::{NewHead, PutReceipt};
 use crate::catalog::keys::upload_row;
 use crate::catalog::objects::new_bytes;
-use crate::catalog::records::{NewObject, ObjectHead};
+use crate::catalog::records::{NewObject, ObjectHead, UploadSummary};
 use crate::catalog::rows::{LiveObject, ObjectRow, UploadKind, UploadRow, UploadState};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::started;
@@ -129,6 +129,11 @@ impl Catalog {
         let UploadKind::Upload { initiated, object, state } = row.kind else {
             return Err(CatalogError::NoSuchUpload);
         };
+        if state == UploadState::Open && object.late_generation().is_some() {
+            let open =
+                UploadSummary { key: key.clone(), upload, initiated, object: object.clone() };
+            Box::pin(self.encrypt_plaintext_parts(bucket, open, &asked.parts)).await?;
+        }
         let started = Started { initiated, object };
         match state {
             UploadState::Aborted => Err(CatalogError::NoSuchUpload),

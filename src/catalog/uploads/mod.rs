@@ -5,6 +5,7 @@ mod assembly;
 mod completion;
 mod composite;
 mod conditional_completion;
+mod late_encryption;
 mod list;
 mod parts;
 mod standing;

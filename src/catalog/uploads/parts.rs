@@ -21,7 +21,11 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::head::PutReceipt;
 use crate::catalog::keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::{NewObject, ObjectHead, ObjectSettings, PartSummary, UploadSummary};
+use crate::catalog::objects::StoredBody;
+use crate::catalog::quotas::LetIn;
+use crate::catalog::records::{
+    LateKey, NewObject, ObjectHead, ObjectSettings, PartSummary, UploadSummary,
+};
 use crate::catalog::rows::{BodyPlace, UploadKind, UploadRow, UploadState};
 use crate::catalog::service::{Catalog, Copies};
 use crate::catalog::versions::CLOCKS_DIFFER_MAX;
@@ -64,6 +68,14 @@ pub(super) struct StoredPart {
     pub(in crate::catalog) summary: PartSummary,
     pub(in crate::catalog) body: BodyPlace,
     pub(in crate::catalog) salt: Option<Salt>,
+    pub(in crate::catalog) late_generation: Option<u32>,
+}
+
+/// The stored bytes of a part that has no row yet.
+pub(super) struct UncommittedPart {
+    body: StoredBody,
+    /// The time before the first byte was stored.
+    begun: HybridTime,
 }
 
 impl Catalog {
@@ -88,7 +100,9 @@ impl Catalog {
         let class = object.class.unwrap_or(bucket.settings.class);
         // Told before the first part is sent.
         self.code_of(class, bucket)?;
-        let object = NewObject { class: Some(class), ..object.kept() };
+        let seed = || LateKey::Seed(Salt::new(site.entropy.next_id()));
+        let late_key = object.encryption.is_none().then(seed);
+        let object = NewObject { class: Some(class), late_key, ..object.kept() };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
         let row = upload_row(bucket, &key, upload);
         let (_, served) = self.write_upload(bucket, &row, kind, site.now()).await?;
@@ -133,11 +147,31 @@ impl Catalog {
         row.summary(key, upload).ok_or(CatalogError::NoSuchUpload)
     }
 
+    /// Reads an upload as it was created. Unlike [`Catalog::upload`] it also finds a completed upload, because a
+    /// completion may be repeated.
+    ///
+    /// # Errors
+    /// [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
+    pub async fn upload_as_created(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<UploadSummary, CatalogError> {
+        match self.read_upload(bucket, key, upload).await?.0.kind {
+            UploadKind::Upload { initiated, object, state } if state != UploadState::Aborted => {
+                Ok(UploadSummary { key: key.clone(), upload, initiated, object })
+            }
+            _ => Err(CatalogError::NoSuchUpload),
+        }
+    }
+
     /// Stores a part, replacing one of the same number.
     ///
     /// # Errors
     /// [`CatalogError::NoSuchUpload`] if the upload is not open; [`CatalogError::Body`] if the
-    /// body was refused; [`CatalogError::Encryption`] unless the client's key is that of the upload.
+    /// body was refused; [`CatalogError::Encryption`] unless the client's key is that of the upload;
+    /// [`CatalogError::QuotaExceeded`].
     pub async fn put_part(
         &self,
         bucket: &BucketRecord,
@@ -146,21 +180,60 @@ impl Catalog {
         part: impl Into<NewPart> + Send,
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
-        let NewPart { number: part, clients_key } = part.into();
-        let started = self.upload(bucket, key, upload).await?.object;
-        let mut encryption = started.encryption;
-        self.open_key(bucket, key, &mut encryption, clients_key.as_ref()).await?;
-        // What is no object yet counts only while it is on its way.
-        let bytes = body.length().unwrap_or(0);
-        let _let_in = self.let_in(bucket, Amount { bytes, objects: 0 }).await?;
+        let open = self.upload(bucket, key, upload).await?;
+        self.add_part(bucket, open, part.into(), body).await
+    }
+
+    /// Stores a part of an upload that was just read, within the quotas.
+    pub(super) async fn add_part(
+        &self,
+        bucket: &BucketRecord,
+        mut open: UploadSummary,
+        NewPart { number, clients_key }: NewPart,
+        body: &mut dyn BodySource,
+    ) -> Result<PutReceipt, CatalogError> {
+        self.open_key(bucket, &open.key, &mut open.object.encryption, clients_key.as_ref()).await?;
+        let announced = body.length();
+        let amount = |bytes| Amount { bytes, objects: 0 };
+        let reserved = self.let_in(bucket, amount(announced.unwrap_or(0))).await?;
+        let stored = self.store_part(bucket, &open, body).await?;
+        let rest = match announced {
+            Some(_) => None,
+            None => Some(self.let_in(bucket, amount(stored.body.size)).await?),
+        };
+        let receipt = self.commit_part(bucket, &open, number, stored).await?;
+        rest.into_iter().chain([reserved]).for_each(LetIn::done);
+        Ok(receipt)
+    }
+
+    /// Stores the bytes of a part. If the upload is encrypted, its key must be unwrapped.
+    pub(super) async fn store_part(
+        &self,
+        bucket: &BucketRecord,
+        open: &UploadSummary,
+        body: &mut dyn BodySource,
+    ) -> Result<UncommittedPart, CatalogError> {
         let _one_of_many = self.place_for_body()?;
         // The version is as old as whoever completes it says.
         self.coordinator.site().check_lead(CLOCKS_DIFFER_MAX / 2)?;
         let begun = self.coordinator.site().beginning();
         // Parts are extents of their own whatever their size: completion only names them.
-        let class = started.class.unwrap_or_default();
-        let bytes = self.new_bytes_of(class, bucket, key, begun)?;
-        let stored = self.stream_body(bytes, Vec::new(), body, encryption).await?;
+        let class = open.object.class.unwrap_or_default();
+        let bytes = self.new_bytes_of(class, bucket, &open.key, begun)?;
+        let encryption = open.object.encryption.clone();
+        let body = self.stream_body(bytes, Vec::new(), body, encryption).await?;
+        Ok(UncommittedPart { body, begun })
+    }
+
+    /// Writes the row that makes stored bytes the upload's part with that number.
+    pub(super) async fn commit_part(
+        &self,
+        bucket: &BucketRecord,
+        open: &UploadSummary,
+        part: u16,
+        UncommittedPart { body: stored, begun }: UncommittedPart,
+    ) -> Result<PutReceipt, CatalogError> {
+        let (key, upload) = (&open.key, open.upload);
         let (checksums, later_checksums) = apart(stored.checksums);
         let kind = UploadKind::Part {
             size: stored.size,
@@ -169,6 +242,7 @@ impl Catalog {
             later_checksums,
             body: stored.place,
             salt: stored.encryption.as_deref().and_then(Encryption::salt),
+            late_generation: open.object.late_generation(),
         };
         let row = part_row(bucket, key, upload, part);
         let (record, served) = self.write_upload(bucket, &row, kind, begun).await?;
@@ -186,7 +260,7 @@ impl Catalog {
             parts: Vec::new(),
             lock: ObjectLock::default(),
             settings: ObjectSettings::default(),
-            class,
+            class: open.object.class.unwrap_or_default(),
             encryption: stored.encryption,
         };
         Ok(PutReceipt { head, served })
@@ -234,8 +308,8 @@ fn stored_part(entry: &ScanEntry) -> Result<Option<StoredPart>, CatalogError> {
     };
     let row = decode_format::<UploadRow>(record)?;
     let summary = part_number(sort).and_then(|number| row.part(number));
-    let UploadKind::Part { body, salt, .. } = row.kind else {
+    let UploadKind::Part { body, salt, late_generation, .. } = row.kind else {
         return Ok(None);
     };
-    Ok(summary.map(|summary| StoredPart { summary, body, salt }))
+    Ok(summary.map(|summary| StoredPart { summary, body, salt, late_generation }))
 }

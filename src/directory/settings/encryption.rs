@@ -7,9 +7,29 @@ use serde::{Deserialize, Serialize};
 pub struct DefaultEncryption {
     /// Whose key it is under.
     pub under: DefaultKey,
-    /// Whether its owner wants AWS to ask the keeper of keys less often. It is told back, and changes nothing here.
+    /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no other effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bucket_key: bool,
+    /// The rule's `BlockedEncryptionTypes`, if it has that element.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<BlockedEncryption>,
+}
+
+impl DefaultEncryption {
+    /// Whether the bucket rejects new objects that are encrypted with customer keys.
+    #[must_use]
+    pub fn blocks_customer_keys(&self) -> bool {
+        self.blocked == Some(BlockedEncryption::CustomerKeys)
+    }
+}
+
+/// The type of encryption that a bucket rejects for new objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BlockedEncryption {
+    /// `NONE`: the rule explicitly blocks no type.
+    Nothing,
+    /// `SSE-C`: the rule blocks encryption with customer keys.
+    CustomerKeys,
 }
 
 /// The key of a bucket's default encryption.

@@ -30,7 +30,7 @@ use super::records::OwnerId;
 pub use acl::{Acl, CannedAcl, Grant, Grantee, Groups, Permission};
 pub use class::{InvalidStorageClass, StorageClass};
 pub use cors::{CorsQuestion, CorsRule};
-pub use encryption::{DefaultEncryption, DefaultKey};
+pub use encryption::{BlockedEncryption, DefaultEncryption, DefaultKey};
 pub use grants::{Right, Rights};
 pub use lifecycle::{LifecycleRule, SmallObjects};
 pub use policy::Policy;
@@ -178,6 +178,20 @@ impl SettingsChange {
             // It can always be lifted.
             Self::Quota(quota) => !quota.is_none(),
             _ => false,
+        }
+    }
+
+    /// Names the setting if it needs [upgraded members](crate::directory::Directory::require_upgraded_members): an
+    /// older node would not enforce it, or would deny every request because it cannot read the policy.
+    pub(in crate::directory) fn needs_upgraded_members(&self) -> Option<&'static str> {
+        match self {
+            Self::Encryption(Some(rule)) if rule.blocks_customer_keys() => Some("blocking SSE-C"),
+            Self::Policy(Some(policy)) | Self::PolicyAsGiven(policy, _)
+                if policy.has_recent_keys() =>
+            {
+                Some("a policy with condition keys for object lock or encryption contexts")
+            }
+            _ => None,
         }
     }
 }

@@ -2,14 +2,16 @@
 
 use http::StatusCode;
 
-use crate::directory::settings::{DefaultEncryption, DefaultKey, SettingsChange};
+use crate::directory::settings::{
+    BlockedEncryption, DefaultEncryption, DefaultKey, SettingsChange,
+};
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::encryption::{NAMED_KEY, OWN_KEY, default_of};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::xml::{self, Shape, Xml};
+use crate::s3::xml::{self, Element, Shape, Xml};
 
 /// One rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
@@ -23,7 +25,7 @@ const SHAPE: Shape = Shape::of(
                 &[Shape::text("SSEAlgorithm"), Shape::text("KMSMasterKeyID")],
             ),
             Shape::text("BucketKeyEnabled"),
-            Shape::unserved("BlockedEncryptionTypes"),
+            Shape::of("BlockedEncryptionTypes", &[Shape::text("EncryptionType").list()]),
         ],
     )],
 );
@@ -40,7 +42,8 @@ impl GetBucketEncryption {
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let absent = || S3Error::of_bucket(Code::ServerSideEncryptionNotFound, bucket);
-        let DefaultEncryption { under, bucket_key } = default_of(&call)?.ok_or_else(absent)?;
+        let DefaultEncryption { under, bucket_key, blocked } =
+            default_of(&call)?.ok_or_else(absent)?;
         let (method, key) = match &under {
             DefaultKey::Cluster => (OWN_KEY, None),
             DefaultKey::Named(key) => (NAMED_KEY, key.as_deref()),
@@ -50,7 +53,13 @@ impl GetBucketEncryption {
         if let Some(key) = key {
             xml.text("KMSMasterKeyID", key);
         }
-        xml.close().value("BucketKeyEnabled", bucket_key).close();
+        xml.close().value("BucketKeyEnabled", bucket_key);
+        if let Some(blocked) = blocked {
+            xml.open("BlockedEncryptionTypes")
+                .text("EncryptionType", blocked_name(blocked))
+                .close();
+        }
+        xml.close();
         Ok(reply::xml(xml))
     }
 }
@@ -94,34 +103,65 @@ impl DeleteBucketEncryption {
 pub(super) fn parse(document: &[u8]) -> Result<DefaultEncryption, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     let rule = root.all("Rule").next().ok_or(Code::MalformedXml)?;
-    let default = rule.all("ApplyServerSideEncryptionByDefault").next();
-    let default = default.ok_or(Code::MalformedXml)?;
-    let key = default.child("KMSMasterKeyID").map(str::trim).filter(|key| !key.is_empty());
-    let under = match (default.child("SSEAlgorithm").map(str::trim), key) {
-        (Some(OWN_KEY), None) => DefaultKey::Cluster,
-        (Some(OWN_KEY), Some(key)) => {
-            let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not \
-                           aws:kms";
-            return Err(S3Error::argument("KMSMasterKeyID", key, message));
-        }
-        (Some(NAMED_KEY), key) => DefaultKey::Named(key.map(str::to_owned)),
-        (Some("aws:kms:dsse"), _) => {
-            let message = "Two layers of encryption (aws:kms:dsse) are not served.";
-            return Err(S3Error::with(Code::NotImplemented, message));
-        }
-        _ => return Err(Code::MalformedXml.into()),
+    if rule.children.is_empty() {
+        return Err(Code::MalformedXml.into());
+    }
+    let under = match rule.all("ApplyServerSideEncryptionByDefault").next() {
+        Some(default) => parse_default(default)?,
+        // AWS reports SSE-S3, its base level of encryption, for a rule without this element.
+        None => DefaultKey::Cluster,
     };
     let bucket_key = match rule.child("BucketKeyEnabled").map(str::trim) {
         None | Some("false") => false,
         Some("true") => true,
         Some(_) => return Err(Code::MalformedXml.into()),
     };
-    Ok(DefaultEncryption { under, bucket_key })
+    Ok(DefaultEncryption { under, bucket_key, blocked: parse_blocked(rule)? })
+}
+
+fn parse_default(default: &Element) -> Result<DefaultKey, S3Error> {
+    let key = default.child("KMSMasterKeyID").map(str::trim).filter(|key| !key.is_empty());
+    match (default.child("SSEAlgorithm").map(str::trim), key) {
+        (Some(OWN_KEY), None) => Ok(DefaultKey::Cluster),
+        (Some(OWN_KEY), Some(key)) => {
+            let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not \
+                           aws:kms";
+            Err(S3Error::argument("KMSMasterKeyID", key, message))
+        }
+        (Some(NAMED_KEY), key) => Ok(DefaultKey::Named(key.map(str::to_owned))),
+        (Some("aws:kms:dsse"), _) => {
+            let message = "Two layers of encryption (aws:kms:dsse) are not served.";
+            Err(S3Error::with(Code::NotImplemented, message))
+        }
+        _ => Err(Code::MalformedXml.into()),
+    }
+}
+
+const fn blocked_name(blocked: BlockedEncryption) -> &'static str {
+    match blocked {
+        BlockedEncryption::Nothing => "NONE",
+        BlockedEncryption::CustomerKeys => "SSE-C",
+    }
+}
+
+fn parse_blocked(rule: &Element) -> Result<Option<BlockedEncryption>, S3Error> {
+    let mut blocked = None;
+    for element in rule.all("BlockedEncryptionTypes").flat_map(|types| &types.children) {
+        let name = element.text.trim();
+        let known = [BlockedEncryption::Nothing, BlockedEncryption::CustomerKeys];
+        let named = known.into_iter().find(|known| blocked_name(*known) == name);
+        let named = named.ok_or(Code::MalformedXml)?;
+        if blocked.replace(named).is_some_and(|before| before != named) {
+            let message = "BlockedEncryptionTypes cannot list both NONE and SSE-C.";
+            return Err(S3Error::argument("EncryptionType", name, message));
+        }
+    }
+    Ok(blocked)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DefaultKey, parse};
+    use super::{BlockedEncryption, DefaultKey, parse};
 
     #[test]
     fn a_rule_names_a_method_and_a_key_that_fits_it() {
@@ -144,6 +184,17 @@ mod tests {
         assert!(with_key.bucket_key);
         assert_eq!(of(&format!("{own}{key}"), ""), Err("InvalidArgument"));
         assert_eq!(of(&named.replace("kms", "kms:dsse"), ""), Err("NotImplemented"));
+        let blocked = |types: &[&str]| {
+            let types = types.iter().map(|name| format!("<EncryptionType>{name}</EncryptionType>"));
+            let types = types.collect::<Vec<_>>().concat();
+            of(own, &format!("<BlockedEncryptionTypes>{types}</BlockedEncryptionTypes>"))
+                .map(|rule| rule.blocked)
+        };
+        assert_eq!(blocked(&[]), Ok(None));
+        assert_eq!(blocked(&["NONE"]), Ok(Some(BlockedEncryption::Nothing)));
+        assert_eq!(blocked(&["SSE-C", "SSE-C"]), Ok(Some(BlockedEncryption::CustomerKeys)));
+        assert_eq!(blocked(&["NONE", "SSE-C"]), Err("InvalidArgument"));
+        assert_eq!(blocked(&["SSE-S3"]), Err("MalformedXML"));
         for wrong in ["", "<SSEAlgorithm>AES</SSEAlgorithm>"] {
             assert_eq!(of(wrong, ""), Err("MalformedXML"));
         }

@@ -70,9 +70,14 @@ impl CompleteMultipartUpload {
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;
+        let (call, started) = call.authorize_upload(&self.key, self.upload).await?;
+        let encrypted = started.object.encryption.as_deref();
+        encryption::check_not_blocked(&call, encrypted)?;
+        encryption::check_repeated(&call.request, encrypted)?;
+        let announced = encryption::headers(encrypted, &call.request);
         let own = call.clone();
         let work = async move { self.complete(&own, parts).await };
-        slow::answer(&call, LateFailure::Told, work).await
+        slow::answer(&call, LateFailure::Told, announced, work).await
     }
 
     async fn complete(self, call: &Call, parts: Vec<NamedPart>) -> Result<Done, S3Error> {

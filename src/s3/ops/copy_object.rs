@@ -112,7 +112,7 @@ impl CopyObject {
         let onto_itself = call.access.is_onto_itself();
         let restores = self.source.version.is_some();
         // Whoever names a storage class wants the object written anew.
-        let changes_encryption = encryption::is_asked(&call.request);
+        let changes_encryption = encryption::may_change(&call)?;
         let changes_nothing = !restores && self.class.is_none() && !changes_encryption;
         if onto_itself && changes_nothing && matches!(self.directive, Directive::Copy) {
             let message = "This copy request is illegal because it is trying to copy an object \
@@ -130,7 +130,9 @@ impl CopyObject {
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let settings = self.tags.settings(&call, &reader.head.settings)?;
-        let encryption = encryption::new(&call, &self.key).await?;
+        let encryption =
+            encryption::of_copy(&call, &self.key, reader.head.encryption.as_deref()).await?;
+        let announced = encryption::headers(encryption.as_deref(), &call.request);
         let own = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
         let work = copying(call.clone(), reader.head.size, async move {
@@ -141,7 +143,6 @@ impl CopyObject {
                 && reader.head.class == class
                 && self.algorithm.is_none()
                 && encryption.is_none()
-                && reader.head.encryption.is_none()
                 && self.condition.is_always()
                 // It was the bytes that were opened that met it; by now others may stand there.
                 && !conditions::has_copy_source(&own.request.headers)
@@ -180,7 +181,7 @@ impl CopyObject {
             let (document, served) = render(&receipt);
             Ok(Done { document, served, headers })
         });
-        slow::answer(&call, LateFailure::BrokenOff, work).await
+        slow::answer(&call, LateFailure::BrokenOff, announced, work).await
     }
 }
 

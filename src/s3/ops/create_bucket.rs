@@ -88,7 +88,8 @@ impl CreateBucket {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let here = &call.shared.region;
         let signed = auth::signed_region(&call.request).filter(|_| call.shared.takes_any_region);
-        let tags = tags_of(&document, signed.unwrap_or(here))?;
+        let Configuration { tags, location } = configuration(&document, signed.unwrap_or(here))?;
+        let region = location.as_deref().unwrap_or(here);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;
         let settings = self.settings(&owner, call.directory())?;
         let settings = Arc::new(BucketSettings { tags, ..settings });
@@ -112,8 +113,7 @@ impl CreateBucket {
                 return Err(Code::BucketAlreadyExists.into());
             }
             Err(DirectoryError::BucketOwned)
-                if call.shared.region == "us-east-1"
-                    && same_settings(&call, name, (level, n, locking)) => {}
+                if region == "us-east-1" && same_settings(&call, name, (level, n, locking)) => {}
             Err(error) => return Err(error.into()),
         }
         let mut reply = reply::empty(StatusCode::OK);
@@ -146,10 +146,18 @@ fn same_settings(
     })
 }
 
-/// The tags in a `CreateBucketConfiguration`, whose place must be this region.
-pub(super) fn tags_of(document: &[u8], region: &str) -> Result<Tags, S3Error> {
+/// The contents of a `CreateBucketConfiguration`.
+#[derive(Debug, Default)]
+pub(super) struct Configuration {
+    tags: Tags,
+    /// The `LocationConstraint`, unless it is absent or empty.
+    location: Option<String>,
+}
+
+/// Parses a `CreateBucketConfiguration`, whose location must be this region.
+pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configuration, S3Error> {
     if document.iter().all(u8::is_ascii_whitespace) {
-        return Ok(Tags::default());
+        return Ok(Configuration::default());
     }
     let root = xml::parse(document, &SHAPE)?;
     let tags = root.all("Tags").next().map(|tags| tagging::of_set(tags, BUCKET_TAGS_MAX));
@@ -158,7 +166,7 @@ pub(super) fn tags_of(document: &[u8], region: &str) -> Result<Tags, S3Error> {
     // As AWS called its first region in Europe.
     let named = if location == "EU" { "eu-west-1" } else { location };
     if named.is_empty() || named == region || location == region {
-        return Ok(tags);
+        return Ok(Configuration { tags, location: (!named.is_empty()).then(|| named.to_owned()) });
     }
     let message = format!("The specified location constraint is not valid; expecting '{region}'.");
     Err(S3Error::with(Code::InvalidLocationConstraint, message)
@@ -167,11 +175,13 @@ pub(super) fn tags_of(document: &[u8], region: &str) -> Result<Tags, S3Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::tags_of;
+    use super::configuration;
 
     fn read(inner: &str) -> Result<usize, &'static str> {
         let text = format!("<CreateBucketConfiguration>{inner}</CreateBucketConfiguration>");
-        tags_of(text.as_bytes(), "here").map(|tags| tags.len()).map_err(|error| error.code.text())
+        configuration(text.as_bytes(), "here")
+            .map(|it| it.tags.len())
+            .map_err(|error| error.code.text())
     }
 
     #[test]
@@ -186,9 +196,11 @@ mod tests {
             Err("InvalidLocationConstraint")
         );
         assert_eq!(read("<Bucket><Type>Directory</Type></Bucket>"), Err("NotImplemented"));
-        assert_eq!(tags_of(b" \n", "here").unwrap().len(), 0);
+        assert_eq!(configuration(b" \n", "here").unwrap().tags.len(), 0);
         let old = b"<CreateBucketConfiguration><LocationConstraint>EU</LocationConstraint>\
                     </CreateBucketConfiguration>";
-        assert!(tags_of(old, "eu-west-1").is_ok() && tags_of(old, "us-east-1").is_err());
+        assert!(
+            configuration(old, "eu-west-1").is_ok() && configuration(old, "us-east-1").is_err()
+        );
     }
 }

@@ -8,6 +8,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::headers;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use crate::s3::upload_creation;
 use crate::s3::xml::Xml;
 use crate::types::Key;
 
@@ -35,7 +36,8 @@ impl CreateMultipartUpload {
         let settings = call.access.new_object.clone();
         let encryption = encryption::new(&call, &key).await?;
         let encrypted = encryption::headers(encryption.as_deref(), &call.request);
-        let object = NewObject { settings, encryption, ..object };
+        let policy_headers = Some(upload_creation::policy_headers(&call.request));
+        let object = NewObject { settings, encryption, policy_headers, ..object };
         let bucket = call.bucket()?;
         let checksum = object.checksum;
         let begun = call.shared.clock.wall();

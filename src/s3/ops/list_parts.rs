@@ -43,6 +43,7 @@ impl ListParts {
 
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
         let Self { key, upload, after, max, encoding } = self;
+        let (call, _) = call.authorize_upload(&key, upload).await?;
         let bucket = call.bucket()?;
         let page = match max {
             0 => {

@@ -36,7 +36,7 @@ pub(super) fn bypass(call: &Call, key: &str, version: Option<VersionId>) -> Bypa
 ///
 /// # Errors
 /// InvalidArgument.
-pub(super) fn asked(request: &Request) -> Result<ObjectLock, S3Error> {
+pub(in crate::s3) fn asked(request: &Request) -> Result<ObjectLock, S3Error> {
     let wrong = |name: &str, value: &str, message| S3Error::argument(name, value, message);
     let retention = match (request.header(MODE), request.header(UNTIL)) {
         (None, None) => None,
@@ -123,7 +123,7 @@ pub(super) fn parse_mode(text: &str) -> Option<RetentionMode> {
 }
 
 /// The name of a mode.
-pub(super) const fn mode_name(mode: RetentionMode) -> &'static str {
+pub(in crate::s3) const fn mode_name(mode: RetentionMode) -> &'static str {
     match mode {
         RetentionMode::Governance => "GOVERNANCE",
         RetentionMode::Compliance => "COMPLIANCE",
@@ -140,7 +140,7 @@ pub(super) fn parse_hold(text: &str) -> Option<LegalHold> {
 }
 
 /// The name of a legal hold.
-pub(super) const fn hold_name(hold: LegalHold) -> &'static str {
+pub(in crate::s3) const fn hold_name(hold: LegalHold) -> &'static str {
     match hold {
         LegalHold::On => "ON",
         LegalHold::Off => "OFF",

@@ -82,16 +82,18 @@ impl PutObjectRetention {
 
     pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let permit = call.access.target()?;
-        locks::check_bucket(permit.bucket_to_search())?;
+        locks::check_bucket(call.access.target()?.bucket_to_search())?;
         let retention = parse_retention(&document)?;
+        let access = call.access.with_lock(ObjectLock { retention, hold: None });
+        let call = Call { access, ..call };
+        let permit = call.access.target()?;
         let now = call.catalog().coordinator().site().time_of_day();
         if let Some(retention) = retention {
             locks::check_date(retention, now)?;
         }
         // The retention that stands must not seem to be over too early.
         let now = call.catalog().time_for_locks()?;
-        let bypass = locks::bypass(&call, self.0.as_str(), call.access.target()?.version());
+        let bypass = locks::bypass(&call, self.0.as_str(), permit.version());
         let change = move |lock: ObjectLock| lock.retained(retention, bypass, now);
         Ok(done(&permit.lock(call.catalog(), &self.0, change).await?))
     }
@@ -128,9 +130,11 @@ impl PutObjectLegalHold {
 
     pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
-        let permit = call.access.target()?;
-        locks::check_bucket(permit.bucket_to_search())?;
+        locks::check_bucket(call.access.target()?.bucket_to_search())?;
         let hold = Some(parse_hold(&document)?);
+        let access = call.access.with_lock(ObjectLock { retention: None, hold });
+        let call = Call { access, ..call };
+        let permit = call.access.target()?;
         let change = move |lock: ObjectLock| Ok(ObjectLock { hold, ..lock });
         Ok(done(&permit.lock(call.catalog(), &self.0, change).await?))
     }

@@ -30,9 +30,10 @@ impl UploadPart {
     pub(crate) async fn run(self, call: Call, mut body: Unread) -> Result<Reply, S3Error> {
         check_size(&body)?;
         let Self { key, upload, part } = self;
+        // Known before the body is asked for: that the part is allowed, and the upload's checksum.
+        let (call, started) = call.authorize_upload(&key, upload).await?;
         let bucket = call.bucket()?;
-        // Known before the body is asked for: that the upload is open, and its checksum.
-        let started = call.catalog().upload(bucket, &key, upload).await?;
+        encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
         let promised = body.promise.compute.first().copied();
         if let Some((wanted, _)) = started.object.begun_with() {
             check_algorithm(wanted, promised)?;

@@ -40,7 +40,9 @@ impl UploadPartCopy {
     }
 
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
-        let started = call.catalog().upload(call.bucket()?, &self.key, self.upload).await?;
+        let (call, started) = call.authorize_upload(&self.key, self.upload).await?;
+        encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
+        let announced = encryption::headers(started.object.encryption.as_deref(), &call.request);
         let reader = self.source.open(&call).await?;
         let range = self.range(reader.head.size)?;
         let clients_key = encryption::OF_OBJECT.of(&call.request)?;
@@ -52,7 +54,13 @@ impl UploadPartCopy {
             let Self { key, upload, part, .. } = self;
             let bucket = own.bucket()?;
             let part = NewPart { number: part, clients_key };
-            let receipt = own.catalog().put_part(bucket, &key, upload, part, &mut body).await?;
+            let catalog = own.catalog();
+            let receipt = match reader.head.encryption {
+                Some(_) => {
+                    catalog.put_encrypted_part(bucket, &key, upload, part, &mut body).await?
+                }
+                None => catalog.put_part(bucket, &key, upload, part, &mut body).await?,
+            };
             let mut xml = Xml::document("CopyPartResult");
             xml.text("LastModified", &dates::iso_of_second(receipt.head.modified))
                 .etag(&receipt.head.etag);
@@ -64,7 +72,7 @@ impl UploadPartCopy {
             let headers = version.into_iter().chain(encrypted).collect();
             Ok(Done { document: xml, served: receipt.served, headers })
         });
-        slow::answer(&call, LateFailure::Told, work).await
+        slow::answer(&call, LateFailure::Told, announced, work).await
     }
 
     fn range(&self, size: u64) -> Result<Range<u64>, S3Error> {

@@ -116,6 +116,11 @@ impl Condition {
         }
     }
 
+    /// Whether older nodes do not know its key ([`Fact::is_recent`]).
+    pub(super) fn has_recent_key(&self) -> bool {
+        self.fact.is_recent()
+    }
+
     /// How many pieces of its texts must be looked for ([`Pattern::searches`]).
     pub(super) fn searches(&self) -> usize {
         match &self.test {

@@ -45,7 +45,18 @@ pub enum Fact {
     RequestObjectTag(String),
     /// The keys of the tags that the request sets.
     RequestObjectTagKeys,
+    /// The retention mode that the request sets: `GOVERNANCE` or `COMPLIANCE`.
+    LockMode,
+    /// The date until which the request retains the object.
+    LockRetainUntil,
+    /// The days from the request until that date, rounded up.
+    LockRemainingDays,
+    /// The legal hold that the request sets: `ON` or `OFF`.
+    LockLegalHold,
 }
+
+/// The header that carries an SSE-KMS encryption context.
+const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
 
 /// Where the facts of a request are found.
 pub trait Facts {
@@ -55,7 +66,7 @@ pub trait Facts {
 }
 
 /// Keys of conditions in small letters, with what they ask for.
-const KEYS: [(&str, Fact); 42] = [
+const KEYS: [(&str, Fact); 47] = [
     ("aws:currenttime", Fact::CurrentTime),
     ("aws:epochtime", Fact::EpochTime),
     ("aws:principalaccount", Fact::UserId),
@@ -75,6 +86,10 @@ const KEYS: [(&str, Fact); 42] = [
     ("s3:if-match", Fact::Header("if-match")),
     ("s3:if-none-match", Fact::Header("if-none-match")),
     ("s3:max-keys", Fact::Parameter("max-keys")),
+    ("s3:object-lock-legal-hold", Fact::LockLegalHold),
+    ("s3:object-lock-mode", Fact::LockMode),
+    ("s3:object-lock-remaining-retention-days", Fact::LockRemainingDays),
+    ("s3:object-lock-retain-until-date", Fact::LockRetainUntil),
     ("s3:objectcreationoperation", Fact::CreatesObject),
     ("s3:prefix", Fact::Parameter("prefix")),
     ("s3:requestobjecttagkeys", Fact::RequestObjectTagKeys),
@@ -97,6 +112,7 @@ const KEYS: [(&str, Fact); 42] = [
         "s3:x-amz-server-side-encryption-aws-kms-key-id",
         Fact::Header("x-amz-server-side-encryption-aws-kms-key-id"),
     ),
+    ("s3:x-amz-server-side-encryption-context", Fact::Header(CONTEXT_HEADER)),
     (
         "s3:x-amz-server-side-encryption-customer-algorithm",
         Fact::Header("x-amz-server-side-encryption-customer-algorithm"),
@@ -123,6 +139,18 @@ impl Fact {
             }
             _ => None,
         }
+    }
+
+    /// Whether older nodes, which may still be members during a rolling upgrade, do not know the fact's key.
+    pub(super) fn is_recent(&self) -> bool {
+        matches!(
+            self,
+            Self::LockMode
+                | Self::LockRetainUntil
+                | Self::LockRemainingDays
+                | Self::LockLegalHold
+                | Self::Header(CONTEXT_HEADER)
+        )
     }
 
     /// What a variable stands for: only what is one text and known of every caller.

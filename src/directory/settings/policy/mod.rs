@@ -156,6 +156,11 @@ impl Policy {
         }
     }
 
+    /// Whether older nodes do not know one of its condition keys, and so cannot read the policy.
+    pub(super) fn has_recent_keys(&self) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_recent_keys)
+    }
+
     /// Whether it allows something to everybody, by AWS's definition ("The meaning of public").
     #[must_use]
     pub fn is_public(&self) -> bool {

@@ -115,6 +115,11 @@ impl Statement {
         patterns.map(Pattern::searches).chain(conditions).sum()
     }
 
+    /// Whether older nodes do not know one of its condition keys.
+    pub(super) fn has_recent_keys(&self) -> bool {
+        self.conditions.iter().any(Condition::has_recent_key)
+    }
+
     /// Whether it applies to what is asked.
     pub(super) fn applies(&self, question: &Question<'_>) -> bool {
         // Hopes are for what allows, and fears for what denies, once nothing more can be learnt.

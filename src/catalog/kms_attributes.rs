@@ -1,0 +1,80 @@
+//! SSE-KMS attributes of an object: the key id as the client sent it, the bucket key flag and the encryption context.
+//!
+//! # Invariants
+//! 1. No attribute is needed to decrypt the object. An older release drops them when it rewrites the record, and the
+//!    object must stay readable then.
+//! 2. A stored context has a MAC under the object's key, so a context that was altered, or moved to another object,
+//!    is detected whenever the key is unwrapped. Rewrapping keeps the object's key, and so keeps the MAC valid.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::cipher::ObjectKey;
+
+use super::error::CatalogError;
+
+/// The attributes of an SSE-KMS object that responses report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KmsAttributes {
+    /// The key id, exactly as the request or the bucket's encryption rule spelled it.
+    #[serde(rename = "i", skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
+    /// The value of `BucketKeyEnabled`, if the request or the bucket's encryption rule set it.
+    #[serde(rename = "b", skip_serializing_if = "Option::is_none")]
+    pub bucket_key: Option<bool>,
+    /// The encryption context as it was sent: a JSON object in Base64.
+    #[serde(rename = "c", skip_serializing_if = "Option::is_none")]
+    pub context: Option<String>,
+}
+
+/// [`KmsAttributes`] in their stored form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BoundAttributes {
+    #[serde(rename = "a")]
+    pub(super) attributes: KmsAttributes,
+    #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
+    context_mac: Option<Bytes>,
+}
+
+fn context_mac(attributes: &KmsAttributes, key: &ObjectKey) -> Result<Option<Bytes>, CatalogError> {
+    let Some(context) = &attributes.context else { return Ok(None) };
+    Ok(Some(Bytes::copy_from_slice(&key.context_mac(context.as_bytes())?)))
+}
+
+impl BoundAttributes {
+    /// Binds the attributes to the object that has this key.
+    pub(super) fn bind(attributes: KmsAttributes, key: &ObjectKey) -> Result<Self, CatalogError> {
+        Ok(Self { context_mac: context_mac(&attributes, key)?, attributes })
+    }
+
+    /// Checks that the context is the one that was bound to this key.
+    pub(super) fn verify(&self, key: &ObjectKey) -> Result<(), CatalogError> {
+        if context_mac(&self.attributes, key)? == self.context_mac {
+            return Ok(());
+        }
+        let reason = "the object's stored encryption context does not match its key; the object's \
+                      metadata was altered, so restore the object from a backup";
+        Err(CatalogError::Internal { reason: reason.to_owned() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BoundAttributes, KmsAttributes, ObjectKey};
+
+    #[test]
+    fn a_context_verifies_only_unchanged_and_with_its_own_object_key() {
+        let key = ObjectKey::new([1; 32]);
+        let attributes = KmsAttributes { context: Some("e30=".into()), ..KmsAttributes::default() };
+        let bound = BoundAttributes::bind(attributes, &key).unwrap();
+
+        assert!(bound.verify(&key).is_ok());
+        assert!(bound.verify(&ObjectKey::new([2; 32])).is_err());
+        for context in [None, Some("eyJhIjoiYiJ9".to_owned())] {
+            let mut altered = bound.clone();
+            altered.attributes.context = context;
+            assert!(altered.verify(&key).is_err());
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Late encryption: an upload that was created without encryption becomes SSE-S3 when a part is copied into it from an
+//! encrypted object. Clients copy large objects this way, and CreateMultipartUpload does not name the source.
+//!
+//! # Invariants
+//! 1. Bytes of an encrypted object are never stored as a plaintext part.
+//! 2. All parts of a completed object are encrypted under one object key, or none is encrypted.
+//!
+//! # Failures
+//! - *Several gateways encrypt the upload at once.* Each derives the object key from the upload's seed and the
+//!   cluster's default key, so all write the same key. The write removes the seed.
+//! - *The default key is rotated between two such gateways.* Their keys differ, and one write wins. Each part records
+//!   the generation of its key, and a completion rejects a part of the losing key as invalid.
+//! - *The upload also has plaintext parts.* The completion encrypts them first. Each part is committed by itself, so
+//!   a repeated completion continues where an interrupted one stopped.
+//! - *A completion reads the upload as unencrypted, but finds an encrypted part.* It encrypts the upload again, and
+//!   asks the client to retry.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+
+use crate::catalog::body::{BodyError, BodyMd5, BodySource, ByteStream, VerifiedBody};
+use crate::catalog::error::CatalogError;
+use crate::catalog::head::PutReceipt;
+use crate::catalog::keys::upload_row;
+use crate::catalog::records::{LateKey, NewObject, PartSummary, UploadSummary};
+use crate::catalog::rows::{UploadKind, UploadState};
+use crate::catalog::service::Catalog;
+use crate::cipher::Salt;
+use crate::directory::BucketRecord;
+use crate::replication::Outcome;
+use crate::types::{Key, UploadId};
+
+use super::parts::{NamedPart, NewPart, StoredPart};
+
+fn retry(upload: UploadId) -> CatalogError {
+    let reason = format!(
+        "upload {upload} is being encrypted because a part is a copy of an encrypted object; retry the request"
+    );
+    CatalogError::Unavailable { outcome: Outcome::None, reason }
+}
+
+impl Catalog {
+    /// Stores a part whose bytes come from an encrypted object, and encrypts the upload first if necessary.
+    ///
+    /// # Errors
+    /// As [`Catalog::put_part`].
+    pub async fn put_encrypted_part(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+        part: NewPart,
+        body: &mut dyn BodySource,
+    ) -> Result<PutReceipt, CatalogError> {
+        let mut open = self.upload(bucket, key, upload).await?;
+        // A customer key that the upload does not have is rejected below, and must not change the upload.
+        if open.object.encryption.is_none() && part.clients_key.is_none() {
+            open = Box::pin(self.encrypt_upload(bucket, open)).await?;
+        }
+        self.add_part(bucket, open, part, body).await
+    }
+
+    /// Gives an unencrypted upload a key, and returns the encrypted upload.
+    async fn encrypt_upload(
+        &self,
+        bucket: &BucketRecord,
+        UploadSummary { key, upload, initiated, object }: UploadSummary,
+    ) -> Result<UploadSummary, CatalogError> {
+        self.refuse_old_members()?;
+        if bucket.level.is_sloppy() {
+            // An older node could complete the upload from a stale row, and serve the encrypted bytes as they are.
+            self.directory
+                .require_upgraded_members("copying an encrypted part into an unencrypted upload")?;
+        }
+        let seed = match object.late_key {
+            Some(LateKey::Seed(seed)) => seed,
+            // An older release created the upload.
+            _ => Salt::new(*upload.as_bytes()),
+        };
+        let under = self.directory.usual_key().await?;
+        let encryption = Some(Box::new(self.derive_encryption(bucket, &key, &under, seed)?));
+        let late_key = Some(LateKey::Derived(under.generation));
+        let object = NewObject { encryption, late_key, ..object };
+        let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
+        let (row, begun) = (upload_row(bucket, &key, upload), self.coordinator.site().now());
+        let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
+        let open = written.summary(&key, upload).ok_or(CatalogError::NoSuchUpload)?;
+        if open.object.encryption.is_some() { Ok(open) } else { Err(retry(upload)) }
+    }
+
+    /// Checks that the encrypted parts of a completion have the key of `object`, as the completion read it.
+    pub(super) async fn check_part_keys(
+        &self,
+        bucket: &BucketRecord,
+        (key, upload): (&Key, UploadId),
+        object: &NewObject,
+        parts: &[StoredPart],
+    ) -> Result<(), CatalogError> {
+        if object.encryption.is_none() && parts.iter().any(|part| part.salt.is_some()) {
+            let open = self.upload(bucket, key, upload).await?;
+            if open.object.encryption.is_none() {
+                Box::pin(self.encrypt_upload(bucket, open)).await?;
+            }
+            return Err(retry(upload));
+        }
+        // A part that an older node stored has no generation.
+        let has_other_key = |part: &&StoredPart| {
+            part.late_generation.is_some() && part.late_generation != object.late_generation()
+        };
+        match parts.iter().find(has_other_key) {
+            Some(part) => Err(CatalogError::InvalidPart { part: part.summary.number }),
+            None => Ok(()),
+        }
+    }
+
+    /// Encrypts those of the `named` parts that were stored before their upload was encrypted. ETags and checksums
+    /// do not change.
+    pub(super) async fn encrypt_plaintext_parts(
+        &self,
+        bucket: &BucketRecord,
+        mut open: UploadSummary,
+        named: &[NamedPart],
+    ) -> Result<(), CatalogError> {
+        self.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
+        let stored =
+            self.scan_parts(bucket, &open.key, open.upload, 0, usize::from(u16::MAX)).await?;
+        for StoredPart { summary, body, salt, .. } in stored {
+            let is_named =
+                |part: &NamedPart| part.number == summary.number && part.etag == summary.etag;
+            if salt.is_some() || !named.iter().any(is_named) {
+                continue;
+            }
+            let extents = self.extents_of(bucket, &body).await?;
+            let bytes = match summary.size {
+                0 => futures_util::stream::empty().boxed(),
+                size => {
+                    let bytes = self.blobs.read(&extents, usize::from(bucket.n), 0..size);
+                    bytes.map_err(CatalogError::from).boxed()
+                }
+            };
+            let number = summary.number;
+            let mut body = PlaintextPart { bytes, summary, bytes_read: 0, failure: None };
+            let stored = self.store_part(bucket, &open, &mut body).await;
+            let stored = stored.map_err(|error| body.failure.take().unwrap_or(error))?;
+            self.commit_part(bucket, &open, number, stored).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A stored plaintext part, read as the body of its encrypted replacement.
+struct PlaintextPart {
+    bytes: ByteStream,
+    summary: PartSummary,
+    bytes_read: u64,
+    /// The cause of a failed read. The client gets this error, because its own request was not at fault.
+    failure: Option<CatalogError>,
+}
+
+impl PlaintextPart {
+    fn fail(&mut self, error: CatalogError) -> BodyError {
+        let reason = error.to_string();
+        self.failure = Some(error);
+        BodyError::Broken { reason }
+    }
+}
+
+#[async_trait]
+impl BodySource for PlaintextPart {
+    fn length(&self) -> Option<u64> {
+        Some(self.summary.size)
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
+        let piece = self.bytes.next().await.transpose().map_err(|error| self.fail(error))?;
+        self.bytes_read += piece.as_ref().map_or(0, |piece| piece.len() as u64);
+        Ok(piece)
+    }
+
+    fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
+        // Every chunk was verified as it was read, and the ETag of a plaintext part is its MD5.
+        let md5 = hex::decode(&self.summary.etag).ok().and_then(|md5| md5.try_into().ok());
+        let Some(md5) = md5.filter(|_| self.bytes_read == self.summary.size) else {
+            let reason = format!("part {} does not match its record", self.summary.number);
+            return Err(self.fail(CatalogError::Internal { reason }));
+        };
+        Ok(VerifiedBody { md5: BodyMd5::Known(md5), checksums: self.summary.checksums.clone() })
+    }
+}

@@ -1,0 +1,94 @@
+//! The request that created a multipart upload, as bucket policies see it.
+//!
+//! Parts and completions need `s3:PutObject`, but only CreateMultipartUpload describes the object: its encryption,
+//! ACL, storage class, tags and lock. Conditions on those are therefore evaluated against the creation. All other
+//! conditions, such as the caller's address, are evaluated against the current request.
+
+use crate::catalog::{NewObject, ObjectLock, UploadSummary};
+use crate::directory::settings::Tags;
+use crate::env::UnixMillis;
+use crate::types::{Key, UploadId};
+
+use super::call::Call;
+use super::encryption::{self, CUSTOMER_ALGORITHM, METHOD};
+use super::error::S3Error;
+use super::kms::{CONTEXT, KEY_ID};
+use super::request::Request;
+
+const STORAGE_CLASS: &str = "x-amz-storage-class";
+
+/// The headers that describe the new object and have a condition key. None of them is secret.
+pub(super) const POLICY_HEADERS: [&str; 11] = [
+    "x-amz-acl",
+    "x-amz-grant-full-control",
+    "x-amz-grant-read",
+    "x-amz-grant-read-acp",
+    "x-amz-grant-write",
+    "x-amz-grant-write-acp",
+    METHOD,
+    KEY_ID,
+    CONTEXT,
+    CUSTOMER_ALGORITHM,
+    STORAGE_CLASS,
+];
+
+/// The headers of a CreateMultipartUpload that are stored with the upload.
+pub(super) fn policy_headers(request: &Request) -> Vec<(String, String)> {
+    let pair = |name: &&str| Some(((*name).to_owned(), request.header(name)?.to_owned()));
+    POLICY_HEADERS.iter().filter_map(pair).collect()
+}
+
+/// The facts about the request that created an upload.
+#[derive(Debug)]
+pub(crate) struct UploadCreation {
+    headers: Vec<(String, String)>,
+    /// The tags that the request set.
+    pub(super) tags: Tags,
+    /// The retention and legal hold that the request set.
+    pub(super) lock: ObjectLock,
+    /// The time of the request. The remaining days of a retention count from it, so a slow upload is judged alike.
+    pub(super) time: UnixMillis,
+}
+
+impl UploadCreation {
+    fn of(UploadSummary { object, initiated, .. }: &UploadSummary) -> Self {
+        Self {
+            headers: object.policy_headers.clone().unwrap_or_else(|| inferred_headers(object)),
+            tags: object.settings.tags.clone(),
+            lock: object.lock,
+            time: *initiated,
+        }
+    }
+
+    /// The value of one of [`POLICY_HEADERS`], if the request had that header.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+}
+
+/// Infers the headers of an upload that an older release created, which did not store them.
+fn inferred_headers(object: &NewObject) -> Vec<(String, String)> {
+    let encryption = object.encryption.as_deref().map(encryption::selecting_headers);
+    let class = object.class.filter(|class| !class.is_standard());
+    let class = class.map(|class| (STORAGE_CLASS, class.name().to_owned()));
+    let headers = encryption.into_iter().flatten().chain(class);
+    headers.map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+impl Call {
+    /// Reads the upload that the request names and finishes the authorization. Only the returned call has access to
+    /// the bucket. The upload may be completed already.
+    ///
+    /// # Errors
+    /// NoSuchUpload, AccessDenied, and the catalog's errors.
+    pub(super) async fn authorize_upload(
+        self,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<(Self, UploadSummary), S3Error> {
+        let bucket = self.access.target()?.bucket_to_search();
+        let found = self.catalog().upload_as_created(bucket, key, upload).await?;
+        let access = self.access.with_upload(UploadCreation::of(&found))?;
+        Ok((Self { access, ..self }, found))
+    }
+}
