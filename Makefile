@@ -138,7 +138,7 @@ upgrade-test: build ## Upgrade clusters of the commits 7b597d4 and e5f7cb7 to th
 		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former-e5f7cb7 e5f7cb7
 	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
 		QUORATE_E5F7CB7_BIN=$(CARGO_TARGET_DIR)/former-e5f7cb7/release/quorate \
-		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py
+		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py test_upgrade_s3.py
 
 install-test: deps ## Install the committed state with cargo, and have it store an object (PROGRAM=FILE: that program)
 	@eval "$$(config/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)

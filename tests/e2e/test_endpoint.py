@@ -42,9 +42,9 @@ def test_any_region_is_served_unless_one_is_configured(cluster):
         return session.client("s3", endpoint_url=cluster.nodes[0].endpoint)
 
     here = client("eu-west-1")
-    for location in ("eu-west-1", "EU"):
+    for name, location in (("abroad", "eu-west-1"), ("abroad-eu", "EU")):
         configuration = {"LocationConstraint": location}
-        here.create_bucket(Bucket="abroad", CreateBucketConfiguration=configuration)
+        here.create_bucket(Bucket=name, CreateBucketConfiguration=configuration)
     here.put_object(Bucket="abroad", Key="k", Body=b"")
     assert client("us-east-1").list_objects_v2(Bucket="abroad")["KeyCount"] == 1
     with refused("InvalidLocationConstraint", status=400):

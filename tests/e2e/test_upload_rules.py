@@ -5,12 +5,11 @@ import json
 
 import pytest
 
-from cluster import BINARY, until
+from cluster import until
 from content import MIB, data
 from refusals import refused, send
 from test_encryption import OURS
 from test_policies import allow, owner_id, policy
-from test_upgrade import FORMER_BIN, upgrade
 
 SSE = "s3:x-amz-server-side-encryption"
 DAYS = "s3:object-lock-remaining-retention-days"
@@ -166,35 +165,6 @@ def test_a_policy_can_allow_placing_a_legal_hold_but_not_releasing_it(cluster, s
     header = {"x-amz-object-lock-legal-hold": "ON"}
     assert send(cluster.nodes[0], "PUT", f"/{locked}/k?legal-hold", header, release, key)[0] == 403
     assert s3.get_object_legal_hold(**here)["LegalHold"] == {"Status": "ON"}
-
-
-@pytest.mark.skipif(not FORMER_BIN, reason="make upgrade-test builds the former binary")
-def test_settings_that_an_older_member_cannot_enforce_wait_for_its_upgrade(new_cluster):
-    cluster = new_cluster(2, binary=FORMER_BIN)
-    first, second = cluster.nodes
-    s3 = first.s3()
-    s3.create_bucket(Bucket="mixed")
-    upgrade(first)
-    assert first.binary == BINARY != second.binary
-    blocked = {"Rules": [{"BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]}}]}
-    changes = [
-        lambda: deny(s3, "mixed", "s3:PutObjectRetention", NumericGreaterThan={DAYS: "10"}),
-        lambda: s3.put_bucket_encryption(Bucket="mixed", ServerSideEncryptionConfiguration=blocked),
-    ]
-
-    for change in changes:
-        with pytest.raises(s3.exceptions.ClientError, match="node n2 .* upgrade it"):
-            change()
-    upgrade(second)
-
-    def succeeds(change):
-        try:
-            change()
-        except s3.exceptions.ClientError:
-            return False
-        return True
-
-    until(lambda: all(map(succeeds, changes)), 60, first.tail)
 
 
 def usage(node, bucket):
