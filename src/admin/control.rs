@@ -49,6 +49,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// What it would do to carry out what is staged, and these wishes.
     async fn plan(&self, more: StageRequest) -> Result<PlanReport, AdminError>;
 
+    /// Reports what cancelling the running plan would do.
+    async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
+        Err(AdminError::new(super::ErrorKind::NotFound, "this node cannot preview a cancellation"))
+    }
+
     /// How far every node is with the plan that is being carried out.
     async fn transfers(&self) -> Result<Transfers, AdminError>;
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::topology::StageRequest;
 
-/// Carries out what is staged: `POST /v1/layout/commit`.
+/// The body of `POST /v1/layout/commit` and `POST /v1/layout/cancel`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommitRequest {
@@ -25,4 +25,6 @@ pub enum LayoutChange {
     Commit(CommitRequest),
     /// Goes back to the members before the plan that is being carried out: `POST /v1/layout/cancel`.
     Cancel,
+    /// Cancels the plan even if that is dangerous: `POST /v1/layout/cancel` with `force`.
+    ForceCancel,
 }

@@ -69,6 +69,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/layout/plan", get(plan).post(plan_with))
         .route("/v1/layout/commit", post(commit))
         .route("/v1/layout/cancel", post(cancel))
+        .route("/v1/layout/cancel/plan", post(cancel_plan))
         .route("/v1/transfers", get(transfers))
         .route("/v1/hints", get(hints))
         .route("/v1/workers", get(workers))
@@ -172,8 +173,20 @@ async fn commit(
     control.change_layout(LayoutChange::Commit(body(request)?)).await.map(Json)
 }
 
-async fn cancel(State(control): Control) -> Answer<LayoutInfo> {
-    control.change_layout(LayoutChange::Cancel).await.map(Json)
+/// The body is optional, because clients of earlier releases send none.
+async fn cancel(State(control): Control, request: bytes::Bytes) -> Answer<LayoutInfo> {
+    let request = match request.trim_ascii() {
+        [] => None,
+        json => serde_json::from_slice::<Option<CommitRequest>>(json)
+            .map_err(|error| invalid(&format!("cannot parse the request body: {error}")))?,
+    };
+    let is_forced = request.is_some_and(|request| request.force);
+    let change = if is_forced { LayoutChange::ForceCancel } else { LayoutChange::Cancel };
+    control.change_layout(change).await.map(Json)
+}
+
+async fn cancel_plan(State(control): Control) -> Answer<PlanReport> {
+    control.cancel_plan().await.map(Json)
 }
 
 async fn transfers(State(control): Control) -> Answer<Transfers> {

@@ -361,7 +361,9 @@ async fn each_route_of_the_layout_does_what_it_is_called() {
         ("/v1/layout/commit", "{}", "force: false"),
         ("/v1/layout/commit", r#"{"force":true}"#, "force: true"),
         ("/v1/layout/clear", "", "Clear"),
-        ("/v1/layout/cancel", "", "Cancel"),
+        ("/v1/layout/cancel", "", "\"Cancel"),
+        ("/v1/layout/cancel", "{}", "\"Cancel"),
+        ("/v1/layout/cancel", r#"{"force":true}"#, "ForceCancel"),
     ] {
         let (status, answer) = ask(Method::POST, path, Some("right"), body).await;
 

@@ -24,6 +24,9 @@ const BYTES_PER_SECOND: u64 = 64 << 20;
 /// Use of the disk, in percent, from which segments with fewer dead bytes are compacted.
 const TIGHT_PERCENT: u64 = 85;
 
+/// The same while a node of the cluster is full: a small disk rejects large objects long before `TIGHT_PERCENT`.
+const URGENT_PERCENT: u64 = 50;
+
 /// Dead bytes of a segment then, in percent.
 const DEAD_PERCENT_TIGHT: u8 = 15;
 
@@ -58,7 +61,8 @@ impl Blobs {
     /// Does one step and tells how long to pause.
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
-        if used_percent(log.space().await?) >= TIGHT_PERCENT {
+        let used = used_percent(log.space().await?);
+        if used >= TIGHT_PERCENT || (used >= URGENT_PERCENT && self.segments.is_reclaim_urgent()) {
             limits.dead_percent_min = DEAD_PERCENT_TIGHT;
         }
         let report = log.compact(limits).await?;

@@ -53,6 +53,7 @@ mod wire;
 mod writer;
 
 pub use coded::Coded;
+pub(crate) use coded::needed_for;
 pub use extent::{
     CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin,
     extent_of, extent_row,

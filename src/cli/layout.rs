@@ -1,5 +1,7 @@
 //! `quorate layout`: the members, and plans to change them.
 
+use std::io::Write;
+
 use clap::{Args, Subcommand};
 
 use crate::admin::CommitRequest;
@@ -7,6 +9,7 @@ use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedIn
 use crate::types::{ByteCount, Zone};
 
 use super::Output;
+use super::cancel::{self, CancelArgs};
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, age, moment};
@@ -26,7 +29,7 @@ pub(super) enum LayoutCommand {
     /// Forget what is staged
     Clear,
     /// Go back to the members that there were before the plan that is being carried out
-    Cancel(Waiting),
+    Cancel(CancelArgs),
     /// Show the plans that were committed last
     History,
 }
@@ -131,6 +134,11 @@ pub(super) async fn run(
             Report::of(output, &plan, |plan| render_plan(plan) + next_of(plan))
         }
         LayoutCommand::Commit(CommitArgs { force, waiting }) => {
+            if force {
+                // A forced commit may lose data, so the operator sees the plan even without `layout plan`.
+                let plan: PlanReport = admin.get("/v1/layout/plan").await?;
+                drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
+            }
             let request = CommitRequest { force };
             let layout = admin.post("/v1/layout/commit", &request).await?;
             committed(admin, layout, &waiting, output).await
@@ -139,10 +147,7 @@ pub(super) async fn run(
             let layout: LayoutInfo = admin.post("/v1/layout/clear", &nothing).await?;
             Report::of(output, &layout, |layout| staged(&layout.staged))
         }
-        LayoutCommand::Cancel(waiting) => {
-            let layout = admin.post("/v1/layout/cancel", &nothing).await?;
-            committed(admin, layout, &waiting, output).await
-        }
+        LayoutCommand::Cancel(args) => cancel::run(admin, args, output).await,
         LayoutCommand::History => {
             let layout: LayoutInfo = admin.get("/v1/layout").await?;
             Report::of(output, &layout.history, |_| history(&layout))

@@ -9,6 +9,7 @@
 mod bench;
 mod bucket;
 mod caller;
+mod cancel;
 mod check;
 mod client;
 mod cluster;

@@ -5,7 +5,8 @@ use std::io::{IsTerminal, Write};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
-use crate::admin::{AdminError, CommitRequest, ErrorKind};
+use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
+use crate::membership::Liveness;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest};
 
 use super::Output;
@@ -70,12 +71,13 @@ pub(super) async fn run(
     let plan = planned(admin, &request).await?;
     drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
     if !consent.force && !plan.dangers.is_empty() {
-        let refusal =
-            AdminError::new(ErrorKind::Dangerous, "nothing was changed, for this is dangerous");
-        return Err(refusal.next("the same with --force, if it is meant").into());
+        return Err(refusal(admin, &plan).await.into());
     }
-    if !consent.yes && !is_agreed()? {
-        bail!("nothing was changed");
+    if !consent.yes {
+        if !is_agreed()? {
+            bail!("nothing was changed");
+        }
+        check_unchanged(&plan, &planned(admin, &request).await?)?;
     }
     let staged: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
     if staged.staged != plan.staged {
@@ -101,7 +103,35 @@ async fn planned(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<
     Ok(plan)
 }
 
-fn is_agreed() -> anyhow::Result<bool> {
+/// The error for a plan whose dangers were not accepted. It suggests starting the leaving nodes that are down.
+pub(super) async fn refusal(admin: &AdminClient, plan: &PlanReport) -> AdminError {
+    let status: Option<ClusterStatus> = admin.get("/v1/status").await.ok();
+    let is_leaving = |id| plan.members.iter().any(|member| member.leaves && member.node_id == id);
+    let nodes = status.iter().flat_map(|status| &status.nodes);
+    let down = nodes.filter(|node| node.liveness == Liveness::Down && is_leaving(node.node_id));
+    let down: Vec<&str> = down.map(|node| node.name.as_str()).collect();
+    let next = match down.is_empty() {
+        true => "the same with --force, if it is meant".to_owned(),
+        false => format!(
+            "start {} and repeat this command, so that the data is handed off; to accept the dangers \
+             instead, repeat it with --force",
+            down.join(", ")
+        ),
+    };
+    AdminError::new(ErrorKind::Dangerous, "nothing was changed, for this is dangerous").next(next)
+}
+
+/// Rejects a plan whose dangers changed while the operator was being asked, for example because a node went down.
+pub(super) fn check_unchanged(shown: &PlanReport, current: &PlanReport) -> anyhow::Result<()> {
+    if current.dangers.iter().any(|danger| !shown.dangers.contains(danger)) {
+        bail!(
+            "nothing was changed: the plan has new dangers since it was shown\nNext: repeat this command"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn is_agreed() -> anyhow::Result<bool> {
     drop(write!(std::io::stderr(), "Carry this out? [y/N] "));
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).context("the answer cannot be read")?;

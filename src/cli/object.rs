@@ -52,14 +52,15 @@ pub(super) async fn run(
 /// Each extent, and its owners.
 fn render_bytes(report: &BytesReport) -> String {
     let BytesReport { bucket, key, size, copies, .. } = report;
+    let copies = super::table::copy_count(*copies);
     let mut text = format!("{bucket}/{key}: {size} bytes\n");
     if report.extents_count == 0 {
-        text.push_str(&format!("Kept beside the object's head, in {copies} copies.\n"));
+        text.push_str(&format!("Kept beside the object's head, in {copies}.\n"));
         return text;
     }
     let mut table = Table::new(&["Extent", ">Bytes", "Kept as", "Nodes"]);
     for extent in &report.extents {
-        let copies = || format!("{copies} copies");
+        let copies = || copies.clone();
         let share = |share: &ShareInfo| format!("{}: {}", share.node, share.has);
         table.row([
             extent.id.clone(),

@@ -39,11 +39,11 @@ pub(super) async fn locate(
 /// The ring as a table with a bar for each node.
 pub(super) fn render_ring(ring: &RingReport) -> String {
     let mut text = format!(
-        "Layout v{} · {} partitions · {} copies · balance {:.3} (1 is perfect) · \
+        "Layout v{} · {} partitions · {} · balance {:.3} (1 is perfect) · \
          {}/{} partitions in as many zones as there can be\n\n",
         ring.layout_version,
         ring.partitions,
-        ring.n,
+        super::table::copy_count(ring.n),
         ring.balance,
         ring.zone_spread,
         ring.partitions

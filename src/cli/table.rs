@@ -90,6 +90,11 @@ pub(super) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
+/// A number of replicas with its noun, such as `1 copy`.
+pub(super) fn copy_count(count: u8) -> String {
+    format!("{count} {}", if count == 1 { "copy" } else { "copies" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Table, age, moment};

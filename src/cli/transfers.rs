@@ -112,9 +112,10 @@ impl Waiting {
             let Some(progress) = &sample.transfers.progress else { return };
             let line = progress_line(progress);
             let tenths = u64::from(progress.done) * 10 / u64::from(progress.partitions.max(1));
+            let state = (tenths, progress.stalled.is_some());
             if is_terminal {
                 drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
-            } else if told.replace(tenths) != Some(tenths) {
+            } else if told.replace(state) != Some(state) {
                 // A log is to stay short.
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
@@ -157,6 +158,9 @@ pub(super) fn progress_line(progress: &PlanProgress) -> String {
     line.push_str(&format!(" · since {}", age(progress.elapsed_seconds)));
     if let Some(left) = progress.left_seconds {
         line.push_str(&format!(" · about {} left", age(left)));
+    }
+    if let Some(reason) = &progress.stalled {
+        line.push_str(&format!(" · stalled: {reason}"));
     }
     line
 }
@@ -249,6 +253,7 @@ mod tests {
                 partitions: 200,
                 done: 50,
                 left_seconds: Some(180),
+                stalled: None,
             }),
             partitions_left: 150,
             partitions: 256,

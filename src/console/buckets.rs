@@ -23,6 +23,8 @@ pub(super) struct SeenBucket {
     created_unix_ms: u64,
     level: Level,
     n: u8,
+    /// The number of replicas that it has: fewer than `n` if the cluster has fewer storage nodes.
+    replicas: u8,
     class: StorageClass,
     /// As S3 says it; none if it never kept versions.
     versioning: Option<&'static str>,
@@ -82,6 +84,7 @@ impl Shared {
             created_unix_ms: bucket.created.0,
             level: bucket.level,
             n: bucket.n,
+            replicas: self.config.catalog.replicas_of(bucket),
             class: bucket.settings.class,
             versioning: match bucket.versioning {
                 Versioning::Never => None,

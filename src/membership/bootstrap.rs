@@ -257,7 +257,7 @@ impl Membership {
     }
 
     /// The most members that gossip carries: after a restart of all of them each has two lives.
-    fn members_max(&self) -> usize {
+    pub(crate) fn members_max(&self) -> usize {
         let peers = self.seams.gossip.peers();
         match peers.iter().any(|peer| peer.peer_address.is_ipv6()) {
             true => MEMBERS_MAX_IPV6,

@@ -279,7 +279,8 @@ impl ClusterControl for Control {
     }
 
     async fn status(&self) -> Result<ClusterStatus, AdminError> {
-        let proof = self.node.proof().await;
+        let (proof, ()) =
+            futures_util::future::join(self.node.proof(), self.node.survey_replicas()).await;
         Ok(self.node.cluster_status(self.default_level, proof.as_ref()))
     }
 
@@ -316,6 +317,11 @@ impl ClusterControl for Control {
         self.node.topology.await_newcomers(&more).await;
         let layout = self.layout_in_force()?;
         self.node.topology.plan_with(&layout, &more).map_err(|error| self.unchanged(error))
+    }
+
+    async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
+        let layout = self.layout_in_force()?;
+        self.node.topology.cancel_plan(&layout).map_err(|error| self.unchanged(error))
     }
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {

@@ -7,6 +7,7 @@
 //! - *The disk fills up.* `status` warns while a tenth is free, and again when clients are refused.
 //! - *The file system does not tell its room.* Then failed writes alone decide.
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
@@ -19,12 +20,19 @@ use crate::env::{Next, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::store::{DiskSpace, StoreError};
 
+use super::fullness::{Fullness, Usage};
 use super::start::Node;
 
 /// The code of the finding that a disk is nearly full.
 pub(super) const NEARFULL: &str = "DISK_NEARFULL";
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// The gossip fact that names the directory whose disk is full; empty if there is none.
+const FULL_DIRECTORY: &str = "full_directory";
+
+/// The longest path that fits into a gossip fact, in bytes.
+const DIRECTORY_BYTES_MAX: usize = 200;
 
 /// The part that should be free. Below it the collector hurries, too.
 const PART_FREE: u64 = 10;
@@ -66,27 +74,53 @@ impl Node {
 
     /// Looks at the disk.
     pub(super) fn disk_watcher(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, Option<DiskState>)> = |(node, before)| {
+        let step: Step<(Weak<Self>, Option<DiskState>, Fullness)> = |(node, before, fullness)| {
             async move {
                 let node = node.upgrade()?;
-                let state = node.look_at_disk();
+                let state = node.look_at_disk(fullness);
                 if before.replace(state) != Some(state) {
                     node.membership.gossip().publish(facts::DISK, state.name().to_owned());
                     note(state);
                 }
+                // The replicas of an object's metadata free its bytes, and may be other nodes than the full one.
+                let is_full = |peer: &PeerState| {
+                    peer.liveness == Liveness::Up && told(peer) == DiskState::Full
+                };
+                let is_urgent = state == DiskState::Full || node.peers().iter().any(is_full);
+                node.blobs.segments().set_reclaim_urgent(is_urgent);
                 Some(Next::after(LOOK_EVERY))
             }
             .boxed()
         };
-        Worker::new("disk", Next::now(), (Arc::downgrade(self), None), step)
+        Worker::new("disk", Next::now(), (Arc::downgrade(self), None, Fullness::default()), step)
     }
 
-    fn look_at_disk(&self) -> DiskState {
+    /// The directory that recently rejected a client's write, unless space has been freed since.
+    fn recently_full(&self, fullness: &mut Fullness) -> Option<PathBuf> {
+        let segments = self.blobs.segments();
+        let DiskSpace { free, total } = segments.space().ok()?;
+        let figures = segments.figures();
+        let reclaimable = figures.bytes.saturating_sub(figures.live_bytes);
+        let usage =
+            Usage { occupied: total.saturating_sub(free).saturating_sub(reclaimable), total };
+        let now = self.seams.clock.monotonic();
+        fullness.observe(segments.take_rejection(), usage, now).map(Path::to_owned)
+    }
+
+    fn look_at_disk(&self, fullness: &mut Fullness) -> DiskState {
         let segments = self.blobs.segments();
         let measured = segments.measure_headroom();
         self.look_at_disks();
         let room = measured.and_then(|()| segments.check_room_for_rows(0));
         let room = room.and_then(|()| segments.check_headroom(0));
+        let rejected = self.recently_full(fullness);
+        let room = room.and(rejected.map_or(Ok(()), |path| Err(StoreError::Full { path })));
+        let directory = match &room {
+            Err(StoreError::Full { path }) => Some(path.display().to_string()),
+            _ => None,
+        };
+        let directory = directory.filter(|it| it.len() <= DIRECTORY_BYTES_MAX);
+        self.membership.gossip().publish(FULL_DIRECTORY, directory.unwrap_or_default());
         // That of the tables, and those of the bodies together.
         let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
         let tightest =
@@ -108,8 +142,12 @@ fn note(state: DiskState) {
 }
 
 /// What is wrong with the disk of a node that is up.
-pub(super) fn finding(node: &NodeStatus) -> Option<Finding> {
+pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
     let name = &node.name;
+    let peer = peers.iter().find(|peer| peer.node == node.node_id);
+    let directory =
+        peer.and_then(|peer| peer.facts.get(FULL_DIRECTORY)).filter(|it| !it.is_empty());
+    let directory = directory.map(|directory| format!(" ({directory})")).unwrap_or_default();
     let (code, summary, next) = match (node.liveness, node.disk) {
         (Liveness::Down, _) | (_, DiskState::Ok) => return None,
         (_, DiskState::NearFull) => (
@@ -119,8 +157,11 @@ pub(super) fn finding(node: &NodeStatus) -> Option<Finding> {
         ),
         (_, DiskState::Full) => (
             "DISK_FULL",
-            format!("the disk of node {name} has only the room left that is kept for deletions"),
-            format!("make room on the disk of node {name}, or delete objects"),
+            format!("the disk of node {name}{directory} is full and rejects new objects"),
+            format!(
+                "free space on that disk, add a disk to node.disks of node {name}, or delete objects and their \
+                 old versions; their space returns shortly after twice limits.request_deadline (default: 1 min)"
+            ),
         ),
         (_, DiskState::Stopped) => (
             "DISK_STOPPED",

@@ -144,7 +144,7 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
 
 fn capacity_finding(peer: &PeerState) -> Option<Finding> {
     let name = name_of(peer);
-    let set = format!("quorate layout stage set {name} --capacity SIZE");
+    let set = format!("quorate layout stage set {name} --capacity SIZE && quorate layout commit");
     let (code, summary, next) = match peer.facts.get(ROOM)?.as_str() {
         REACHED => (
             "CAPACITY_REACHED",

@@ -1,21 +1,19 @@
 //! Figures of the whole node: memory, disk, peers; set now and then from what the floors below
 //! tell.
 
-use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use prometheus::{IntGauge, IntGaugeVec};
 use tikv_jemalloc_ctl::{epoch, stats};
 
 use crate::env::metrics::{gauge, gauges};
-use crate::membership::{Liveness, PeerState, facts};
+use crate::membership::{Liveness, PeerState};
 use crate::ring::Layout;
 use crate::store::{DiskSpace, MetaFigures, SegmentFigures};
 use crate::topology::OwnTransfer;
-use crate::types::NodeId;
 
-use super::disk;
-use super::reach::{Ability, reach};
+use super::quorum::ability;
+use super::reach::{Ability, Reach};
 
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
@@ -56,7 +54,8 @@ static VOTE: LazyLock<IntGauge> = LazyLock::new(|| {
 static WITHOUT_QUORUM: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_partitions_without_quorum",
-        "Partitions with fewer owners up than a majority, as this node sees it. For writes only \
+        "Partitions with too few replicas for a quorum, as this node sees it. Joining and rebuilding \
+         replicas do not count. For writes only \
          owners whose disks take them count, for strong keys of these only owners with a vote.",
         &["keys"],
     )
@@ -92,34 +91,15 @@ pub(super) fn show_moves(version: u64, partitions_left: u32, own: &OwnTransfer) 
     set(&TO_HAND_ON, own.to_hand_on.into());
 }
 
-/// How a node stands, if it is seen.
-fn ability(peers: &[PeerState], id: NodeId) -> Ability {
-    let is_voteless =
-        |peer: &PeerState| peer.facts.get(facts::VOTES).is_some_and(|votes| votes == "no");
-    match peers.iter().find(|peer| peer.node == id && peer.liveness == Liveness::Up) {
-        None => Ability::Down,
-        Some(peer) if !disk::told(peer).takes_writes() => Ability::ReadOnly,
-        Some(peer) if is_voteless(peer) => Ability::Voteless,
-        Some(_) => Ability::Up,
-    }
-}
-
 /// Members that are not seen: those too that gossip has forgotten, as it does after 20 minutes.
 fn unseen(layout: &Layout, peers: &[PeerState]) -> usize {
     let members = layout.members().iter();
     members.filter(|member| ability(peers, member.node) == Ability::Down).count()
 }
 
-/// Sets which members are there, and what they and rounds of ballots can decide about rows with so
-/// many copies.
-pub(super) fn show_votes(
-    own: Ability,
-    layout: &Layout,
-    copies: &BTreeSet<usize>,
-    peers: &[PeerState],
-) {
+/// Sets which members are there, and what they and rounds of ballots can decide.
+pub(super) fn show_votes(own: Ability, layout: &Layout, reach: &Reach, peers: &[PeerState]) {
     set(&PEERS.with_label_values(&["down"]), unseen(layout, peers) as u64);
-    let reach = reach(layout, copies, &|id| ability(peers, id));
     set(&VOTE, u64::from(own == Ability::Up));
     set(&WITHOUT_QUORUM.with_label_values(&["all"]), reach.unreadable.count() as u64);
     set(&WITHOUT_QUORUM.with_label_values(&["writes"]), reach.unwritable.count() as u64);
@@ -172,7 +152,7 @@ mod tests {
 
     use super::{ability, unseen};
     use crate::membership::{Liveness, PeerState};
-    use crate::node::reach::{Ability, reach};
+    use crate::node::reach::{Ability, Demands, reach};
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 
@@ -230,7 +210,8 @@ mod tests {
         let (full, stopped) = (peer(2, Liveness::Up, "full"), peer(3, Liveness::Up, "stopped"));
         let peers = [peer(1, Liveness::Up, "nearfull"), full, stopped];
 
-        let reach = reach(&layout(), &BTreeSet::from([3]), &|id| ability(&peers, id));
+        let demands = Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+        let reach = reach(&layout(), &demands, &|id| ability(&peers, id), &BTreeMap::new());
 
         assert!(ability(&peers, node(1)) == Ability::Up);
         assert_eq!((reach.unreadable.count(), reach.unwritable.count()), (0, 16));

@@ -29,7 +29,12 @@ impl Node {
             let is_it = |peer: &PeerState| peer.node == node.node_id && disks::is_at_capacity(peer);
             node.disk == DiskState::Full && peers.iter().any(is_it)
         };
-        findings.extend(nodes.iter().filter(|node| !is_told(node)).filter_map(disk::finding));
+        findings.extend(
+            nodes
+                .iter()
+                .filter(|node| !is_told(node))
+                .filter_map(|node| disk::finding(node, peers)),
+        );
         findings.extend(self.clock_findings(nodes));
         findings.extend(alike_finding(peers));
         findings.extend(self.sealed_finding());
@@ -53,7 +58,7 @@ impl Node {
                 code: "FOLDER_ROLLED_BACK".to_owned(),
                 level: HealthLevel::Critical,
                 summary: reason,
-                next: "stop this node, empty its data folder, start it once with --rebuild"
+                next: "stop this node, empty its data directory and those of node.disks, and start it once with --rebuild"
                     .to_owned(),
             });
         }

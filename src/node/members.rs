@@ -50,6 +50,7 @@ impl Control {
     ) -> Result<LayoutInfo, AdminError> {
         self.layout_in_force()?;
         let topology = &self.node.topology;
+        let is_cancellation = change == LayoutChange::Cancel;
         let changed = match change {
             LayoutChange::Stage(request) => topology.stage(&request).await,
             LayoutChange::Clear => topology.clear_staged().await,
@@ -58,12 +59,20 @@ impl Control {
             }
             LayoutChange::Commit(_) => topology.commit(Dangers::Refused).await,
             LayoutChange::Cancel => topology.cancel().await,
+            LayoutChange::ForceCancel => topology.cancel_with(Dangers::Accepted).await,
         };
-        changed.map_err(|error| self.unchanged(error))
+        changed.map_err(|error| match error {
+            TopologyError::Dangerous(_) if is_cancellation => self.unchanged(error).next(
+                "start any member that is down and cancel again; to accept the dangers instead: quorate \
+                 layout cancel --force",
+            ),
+            error => self.unchanged(error),
+        })
     }
 
     /// Why members were not changed, and what to do.
     pub(super) fn unchanged(&self, error: TopologyError) -> AdminError {
+        let majority = self.node.step_to_restore_majority();
         let (kind, next) = match &error {
             TopologyError::Refused(_) => (ErrorKind::Invalid, "quorate layout show"),
             TopologyError::Dangerous(_) => (
@@ -76,6 +85,13 @@ impl Control {
             TopologyError::Unavailable { .. } => (ErrorKind::Unavailable, "quorate status"),
             TopologyError::Overtaken => (ErrorKind::Conflict, "quorate layout show"),
         };
-        self.failure(kind, &error).next(next)
+        let failure = self.failure(kind, &error);
+        match majority.filter(|_| kind == ErrorKind::Unavailable) {
+            Some(step) => failure.next(format!(
+                "a majority of the metadata voters is needed to change members: {step}. Then check with \
+                 'quorate layout show' whether this change took effect"
+            )),
+            None => failure.next(next),
+        }
     }
 }

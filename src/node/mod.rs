@@ -7,6 +7,7 @@
 pub mod config;
 
 mod addresses;
+mod advice;
 mod beginning;
 mod certificates;
 mod console;
@@ -17,6 +18,7 @@ mod encryption;
 mod figures;
 mod findings;
 mod founding;
+mod fullness;
 mod handler;
 mod history;
 mod kept;
@@ -26,6 +28,7 @@ mod memory;
 mod partitions;
 mod peers;
 mod preflight;
+mod quorum;
 mod reach;
 mod rebuild;
 mod redundancy;

@@ -4,8 +4,9 @@
 //! # What can go wrong, and what answers it
 //! - *A bucket has two copies.* One owner down is one too many, though of three copies it is not:
 //!   every number of copies that a majority of owners decides about is judged by itself.
-//! - *A sloppy bucket has another number of copies.* Other nodes stand in for its owners, so it says
-//!   nothing.
+//! - *A sloppy bucket has another number of copies.* Fallback nodes count for it, but a read needs at least one owner.
+//! - *A bucket's level needs more than a majority.* Each level in use is judged by its own read and write quorums.
+//! - *A replica is up, but is joining or being rebuilt.* It counts for no quorum of that partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use crate::admin::{Finding, HealthLevel, Lacking, READ_ONLY, WithoutQuorum};
 use crate::directory::settings::KvMode;
 use crate::replication::{Keepers, Level};
 use crate::ring::{Layout, Partition};
+use crate::topology::Uncounted;
 use crate::types::NodeId;
 
 use super::start::{COPIES, Node};
@@ -39,14 +41,19 @@ pub(super) struct Short {
 }
 
 impl Short {
-    /// Takes in a partition if fewer of its owners stand so than a majority. Partitions come in
-    /// order, each as often as there are numbers of copies.
-    fn judge(&mut self, partition: Partition, owners: &[(NodeId, Ability)], least: Ability) {
-        let missing = || owners.iter().filter(|(_, ability)| *ability < least);
-        if owners.len() - missing().count() >= Level::Strict.writes(owners.len()) {
+    /// Records a partition if fewer than `needed` of these nodes have the ability `least`. Partitions come in order.
+    fn judge(
+        &mut self,
+        partition: Partition,
+        nodes: &[(NodeId, Ability)],
+        least: Ability,
+        needed: usize,
+    ) {
+        let missing = || nodes.iter().filter(|(_, ability)| *ability < least);
+        if nodes.len() - missing().count() >= needed {
             return;
         }
-        self.waits_for.extend(missing().map(|(owner, _)| *owner));
+        self.waits_for.extend(missing().map(|(node, _)| *node));
         if self.partitions.last() != Some(&partition) {
             self.partitions.push(partition);
         }
@@ -77,32 +84,68 @@ pub(super) struct Reach {
     under_replicated: usize,
 }
 
-/// What the members can do for partitions whose rows have so many `copies`.
+/// The quorums that the buckets need.
+pub(super) struct Demands {
+    /// Replication factors that need a majority of their owners.
+    pub(super) majorities: BTreeSet<usize>,
+    /// The replication factor and the level of each bucket.
+    pub(super) levels: BTreeSet<(usize, Level)>,
+}
+
+/// What the members can do for each partition.
 pub(super) fn reach(
     layout: &Layout,
-    copies: &BTreeSet<usize>,
+    demands: &Demands,
     of: &dyn Fn(NodeId) -> Ability,
+    uncounted: &Uncounted,
 ) -> Reach {
     let members = layout.members().iter();
     let members: BTreeMap<NodeId, Ability> =
         members.map(|member| (member.node, of(member.node))).collect();
     let mut reach = Reach::default();
+    if uncounted.is_empty() && members.values().all(|ability| *ability == Ability::Up) {
+        return reach;
+    }
+    let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(Ability::Down);
+    let widest = demands.majorities.last().copied().unwrap_or(COPIES);
     for partition in layout.partitions().iter() {
         let keepers = Keepers::of(layout, partition);
-        let mut is_whole = true;
-        for n in copies {
-            let owners = keepers.owners(*n).iter();
-            let owners: Vec<(NodeId, Ability)> = owners
-                .map(|owner| (*owner, members.get(owner).copied().unwrap_or(Ability::Down)))
-                .collect();
-            reach.unreadable.judge(partition, &owners, Ability::ReadOnly);
-            reach.unwritable.judge(partition, &owners, Ability::Voteless);
-            reach.undecided.judge(partition, &owners, Ability::Up);
-            is_whole &= owners.iter().all(|(_, ability)| *ability != Ability::Down);
-        }
-        reach.under_replicated += usize::from(!is_whole);
+        let of_replica = |node: &NodeId| {
+            let counts = uncounted.get(node).is_none_or(|it| !it.contains(&partition));
+            (*node, if counts { of_member(node) } else { Ability::Down })
+        };
+        let nodes: Vec<(NodeId, Ability)> = keepers.all().iter().map(of_replica).collect();
+        reach.judge(partition, &nodes, demands);
+        let is_degraded = keepers.owners(widest).iter().any(|it| of_member(it) == Ability::Down);
+        reach.under_replicated += usize::from(is_degraded);
     }
     reach
+}
+
+impl Reach {
+    /// Judges one partition. `nodes` is its preference list: the owners, then the fallback nodes.
+    fn judge(&mut self, partition: Partition, nodes: &[(NodeId, Ability)], demands: &Demands) {
+        let owners_of = |n: usize| &nodes[..n.min(nodes.len())];
+        for &n in &demands.majorities {
+            let owners = owners_of(n);
+            let majority = Level::Strict.writes(owners.len());
+            self.unreadable.judge(partition, owners, Ability::ReadOnly, majority);
+            self.unwritable.judge(partition, owners, Ability::Voteless, majority);
+            self.undecided.judge(partition, owners, Ability::Up, majority);
+        }
+        for &(n, level) in &demands.levels {
+            let owners = owners_of(n);
+            let serving = if level.is_sloppy() { nodes } else { owners };
+            // Each list includes the partitions of the one before it.
+            for short in [&mut self.unreadable, &mut self.unwritable, &mut self.undecided] {
+                short.judge(partition, owners, Ability::ReadOnly, 1);
+                short.judge(partition, serving, Ability::ReadOnly, level.reads(owners.len()));
+            }
+            for short in [&mut self.unwritable, &mut self.undecided] {
+                short.judge(partition, serving, Ability::Voteless, level.writes(owners.len()));
+            }
+        }
+    }
 }
 
 /// The numbers of copies that a majority of owners decides about, of buckets with these numbers,
@@ -119,10 +162,13 @@ fn deciding(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usiz
 }
 
 impl Node {
-    /// The numbers of copies that [`reach`] is to judge.
-    pub(super) fn copies_that_decide(&self) -> BTreeSet<usize> {
+    /// The quorums that [`reach`] is to judge.
+    pub(super) fn quorum_demands(&self) -> Demands {
         let buckets = self.directory.buckets();
-        deciding(buckets.iter().map(|bucket| (bucket.n, bucket.level, bucket.settings.kv)))
+        Demands {
+            majorities: deciding(buckets.iter().map(|it| (it.n, it.level, it.settings.kv))),
+            levels: buckets.iter().map(|it| (usize::from(it.n), it.level)).collect(),
+        }
     }
 }
 
@@ -146,11 +192,13 @@ impl Reach {
         let WithoutQuorum { all, writes, strong } = named;
         if self.unreadable.count() > 0 {
             let summary = format!(
-                "{} partitions have fewer owners up than a quorum, and their keys answer 503: {}",
+                "{} partitions have too few replicas for a quorum (joining and rebuilding replicas do not \
+                 count), and their keys answer 503: {}",
                 self.unreadable.count(),
                 which(all)
             );
-            let next = "start the nodes that are down";
+            let next = "keep all nodes up until their replicas have caught up; 'quorate transfers' and \
+                        'quorate repair status' show the progress";
             find("PARTITION_UNAVAILABLE", HealthLevel::Critical, summary, next);
         }
         if self.unwritable.count() > self.unreadable.count() {
@@ -160,8 +208,7 @@ impl Reach {
                 self.unwritable.count(),
                 which(writes)
             );
-            let next =
-                "see to the disks that are full or stopped, and start the nodes that are down";
+            let next = "free space on the disks that are full, and repair those that are stopped";
             find(READ_ONLY, HealthLevel::Critical, summary, next);
         }
         if self.undecided.count() > self.unwritable.count() {
@@ -171,8 +218,8 @@ impl Reach {
                 self.undecided.count(),
                 which(strong)
             );
-            let next = "start the nodes that are down; nodes without a vote get it back once all \
-                        are up";
+            let next =
+                "keep all nodes up: rebuilt and restarted nodes get their votes back by themselves";
             find("NO_STRONG_QUORUM", HealthLevel::Critical, summary, next);
         }
         if self.under_replicated > 0 {
@@ -202,10 +249,11 @@ fn which(lacking: &Lacking) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Ability, Reach, deciding, reach};
+    use super::{Ability, Demands, Reach, deciding, reach};
     use crate::directory::settings::KvMode;
     use crate::replication::Level;
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
+    use crate::topology::Uncounted;
     use crate::types::{ClusterId, NodeId, Zone};
 
     fn node(number: u8) -> NodeId {
@@ -214,6 +262,12 @@ mod tests {
 
     /// What three nodes of which these are down can do for so many copies.
     fn without(down: &[u8], copies: &[usize]) -> Reach {
+        let demands =
+            Demands { majorities: copies.iter().copied().collect(), levels: BTreeSet::new() };
+        judged(down, &demands, &Uncounted::new())
+    }
+
+    fn judged(down: &[u8], demands: &Demands, uncounted: &Uncounted) -> Reach {
         let member = |number| Member {
             node: node(number),
             zone: Zone::new("a"),
@@ -224,8 +278,38 @@ mod tests {
         let members = (1..=3).map(member).collect();
         let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
         let is_down = |id: NodeId| down.iter().any(|number| node(*number) == id);
-        let copies: BTreeSet<usize> = copies.iter().copied().collect();
-        reach(&layout, &copies, &|id| if is_down(id) { Ability::Down } else { Ability::Up })
+        reach(
+            &layout,
+            demands,
+            &|id| if is_down(id) { Ability::Down } else { Ability::Up },
+            uncounted,
+        )
+    }
+
+    #[test]
+    fn a_replica_that_is_up_and_does_not_count_is_not_part_of_a_quorum() {
+        let demands = Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
+        let joining = Uncounted::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
+
+        assert_eq!(judged(&[], &demands, &joining).unreadable.count(), 0);
+        let named = judged(&[1], &demands, &joining).named(&|id| id.as_bytes()[0].to_string());
+        assert_eq!(named.all.partitions, [4, 9]);
+        assert_eq!(named.all.waits_for, ["1", "2"]);
+    }
+
+    #[test]
+    fn each_level_is_judged_by_its_own_quorums() {
+        let short = |n: usize, level| {
+            let demands =
+                Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::from([(n, level)]) };
+            let reach = judged(&[1], &demands, &Uncounted::new());
+            (reach.unreadable.count(), reach.unwritable.count())
+        };
+
+        assert_eq!(short(3, Level::All), (16, 16));
+        assert_eq!(short(3, Level::Numbers { r: 1, w: 3 }), (0, 16));
+        assert_eq!(short(2, Level::Quorum), (0, 0), "a fallback node completes the quorum");
+        assert!((1..16).contains(&short(1, Level::Eventual).0), "a read needs one owner");
     }
 
     #[test]

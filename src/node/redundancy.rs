@@ -51,7 +51,7 @@ impl Proof {
                  them never had one",
                 partitions - proven
             );
-            warn("NOT_PROVEN", summary, "quorate repair status");
+            warn("NOT_PROVEN", summary, "quorate repair start --wait");
         }
         if *rows_missing > 0 {
             let summary =

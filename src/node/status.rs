@@ -13,10 +13,11 @@ use crate::ring::{Capacity, Layout, Member};
 use crate::topology::is_removed;
 use crate::types::{ByteCount, NodeId, Zone};
 
+use super::advice::{Situation, stalled_plan};
 use super::disk;
 use super::findings;
 use super::founding::{is_left_out, no_layout, removed};
-use super::reach::{Ability, Reach, reach};
+use super::reach::Reach;
 use super::redundancy::Proof;
 use super::start::{COPIES, Node};
 
@@ -85,17 +86,6 @@ fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
     peers
 }
 
-/// How a node stands, as `status` shows it.
-fn ability(nodes: &[NodeStatus], id: NodeId) -> Ability {
-    let node = nodes.iter().find(|node| node.node_id == id);
-    match node.filter(|node| node.liveness == Liveness::Up) {
-        None => Ability::Down,
-        Some(node) if !node.disk.takes_writes() => Ability::ReadOnly,
-        Some(node) if !node.votes => Ability::Voteless,
-        Some(_) => Ability::Up,
-    }
-}
-
 impl Node {
     /// All nodes that gossip lists; those that do not serve yet are down.
     pub(super) fn peers(&self) -> Vec<PeerState> {
@@ -119,9 +109,7 @@ impl Node {
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&peers, layout.as_deref());
         let mut findings = self.membership_findings(&peers, &nodes);
-        let reach = layout
-            .as_deref()
-            .map(|layout| reach(layout, &self.copies_that_decide(), &|node| ability(&nodes, node)));
+        let reach = layout.as_deref().map(|layout| self.reach(layout, &peers));
         let name = |id: NodeId| {
             let node = nodes.iter().find(|node| node.node_id == id);
             node.map_or_else(|| id.short(), |node| node.name.clone())
@@ -133,7 +121,13 @@ impl Node {
         }
         let own = self.coordinator.site().node;
         findings.extend(layout.as_deref().and_then(|layout| removed(layout, own)));
-        let health = health(&nodes, layout.as_deref().zip(reach.as_ref()), findings, proof);
+        let situation = Situation::of(&nodes, layout.as_deref());
+        findings
+            .extend(situation.findings(&|node| self.holds_last_replica(layout.as_deref(), node)));
+        let plan = layout.as_deref().and_then(|layout| self.topology.progress(layout));
+        findings.extend(plan.as_ref().and_then(stalled_plan));
+        let mut health = health(&nodes, layout.as_deref().zip(reach.as_ref()), findings, proof);
+        situation.adapt(&mut health.findings);
         let next = health.findings.first().map(|finding| finding.next.clone());
         ClusterStatus {
             health,
@@ -143,11 +137,23 @@ impl Node {
             default_level,
             redundancy: proof.map(|proof| proof.redundancy.clone()),
             without_quorum,
-            plan: layout.as_deref().and_then(|layout| self.topology.progress(layout)),
+            plan,
             answered_by: own,
             next: next.or_else(|| adding(&nodes)),
             nodes,
         }
+    }
+
+    /// Whether giving up this node may lose acknowledged data.
+    fn holds_last_replica(&self, layout: Option<&Layout>, node: NodeId) -> bool {
+        layout.is_some_and(|it| !self.topology.losses(it, &BTreeSet::from([node])).is_empty())
+    }
+
+    /// The step that restores a majority of the metadata voters, if there is none.
+    pub(super) fn step_to_restore_majority(&self) -> Option<String> {
+        let layout = self.membership.holder().current();
+        let nodes = self.node_statuses(&self.peers(), layout.as_deref());
+        Situation::of(&nodes, layout.as_deref()).restore_majority()
     }
 
     fn node_statuses(&self, peers: &[PeerState], layout: Option<&Layout>) -> Vec<NodeStatus> {
@@ -310,29 +316,6 @@ fn adding(nodes: &[NodeStatus]) -> Option<String> {
     (!names.is_empty()).then(|| format!("quorate node add {}", names.join(" ")))
 }
 
-/// What to do about a node that is down; nothing if nothing is awaited of it.
-fn down(node: &NodeStatus, layout: Option<&Layout>) -> Option<Finding> {
-    if layout.is_some_and(|layout| layout.course().lost.contains(&node.node_id)) {
-        return None;
-    }
-    let name = &node.name;
-    Some(Finding {
-        code: "NODE_DOWN".to_owned(),
-        level: HealthLevel::Warn,
-        summary: format!("node {name} ({}) is down", node.address),
-        next: match node.member {
-            MemberState::Leaving => format!(
-                "start node {name} again, for it has to hand on what it has; if it is lost: quorate node \
-                 remove {name}"
-            ),
-            _ => format!(
-                "start node {name} again if it does not run, and look at its log; if it is lost: quorate node \
-                 replace {name} NEW"
-            ),
-        },
-    })
-}
-
 fn health(
     nodes: &[NodeStatus],
     layout: Option<(&Layout, &Reach)>,
@@ -351,9 +334,6 @@ fn health(
             parts.push(format!("layout v{}", layout.version().0));
         }
     }
-    let is_down = |node: &&NodeStatus| node.liveness == Liveness::Down;
-    let layout = layout.map(|(layout, _)| layout);
-    findings.extend(nodes.iter().filter(is_down).filter_map(|node| down(node, layout)));
     if let Some(proof) = proof {
         parts.push(proof.summary());
         findings.extend(proof.findings());

@@ -7,10 +7,8 @@ use futures_util::FutureExt;
 
 use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 use crate::env::{Doing, Monotonic, Next, Step, Worker, WorkerState, blocking};
-use crate::membership::facts;
 
 use super::figures;
-use super::reach::Ability;
 use super::start::Node;
 
 /// How often the segments' derived rows are made durable, which bounds recovery.
@@ -70,6 +68,7 @@ impl Node {
         self.workers.start(self.repair.workers());
         self.workers.start(self.topology.workers());
         self.workers.start([self.membership.worker(), self.checkpointer()]);
+        self.workers.start([self.quorum_watcher()]);
         self.workers.start([self.rebuilder(), self.voter(), self.disk_watcher(), self.teller()]);
     }
 
@@ -99,7 +98,7 @@ impl Node {
     }
 
     async fn publish_facts(&self) {
-        self.show_votes();
+        self.show_moves();
         let disks = self.blobs.segments().clone();
         if let Some(Ok(space)) = blocking(&self.seams.tasks, move || disks.space()).await {
             let gossip = self.membership.gossip();
@@ -111,15 +110,9 @@ impl Node {
         }
     }
 
-    /// Tells whether this node has a vote, how many partitions have too few, and how many move.
-    fn show_votes(&self) {
-        let has_vote = self.coordinator.replica().electorates().has_vote();
-        let gossip = self.membership.gossip();
-        let (own, fact) = if has_vote { (Ability::Up, "yes") } else { (Ability::Voteless, "no") };
-        gossip.publish(facts::VOTES, fact.to_owned());
+    /// Updates the metrics of the running plan.
+    fn show_moves(&self) {
         if let Some(layout) = self.membership.holder().current() {
-            let copies = self.copies_that_decide();
-            figures::show_votes(own, &layout, &copies, &self.peers());
             let (left, own) =
                 (self.topology.partitions_left(&layout), self.topology.own_progress(&layout));
             figures::show_moves(layout.version().0, left, &own);

@@ -51,6 +51,11 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// If the system does not tell.
     fn space(&self) -> Result<DiskSpace, StoreError>;
+
+    /// The path of this directory, for messages.
+    fn location(&self) -> std::path::PathBuf {
+        "the data directory".into()
+    }
 }
 
 /// The folders of a machine that may hold disks.

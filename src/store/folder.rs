@@ -79,6 +79,10 @@ impl FolderDisk {
 }
 
 impl Disk for FolderDisk {
+    fn location(&self) -> PathBuf {
+        self.path.clone()
+    }
+
     fn open(&self, name: &str, create: Create) -> Result<Arc<dyn DiskFile>, StoreError> {
         let path = self.place(name)?;
         let file = OpenOptions::new()

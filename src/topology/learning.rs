@@ -15,7 +15,7 @@ use crate::types::NodeId;
 use super::service::Topology;
 
 /// Partitions that are copied at once.
-const AT_ONCE: usize = 4;
+pub(super) const AT_ONCE: usize = 4;
 
 /// A copy that was complete so long ago is compared once more.
 const FRESH: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ impl Topology {
         let next = Next::called(&self.news[1]);
         let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
-        let wanted: BTreeMap<Partition, NodeId> = self.to_learn(&layout).collect();
+        let wanted: BTreeMap<Partition, Option<NodeId>> = self.to_learn(&layout).collect();
         self.way.lock().learned.retain(|partition, _| wanted.contains_key(partition));
         self.way.lock().met.retain(|partition| wanted.contains_key(partition));
         if wanted.is_empty() || self.repair.progress().paused {
@@ -63,7 +63,7 @@ impl Topology {
             since.is_none_or(|since| now.since(since) >= FRESH)
         };
         let due = wanted.into_iter().filter(|(partition, _)| is_due(partition));
-        let due: Vec<(Partition, NodeId)> = due.collect();
+        let due: Vec<(Partition, Option<NodeId>)> = due.collect();
         for some in due.chunks(AT_ONCE) {
             let learning = some.iter().map(|(partition, from)| self.learn_one(*partition, *from));
             let learned = join_all(learning).await;
@@ -94,11 +94,11 @@ impl Topology {
     }
 
     /// Partitions that this node is to own for rows that it does not own yet, each with an owner that has all of
-    /// these.
+    /// these. There is no source if the plan has given up all of those owners.
     pub(super) fn to_learn<'a>(
         &'a self,
         layout: &'a Layout,
-    ) -> impl Iterator<Item = (Partition, NodeId)> + 'a {
+    ) -> impl Iterator<Item = (Partition, Option<NodeId>)> + 'a {
         let (me, copies) = (self.me(), self.copies());
         let goal = layout.course().goal.as_deref();
         goal.into_iter()
@@ -110,21 +110,25 @@ impl Topology {
                 let lost = &layout.course().lost;
                 let is_left = |node: &&NodeId| !lost.contains(node) || self.is_up(**node);
                 let left = |n: &usize| now.owners(*n).iter().filter(is_left).copied().collect();
-                let left = copies.iter().filter(gains).map(left);
-                let mut owners =
-                    left.into_iter().find(|owners: &Vec<NodeId>| !owners.is_empty())?;
+                let mut left = copies.iter().filter(gains).map(left).peekable();
+                left.peek()?;
+                let Some(mut owners) = left.find(|owners: &Vec<NodeId>| !owners.is_empty()) else {
+                    return Some((partition, None));
+                };
                 owners.retain(|node| self.is_up(*node));
                 // Another one for each partition, so that all give their part.
                 let place = partition.as_u32() as usize % owners.len().max(1);
-                Some((partition, *owners.get(place)?))
+                Some((partition, Some(*owners.get(place)?)))
             })
     }
 
     async fn learn_one(
         &self,
         partition: Partition,
-        from: NodeId,
+        from: Option<NodeId>,
     ) -> Result<Learned, ReplicationError> {
+        // The operator has accepted the loss. Waiting for a source would block the plan and these keys forever.
+        let Some(from) = from else { return Ok(Learned::Yes) };
         let bytes_are_coming = || Ok(Learned::NotYet("bytes are on their way".to_owned()));
         if self.blobs.has_yet_to_fetch(partition).await? {
             return bytes_are_coming();

@@ -16,18 +16,24 @@
 //! - *Two step at once.* One of them is refused, and follows the other.
 //! - *A node that is to get seats is away.* Its partitions wait, and the others go on; the plan can be cancelled, or
 //!   changed to another node.
-//! - *A node that is to leave is down when that is committed.* Nothing is awaited of it: the others have what it had.
+//! - *A node that is to leave is down when that is committed.* The plan gives it up and does not wait for it. If
+//!   that may lose acknowledged data, the plan names the buckets and must be forced.
 //! - *A member missed a layout.* It fetches it as soon as anybody tells it of a later one.
 
+mod cancel;
 mod decide;
 mod learning;
 mod leaving;
+mod loss;
 mod moving;
 mod plan;
 mod record;
 mod report;
+mod review;
 mod seating;
 mod service;
+mod stall;
+mod uncounted;
 
 pub use decide::TopologyError;
 pub use plan::{Dangers, StageRequest, Wish};
@@ -37,3 +43,4 @@ pub use report::{
     PlanReport, StagedInfo, Transfers, is_removed,
 };
 pub use service::{TOPOLOGY_SERVICE, Topology};
+pub use uncounted::Uncounted;

@@ -31,6 +31,7 @@ impl Topology {
     async fn step_on(&self) -> Next {
         let next = Next::called(&self.news[3]);
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
+        self.note_step(&layout);
         if !is_under_way(&layout) {
             let followed = self.follow_untold(&layout).await;
             return next.within(IDLE).telling(&followed);

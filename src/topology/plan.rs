@@ -16,6 +16,7 @@ use crate::types::{ByteCount, Code, NodeId, Zone};
 
 use super::decide::TopologyError;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
+use super::review::{check_size, may_store_data, reduced_redundancy};
 use super::service::{COPIES, Topology};
 
 /// Plans that are remembered.
@@ -74,10 +75,12 @@ pub enum Dangers {
 }
 
 /// A plan before it is committed.
-struct Plan {
-    members: Vec<Member>,
-    goal: Layout,
-    lost: BTreeSet<NodeId>,
+pub(super) struct Plan {
+    pub(super) members: Vec<Member>,
+    pub(super) goal: Layout,
+    pub(super) lost: BTreeSet<NodeId>,
+    /// Whether the plan returns to the former members. Their number and zones are then not a danger.
+    pub(super) is_cancellation: bool,
 }
 
 /// Whether a node is up and has said all of itself: its zone comes last.
@@ -235,6 +238,8 @@ impl Topology {
                 staged.push(change);
             }
         }
+        let (before, limit) = (Self::wanted(layout), self.membership.members_max());
+        check_size(before.len(), changed(before, &staged).len(), limit)?;
         Ok(with_course(layout, |course| course.staged = staged))
     }
 
@@ -248,16 +253,22 @@ impl Topology {
     }
 
     fn planned(&self, layout: &Layout) -> Result<Plan, TopologyError> {
-        self.plan_of(layout, changed(Self::wanted(layout), &layout.course().staged))
+        let members = changed(Self::wanted(layout), &layout.course().staged);
+        check_size(Self::wanted(layout).len(), members.len(), self.membership.members_max())?;
+        self.plan_of(layout, members)
     }
 
     /// The plan that ends with these members. Nothing is awaited of those that leave and are down.
-    fn plan_of(&self, layout: &Layout, members: Vec<Member>) -> Result<Plan, TopologyError> {
+    pub(super) fn plan_of(
+        &self,
+        layout: &Layout,
+        members: Vec<Member>,
+    ) -> Result<Plan, TopologyError> {
         let goal = layout.next(members.clone())?;
         let goes = |member: &&Member| goal.member(member.node).is_none();
         let going = layout.members().iter().filter(goes).map(|member| member.node);
         let lost = going.filter(|node| !self.is_up(*node)).collect();
-        Ok(Plan { members, goal, lost })
+        Ok(Plan { members, goal, lost, is_cancellation: false })
     }
 
     /// What a commit would do if these wishes were staged, too.
@@ -277,7 +288,10 @@ impl Topology {
     /// # Errors
     /// [`TopologyError::Refused`] if no layout can be made of it.
     pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
-        let plan = self.planned(layout)?;
+        Ok(self.report_of(layout, &self.planned(layout)?))
+    }
+
+    pub(super) fn report_of(&self, layout: &Layout, plan: &Plan) -> PlanReport {
         let movement = layout.movement(&plan.goal, COPIES);
         let (before, after) = (layout.report(), plan.goal.report());
         let held = |report: &crate::ring::LayoutReport, node| {
@@ -305,16 +319,16 @@ impl Topology {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let gains = members.iter().map(|member| member.after.saturating_sub(member.before));
         let most = self.bytes_of(layout, gains.max().unwrap_or(0) as usize);
-        Ok(PlanReport {
+        PlanReport {
             staged: self.staged(layout),
             members,
             moved: count(movement.moved),
             minimum: count(movement.minimum),
             bytes: self.bytes_of(layout, movement.moved),
             least_seconds: most.map(|bytes| self.blobs.time_to_fetch(bytes).as_secs()),
-            warnings: self.warnings(layout, &plan),
-            dangers: self.dangers(layout, &plan),
-        })
+            warnings: self.warnings(layout, plan),
+            dangers: self.dangers(layout, plan),
+        }
     }
 
     /// About how many bytes so many copies of partitions have.
@@ -350,20 +364,20 @@ impl Topology {
                 ));
             }
         }
-        if layout.course().goal.is_some() {
+        if plan.is_cancellation {
+            warnings.extend(reduced_redundancy(layout, &plan.goal));
+        } else if layout.course().goal.is_some() {
             warnings.push("a plan is being carried out: this one takes its place".to_owned());
         }
+        warnings.extend(self.overload_warnings(layout, &plan.goal));
         warnings
     }
 
-    fn dangers(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
-        let mut dangers = Vec::new();
+    pub(super) fn dangers(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
+        let mut dangers = self.losses(layout, &plan.lost);
         let (before, after) = (layout.storage_nodes(), plan.goal.storage_nodes());
-        if after < before && after < COPIES {
-            dangers.push(format!(
-                "{after} nodes would be left to store objects on: buckets of {COPIES} copies would \
-                 have {after}"
-            ));
+        if !plan.is_cancellation {
+            dangers.extend(reduced_redundancy(layout, &plan.goal));
         }
         if let Some(code) = self.widest_code().filter(|code| after < before.min(code.fragments())) {
             let (all, data) = (code.fragments(), code.data());
@@ -378,12 +392,7 @@ impl Topology {
                 ),
             });
         }
-        let spread = |layout: &Layout| layout.copies_report(COPIES).zone_spread;
-        let (was, is) = (spread(layout), spread(&plan.goal));
-        if is < was {
-            dangers.push(format!("copies would lie in {is} zones instead of {was}"));
-        }
-        if plan.lost.len() > 1 {
+        if plan.lost.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
             dangers.push(
                 "several nodes that are down would be given up at once: what only they have is lost"
                     .to_owned(),
@@ -446,25 +455,8 @@ impl Topology {
         Ok(self.info(&layout))
     }
 
-    /// Lets all go back to the members that there were before the plan that is being carried out.
-    ///
-    /// # Errors
-    /// [`TopologyError::Refused`] if there is none.
-    pub async fn cancel(&self) -> Result<LayoutInfo, TopologyError> {
-        let layout = self
-            .change(|layout| {
-                if layout.course().goal.is_none() {
-                    return Err(TopologyError::Refused("no plan is being carried out".to_owned()));
-                }
-                let plan = self.plan_of(layout, layout.course().origin.clone())?;
-                self.begin(layout, plan, vec!["cancel".to_owned()])
-            })
-            .await?;
-        Ok(self.info(&layout))
-    }
-
     /// The layout that has this plan as its goal.
-    fn begin(
+    pub(super) fn begin(
         &self,
         layout: &Layout,
         plan: Plan,

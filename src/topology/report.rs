@@ -1,6 +1,7 @@
 //! What operators are told of members, plans and moves.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -129,8 +130,11 @@ pub struct PlanProgress {
     pub partitions: u32,
     /// Of these, those whose owners are there, and have everything.
     pub done: u32,
-    /// How long the rest takes at the same rate; `null` as long as too little is done to say.
+    /// How long the rest takes at the same rate; `null` as long as too little is done to say, or the plan is stalled.
     pub left_seconds: Option<u64>,
+    /// The reason why the plan makes no progress; `null` while it does.
+    #[serde(default)]
+    pub stalled: Option<String>,
 }
 
 /// All moves that are under way.
@@ -148,7 +152,7 @@ pub struct Transfers {
     pub partitions: u32,
     /// How far each node is, by name. Those that were removed and still run come last.
     pub nodes: Vec<NodeTransfer>,
-    /// Members that did not say.
+    /// Members that did not respond, apart from those that the plan has given up.
     pub silent: Vec<String>,
 }
 
@@ -267,7 +271,8 @@ impl Topology {
         let done = changed.filter(|(partition, _)| !left.contains(partition)).count() as u64;
         let now = self.coordinator.site().clock.wall().0;
         let (elapsed, left) = (now.saturating_sub(commit.at) / 1_000, left.len() as u64);
-        let has_rate = done > 0 && done >= (done + left) / RATED;
+        let stalled = self.stall(layout, Duration::from_secs(elapsed), done);
+        let has_rate = stalled.is_none() && done > 0 && done >= (done + left) / RATED;
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         Some(PlanProgress {
             what: commit.what.clone(),
@@ -275,6 +280,7 @@ impl Topology {
             partitions: count(done + left),
             done: count(done),
             left_seconds: has_rate.then(|| elapsed.saturating_mul(left) / done),
+            stalled,
         })
     }
 
@@ -332,6 +338,7 @@ impl Topology {
             match answers.remove(&member.node) {
                 Some(answer) => nodes
                     .push(NodeTransfer { name: self.name(member.node), transfer: answer.transfer }),
+                None if layout.course().lost.contains(&member.node) => {}
                 None => silent.push(self.name(member.node)),
             }
         }

@@ -22,6 +22,7 @@ use crate::types::NodeId;
 
 use super::leaving::{Cleared, Swept};
 use super::report::OwnTransfer;
+use super::uncounted::Uncounted;
 
 /// Questions of how far a member is.
 pub const TOPOLOGY_SERVICE: ServiceId = ServiceId(10);
@@ -37,6 +38,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 enum Question {
     /// How far are you, as of this version of the layout?
     Tell { version: LayoutVersion },
+    /// Requests the partitions in which the node's replica does not count. Earlier releases reject it.
+    Uncounted,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +52,9 @@ enum Reply {
     Elsewhere {
         version: LayoutVersion,
         transfer: OwnTransfer,
+    },
+    Uncounted {
+        partitions: BTreeSet<Partition>,
     },
 }
 
@@ -74,6 +80,12 @@ pub(super) struct Way {
     pub(super) swept: Option<Swept>,
     /// What it waits for, as people read it.
     pub(super) waits: BTreeMap<Partition, String>,
+    /// When each of its unfinished joins was first seen.
+    pub(super) joining_since: BTreeMap<(Partition, Epoch), crate::env::Monotonic>,
+    /// The responses to the last survey of uncounted replicas.
+    pub(super) uncounted: Uncounted,
+    /// The current layout version, and when it was first seen.
+    pub(super) last_step: Option<(LayoutVersion, crate::env::Monotonic)>,
 }
 
 /// A node's part in changes of the members. Cheap to clone.
@@ -171,17 +183,37 @@ impl Topology {
             let (told, transfer) = self.tell(layout);
             return Some(Answer { told: Some(told), transfer });
         }
-        let request = encode_message(&Question::Tell { version: layout.version() }).ok()?;
-        let deadline = deadline_in(&*self.coordinator.site().clock, ANSWER_MAX);
-        let transport = self.coordinator.transport();
-        let answer = transport.call(node, TOPOLOGY_SERVICE, Message::from(request), deadline).await;
-        match decode_message::<Reply>(&answer.ok()?.body).ok()? {
+        match self.call(node, &Question::Tell { version: layout.version() }).await? {
             Reply::Told { told, transfer } => Some(Answer { told: Some(told), transfer }),
             Reply::Elsewhere { version, transfer } => {
                 tracing::debug!(%node, %version, "a member follows another layout");
                 Some(Answer { told: None, transfer })
             }
+            Reply::Uncounted { .. } => None,
         }
+    }
+
+    /// The partitions in which a node's replica does not count; `None` if the node does not respond.
+    pub(super) async fn query_uncounted(
+        &self,
+        node: NodeId,
+        layout: &Layout,
+    ) -> Option<BTreeSet<Partition>> {
+        if node == self.me() {
+            return Some(self.own_uncounted(layout));
+        }
+        match self.call(node, &Question::Uncounted).await? {
+            Reply::Uncounted { partitions } => Some(partitions),
+            Reply::Told { .. } | Reply::Elsewhere { .. } => None,
+        }
+    }
+
+    async fn call(&self, node: NodeId, question: &Question) -> Option<Reply> {
+        let request = encode_message(question).ok()?;
+        let deadline = deadline_in(&*self.coordinator.site().clock, ANSWER_MAX);
+        let transport = self.coordinator.transport();
+        let answer = transport.call(node, TOPOLOGY_SERVICE, Message::from(request), deadline).await;
+        decode_message::<Reply>(&answer.ok()?.body).ok()
     }
 
     /// Answers a member.
@@ -190,20 +222,29 @@ impl Topology {
     /// [`HandlerError`] for messages that cannot be read.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let question = decode_message::<Question>(&request.body);
-        let Question::Tell { version } =
-            question.map_err(|error| HandlerError::Refused(error.to_string()))?;
-        let own = self.membership.holder().current();
-        let (told, transfer) = own.as_ref().map(|own| self.tell(own)).unwrap_or_default();
-        let reply = match own.map_or(LayoutVersion(0), |own| own.version()) {
-            own if own == version => Reply::Told { told, transfer },
-            own => {
-                self.membership.holder().hear(version);
-                Reply::Elsewhere { version: own, transfer }
+        let reply = match question.map_err(|error| HandlerError::Refused(error.to_string()))? {
+            Question::Tell { version } => self.progress_reply(version),
+            Question::Uncounted => {
+                let layout = self.coordinator.layout();
+                let layout = layout.map_err(|error| HandlerError::Refused(error.to_string()))?;
+                Reply::Uncounted { partitions: self.own_uncounted(&layout) }
             }
         };
         encode_message(&reply)
             .map(Message::from)
             .map_err(|error| HandlerError::Failed(error.to_string()))
+    }
+
+    fn progress_reply(&self, version: LayoutVersion) -> Reply {
+        let own = self.membership.holder().current();
+        let (told, transfer) = own.as_ref().map(|own| self.tell(own)).unwrap_or_default();
+        match own.map_or(LayoutVersion(0), |own| own.version()) {
+            own if own == version => Reply::Told { told, transfer },
+            own => {
+                self.membership.holder().hear(version);
+                Reply::Elsewhere { version: own, transfer }
+            }
+        }
     }
 
     /// How far this node is.

@@ -23,6 +23,7 @@ from playwright.sync_api import expect, sync_playwright
 from browser import AFAR, AXE, Line, Tab, launch
 from cluster import free_port, until
 from content import MIB, Stream, data
+from membership import replica_names, wait_until_down
 from refusals import refused
 
 IS_HEAVY = os.environ.get("E2E_HEAVY") == "1"
@@ -650,6 +651,29 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     tab.press("Prove now")
     tab.confirm("Prove now")
     tab.sees("has proven 1,024", seconds=120)
+
+
+@pytest.mark.lengthy
+def test_going_back_shows_what_would_be_lost_and_needs_consent(new_tab, new_cluster):
+    cluster = new_cluster()
+    node = cluster.nodes[0]
+    node.cli("bucket", "create", "single", "--n", "1")
+    (fourth,) = cluster.more()
+    node.cli("node", "add", "n4", "--yes")
+    until(lambda: any(it[0] == "n4" for it in replica_names(node)), 240, fourth.tail)
+    fourth.kill()
+    wait_until_down(node, fourth)
+    tab = new_tab(node.admin_url).as_operator(cluster.token)
+
+    tab.follow("Layout")
+    tab.sees("Stalled: waiting for n4")
+    tab.press("Go back")
+    tab.sees("loses every replica of bucket single")
+    tab.page.get_by_label("I know these dangers").check()
+    tab.sees("quorate layout cancel --force")
+    tab.confirm("Go back")
+
+    assert "cancel" in node.cli("layout", "history").stdout
 
 
 @pytest.mark.lengthy

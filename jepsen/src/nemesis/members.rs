@@ -86,8 +86,13 @@ impl Errand {
             let told = describe(&wish);
             let plan = operator.stage(through, vec![wish]).await?;
             self.check(&plan)?;
+            // Where one node acknowledges a write, giving up the destroyed node always needs force.
+            let is_expected = |danger: &String| danger.contains("may lose recent writes");
+            let is_forced = self.kind == Kind::Lose
+                && !plan.dangers.is_empty()
+                && plan.dangers.iter().all(is_expected);
             operator
-                .commit(through, Dangers::Refused)
+                .commit(through, if is_forced { Dangers::Accepted } else { Dangers::Refused })
                 .await
                 .map_err(|reason| format!("{told}: {reason}"))?;
             done.push(told);

@@ -33,4 +33,5 @@ mod writing;
 
 pub use stripes::Coded;
 pub(super) use stripes::Stripes;
-pub(super) use writing::{Coding, needed_for};
+pub(super) use writing::Coding;
+pub(crate) use writing::needed_for;

@@ -13,7 +13,7 @@ use super::coder::parity_of;
 use super::stripes::Coded;
 
 /// How many owners must have synced their fragments before a write is acknowledged.
-pub(in crate::blob) fn needed_for(code: Code, level: Level) -> usize {
+pub(crate) fn needed_for(code: Code, level: Level) -> usize {
     match (code.parity(), level) {
         (1, _) | (_, Level::All) => code.fragments(),
         _ => code.fragments() - 1,

@@ -37,6 +37,13 @@ pub struct KeptBody {
 const EXTENTS_MAX: usize = 64;
 
 impl Catalog {
+    /// The number of replicas that a bucket really has: its replication factor, or fewer in a smaller cluster.
+    #[must_use]
+    pub fn replicas_of(&self, bucket: &BucketRecord) -> u8 {
+        let nodes = self.coordinator.layout().map_or(usize::MAX, |layout| layout.storage_nodes());
+        bucket.n.min(u8::try_from(nodes).unwrap_or(u8::MAX))
+    }
+
     /// How the bytes of the current version of `key` are kept.
     ///
     /// # Errors
@@ -58,7 +65,7 @@ impl Catalog {
             let owners = self.blobs.shares(*extent, &routing, usize::from(bucket.n)).await?;
             extents.push(KeptExtent { extent: *extent, owners });
         }
-        let (size, copies, extents_count) = (object.size, bucket.n, all.len());
+        let (size, copies, extents_count) = (object.size, self.replicas_of(bucket), all.len());
         Ok(KeptBody { size, copies, extents_count, extents })
     }
 }

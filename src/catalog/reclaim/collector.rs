@@ -35,7 +35,7 @@ use crate::catalog::service::{Catalog, Copies};
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
 use crate::directory::settings::lifecycle::DAY;
-use crate::env::{Next, Step, Worker, metrics, probe};
+use crate::env::{Monotonic, Next, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
 use crate::replication::{Level, ReplicaPlan, ReplicationError, RowKey, Want};
 use crate::ring::{Partition, Shift};
@@ -59,6 +59,10 @@ static FREED_BYTES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::Laz
 
 /// The use of the disk, in percent, from which the read grace is as short as it may be.
 const TIGHT_PERCENT: u64 = 90;
+
+/// The grace stays short for this long after a disk was last tight. Otherwise the first bytes that are freed would
+/// make the rest of the same bulk deletion wait for the full grace.
+const TIGHT_HOLD: Duration = Duration::from_secs(600);
 
 /// How many graces an owner may be away before the others decide without it.
 const AWAY_GRACES: u32 = 24;
@@ -125,6 +129,8 @@ struct Collection {
     waits: Option<Waits>,
     /// How long the last round took to find what is due.
     looked: Duration,
+    /// When a disk was last tight.
+    tight_at: Option<Monotonic>,
 }
 
 /// The notes of one key that are due.
@@ -150,7 +156,8 @@ impl Catalog {
     pub(in crate::catalog) fn collector(&self, settings: CollectionSettings) -> Worker {
         let step: Step<(Self, Collection)> =
             |(catalog, collection)| catalog.collect_next(collection).map(Some).boxed();
-        let collection = Collection { settings, waits: None, looked: Duration::ZERO };
+        let collection =
+            Collection { settings, waits: None, looked: Duration::ZERO, tight_at: None };
         Worker::new("collector", Next::now(), (self.clone(), collection), step)
             .counting("extents", || FREED.get())
     }
@@ -166,7 +173,11 @@ impl Catalog {
             tracing::warn!(%error, "the collector's round broke off");
         }
         let settings = collection.settings;
-        let is_tight = self.is_tight().await;
+        let now = self.coordinator.site().clock.monotonic();
+        if self.is_tight().await {
+            collection.tight_at = Some(now);
+        }
+        let is_tight = collection.tight_at.is_some_and(|at| now.since(at) < TIGHT_HOLD);
         let grace = if is_tight { settings.read_grace_min } else { settings.read_grace };
         collection.waits = Some(Waits {
             grace,
@@ -183,7 +194,8 @@ impl Catalog {
     }
 
     async fn is_tight(&self) -> bool {
-        self.blobs.used_percent().await.is_ok_and(|used| used >= TIGHT_PERCENT)
+        self.blobs.segments().is_reclaim_urgent()
+            || self.blobs.used_percent().await.is_ok_and(|used| used >= TIGHT_PERCENT)
     }
 
     /// Goes once through all that is noted. Returns how long it took to find what is due.

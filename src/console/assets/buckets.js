@@ -6,7 +6,7 @@ import { lastStatus } from './cluster.js';
 import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
-import { count, moment, quota } from './format.js';
+import { count, moment, quota, replicaCount } from './format.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { badge, button, card, empty, field, heading, note, table, toast } from './widgets.js';
@@ -54,7 +54,7 @@ function listing(buckets) {
   return [table('Buckets', [
     { title: 'Bucket', kind: 'name long', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
     { title: 'Level', cell: (it) => it.level },
-    { title: 'Copies', kind: 'number wide-only', cell: (it) => it.n },
+    { title: 'Copies', kind: 'number wide-only', cell: replicaCount },
     { title: session.is_operator ? 'Used as' : 'You may', kind: 'wide-only', cell: access },
     { title: 'Quota', kind: 'wide-only', cell: (it) => quota(it.quota) },
     { title: 'Created', kind: 'number wide-only', cell: (it) => moment(it.created_unix_ms) },

@@ -27,6 +27,8 @@ export function parseBytes(text) {
 
 export const count = (number) => (number == null ? NONE : number.toLocaleString('en-US'));
 export const counted = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
+/** A bucket's replicas, with its replication factor if the cluster is too small for that. */
+export const replicaCount = ({ n, replicas }) => (replicas < n ? `${replicas} (${n} with enough nodes)` : n);
 export const percent = (part) => (part == null ? NONE : `${short(part * 100)}%`);
 export const rate = (number) => (number >= 1000 ? count(Math.round(number)) : short(number));
 

@@ -3,7 +3,7 @@
 import { admin } from './api.js';
 import { lastStatus } from './cluster.js';
 import { sh } from './commands.js';
-import { ask } from './dialog.js';
+import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { bytes, count, counted, exactBytes, moment, parseBytes, span } from './format.js';
 import { actions, badge, bar, button, card, heading, note, problem, sentence, table } from './widgets.js';
@@ -42,6 +42,11 @@ const change = (member) => ask({
 
 const notices = (texts, tone) => texts.map((text) => h('p.notice', { class: tone }, sentence(text)));
 
+/** A node may go down while a dialog is open, and a forced change must not accept a danger that was not shown. */
+function checkDangers(shown, current) {
+  if (current.dangers.some((it) => !shown.dangers.includes(it))) throw new Error('the plan has new dangers: close this dialog and open it again');
+}
+
 const commit = (plan) => ask({
   title: 'Commit the plan', action: 'Commit', isDangerous: plan.dangers.length > 0,
   text: [h('p', null, `${sentence(plan.staged.map((it) => it.what).join('; '))} The cluster serves while data moves.`), notices(plan.dangers, 'bad')],
@@ -51,6 +56,7 @@ const commit = (plan) => ask({
     // Operators share what is staged, and nobody should commit what they have not seen.
     const { staged } = await admin('GET', 'layout');
     if (JSON.stringify(staged) !== JSON.stringify(plan.staged)) throw new Error('somebody has changed what is staged: look at the plan again');
+    if (force) checkDangers(plan, await admin('GET', 'layout/plan'));
     await admin('POST', 'layout/commit', { force });
   },
 });
@@ -59,10 +65,22 @@ const clear = () => ask({
   title: 'Forget what is staged', action: 'Forget', line: () => 'quorate layout clear', run: () => admin('POST', 'layout/clear'),
 });
 
-const cancel = () => ask({
-  title: 'Go back', text: 'The cluster goes back to the members that it had before this plan. What has moved moves back.',
-  action: 'Go back', isDangerous: true, line: () => 'quorate layout cancel', run: () => admin('POST', 'layout/cancel'),
-});
+async function cancel() {
+  const preview = () => admin('POST', 'layout/cancel/plan');
+  const plan = await preview().catch((error) => ({ error }));
+  if (plan.error) return tell('Go back', problem(plan.error));
+  return ask({
+    title: 'Go back', action: 'Go back', isDangerous: true,
+    text: [h('p', null, `${sentence(plan.staged[0].what)} ${count(plan.moved)} replicas of partitions move.`),
+      notices(plan.warnings, 'warn'), notices(plan.dangers, 'bad')],
+    fields: [plan.dangers.length > 0 && { label: 'I know these dangers, and mean it', name: 'force', type: 'checkbox', required: true }],
+    line: ({ force }) => sh`quorate layout cancel ${[force && '--force']}`,
+    run: async ({ force = false }) => {
+      if (force) checkDangers(plan, await preview());
+      await admin('POST', 'layout/cancel', { force });
+    },
+  });
+}
 
 function planCard({ layout, plan }, does) {
   const controls = [does('Forget', clear), !plan.error && does('Commit', () => commit(plan), 'primary')];
@@ -88,7 +106,8 @@ function transfersCard({ progress, nodes, silent, is_moving: isMoving }, does) {
   return card('Transfers', { controls: isMoving && does('Go back', cancel), line: 'quorate transfers' },
     progress && [h('p', null, sentence(progress.what.join('; '))), bar(progress.done, progress.partitions, 'Partitions moved'),
       note(`${count(progress.done)} of ${count(progress.partitions)} partitions in ${span(progress.elapsed_seconds)}`,
-        progress.left_seconds != null && `; about ${span(progress.left_seconds)} left`)],
+        progress.left_seconds != null && `; about ${span(progress.left_seconds)} left`),
+      progress.stalled && notices([`Stalled: ${progress.stalled}`], 'warn')],
     table('Transfers', [
       { title: 'Node', kind: 'name', cell: (it) => it.name },
       { title: 'Copied', kind: 'number', cell: (it) => `${count(it.copied)} of ${count(it.to_copy)}` },

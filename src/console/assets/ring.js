@@ -5,7 +5,7 @@ import { lastStatus } from './cluster.js';
 import { sh } from './commands.js';
 import { locate, replicas } from './copies.js';
 import { fill, h, svg, update } from './dom.js';
-import { count, percent, span } from './format.js';
+import { count, counted, percent, span } from './format.js';
 import { LANES_MAX, colourOf, lanes, marks, partitionAt } from './ring-picture.js';
 import { badge, button, card, command, facts, field, heading, note, problem, table, valuesOf } from './widgets.js';
 
@@ -86,7 +86,7 @@ export async function show(page) {
     oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
   const mark = () => {
     const partition = model.partitions[number];
-    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${model.ring.n} copies`));
+    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${counted(model.ring.n, 'copy', 'copies')}`));
     update(details, !partition ? note('Choose one in the ring, or type its number.') : facts({
       Owners: names(partition.owners),
       'To come': names(partition.coming),

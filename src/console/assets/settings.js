@@ -8,7 +8,7 @@ import { ask } from './dialog.js';
 import { SETTINGS } from './documents.js';
 import { fill, h } from './dom.js';
 import { editorCard } from './editor.js';
-import { moment, quota } from './format.js';
+import { moment, quota, replicaCount } from './format.js';
 import { to } from './routes.js';
 import { request } from './s3.js';
 import { actions, button, card, facts, note, problem } from './widgets.js';
@@ -36,7 +36,7 @@ async function generalCard(bucket, changed) {
     Created: moment(bucket.created_unix_ms),
     Level: bucket.level,
     Promise: told?.label,
-    Copies: bucket.n,
+    Copies: replicaCount(bucket),
     'Storage class': told ? `${bucket.class}, kept as ${told.kept_as}` : bucket.class,
     Quota: quota(bucket.quota),
     [told ? 'Used as' : 'Your rights']: told ? bucket.used_as ?? 'no credential' : bucket.rights.join(', '),

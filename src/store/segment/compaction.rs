@@ -39,6 +39,8 @@ const MOVES_PER_SYNC: usize = 256;
 const BYTES_PER_SYNC: u64 = 8 << 20;
 /// The least room that a compaction leaves on the disk.
 const SPARE_BYTES: u64 = 1 << 20;
+/// A compaction leaves at most this fraction of the disk free: half of the largest reserve.
+const SPARE_PART_MAX: u64 = 16;
 /// Segments that are gone through together. For each such round the whole index is read twice, which takes
 /// minutes where there are a hundred million extents.
 const VICTIMS_MAX: usize = 32;
@@ -173,8 +175,8 @@ impl SegmentLog {
         let underway = match compacting.underway.clone() {
             Some(underway) => underway,
             None => {
-                let free = free_on(self.space().await?);
-                let room = free.saturating_sub(self.inner.spare());
+                let space = self.space().await?;
+                let room = free_on(space).saturating_sub(self.inner.spare(space.total));
                 let victims = compacting.choose(&segments, limits, room);
                 let doubted = compacting.doubted(&victims);
                 Underway { victims, doubted, ..Underway::default() }
@@ -316,8 +318,9 @@ impl Compacting {
 impl Inner {
     /// Room that copies must leave. Without a flush the tables take no rows, and no segment goes
     /// without one. Half of what they need is for their log, and that has mostly been written.
-    fn spare(&self) -> u64 {
-        (self.reader.meta().working_room() / 2).max(SPARE_BYTES)
+    /// On a disk of `total` bytes it is limited, because a small disk never has that much free once it is full.
+    fn spare(&self, total: u64) -> u64 {
+        (self.reader.meta().working_room() / 2).min(total / SPARE_PART_MAX).max(SPARE_BYTES)
     }
 
     /// Extents with chunks in the victims, behind the last row that was looked at.

@@ -15,6 +15,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -72,6 +73,8 @@ pub(super) struct Headroom {
     files: Arc<SegmentFiles>,
     reserve: Reserve,
     seen: Mutex<Seen>,
+    /// Whether a client's chunk was rejected since the last call of `take_rejection`.
+    has_rejected: AtomicBool,
 }
 
 struct Seen {
@@ -93,7 +96,7 @@ impl Headroom {
     pub(super) fn open(files: Arc<SegmentFiles>, reserve: Reserve) -> Result<Self, StoreError> {
         let space = files.disk().space()?;
         let seen = Mutex::new(Seen { space, written: 0, refuses: false });
-        Ok(Self { files, reserve, seen })
+        Ok(Self { files, reserve, seen, has_rejected: AtomicBool::new(false) })
     }
 
     /// Measures the disk now: others fill it too. Blocks for a system call.
@@ -117,6 +120,20 @@ impl Headroom {
     pub(super) fn room(&self, source: Source) -> u64 {
         let seen = self.seen.lock();
         seen.free().saturating_sub(self.reserve.kept_from(source, seen.space.total))
+    }
+
+    /// As [`Headroom::check`], for a chunk that is about to be written. Records the rejection of a client.
+    pub(super) fn admit(&self, source: Source) -> Result<(), StoreError> {
+        self.check(source).inspect_err(|error| {
+            if source == Source::Client && matches!(error, StoreError::Full { .. }) {
+                self.has_rejected.store(true, Ordering::Relaxed);
+            }
+        })
+    }
+
+    /// The disk's directory, if it has rejected a client's chunk since the last call.
+    pub(super) fn take_rejection(&self) -> Option<PathBuf> {
+        self.has_rejected.swap(false, Ordering::Relaxed).then(|| self.files.disk().location())
     }
 
     /// Whether bytes of `source` may be written now.
@@ -143,7 +160,7 @@ impl Headroom {
             }
         }
         match refuses {
-            true => Err(StoreError::Full { path: PathBuf::from("the data folder") }),
+            true => Err(StoreError::Full { path: self.files.disk().location() }),
             false => Ok(()),
         }
     }

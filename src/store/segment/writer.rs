@@ -237,7 +237,7 @@ impl Writer {
         }
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         let header = RecordHeader { kind: Kind::Chunk, key, chunk: number, length, payload: crc };
-        let pushed = self.headroom.check(source).and_then(|()| self.push(group, header, payload));
+        let pushed = self.headroom.admit(source).and_then(|()| self.push(group, header, payload));
         match pushed {
             Ok(place) => {
                 let located = Located { place, length };

@@ -37,6 +37,11 @@ impl Proof {
     pub fn is_full(&self) -> bool {
         self.copies == self.owners
     }
+
+    /// Whether the proof was made for exactly these replicas.
+    pub(super) fn is_about(&self, replicas: &[NodeId]) -> bool {
+        replicas.len() == self.owners.len() && replicas.iter().all(|it| self.owners.contains(it))
+    }
 }
 
 /// What a node remembers of a partition's proofs.

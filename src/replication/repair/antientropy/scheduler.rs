@@ -1,6 +1,6 @@
 //! Begins tours: always on, spread over the interval, out of the way of clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::causality::HybridTime;
 use crate::env::{Next, Step, Worker};
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::keepers::Keepers;
-use crate::ring::{Layout, Partition};
+use crate::ring::{Layout, LayoutVersion, Partition};
 use crate::types::NodeId;
 
 use super::agenda::{Due, Outcome, Redundancy};
@@ -302,6 +302,10 @@ impl Repair {
 struct Seen {
     greeted: bool,
     up: BTreeMap<NodeId, bool>,
+    /// The layout version and the widest replication factor for which the proofs were last checked.
+    checked: Option<(LayoutVersion, usize)>,
+    /// The partitions that were moving in that version.
+    moving: BTreeSet<Partition>,
 }
 
 impl Repair {
@@ -313,10 +317,32 @@ impl Repair {
             self.say_returned(&layout);
         }
         self.hurry_parted(&layout);
+        self.hurry_reassigned(&layout, seen);
         for node in layout.members().iter().map(|member| member.node) {
             let now = self.is_up(node);
             if seen.up.insert(node, now) == Some(false) && now {
                 self.hurry_with(node);
+            }
+        }
+    }
+
+    /// Schedules the partitions whose move has just ended, or whose last proof is about other replicas. Without this
+    /// they would stay unproven until the next routine round.
+    fn hurry_reassigned(&self, layout: &Layout, seen: &mut Seen) {
+        let copies = self.most_copies();
+        if seen.checked.replace((layout.version(), copies)) == Some((layout.version(), copies)) {
+            return;
+        }
+        let shifts = layout.course().shifts.iter().filter(|(_, shift)| !shift.is_over());
+        let moving = shifts.map(|(partition, _)| *partition).collect();
+        let moved = std::mem::replace(&mut seen.moving, moving);
+        for partition in Keepers::partitions_of(layout, self.me(), copies) {
+            let keepers = Keepers::of(layout, partition);
+            let is_outdated = self.proofs.look(partition, |proven| {
+                proven.is_some_and(|proven| !proven.last.is_about(keepers.owners(copies)))
+            });
+            if (is_outdated || moved.contains(&partition)) && !seen.moving.contains(&partition) {
+                self.agenda.lock().hurry(partition);
             }
         }
     }

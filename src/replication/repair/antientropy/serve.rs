@@ -377,7 +377,11 @@ impl Repair {
         let short = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         let partitions = layout.partitions().iter().filter_map(|partition| {
             let missing = lacking.get(&partition).copied();
-            let known = match (proofs.get(&partition), missing) {
+            // A proof for former replicas says nothing about the current ones.
+            let keepers = Keepers::of(&layout, partition);
+            let proven =
+                proofs.get(&partition).filter(|it| it.last.is_about(keepers.owners(copies)));
+            let known = match (proven, missing) {
                 (Some(proven), missing) => KnownPartition(
                     partition,
                     proven.last.at,

@@ -3,6 +3,9 @@
 //! Living bytes and tables count; dead bytes do not, so that deleting gives room before a compaction has run. What a
 //! quorum took while this node refused it is brought here later: that may take a sixteenth more.
 
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
 use parking_lot::Mutex;
 
 use super::Disks;
@@ -80,6 +83,25 @@ impl Disks {
         self.inner.tables.used(bytes);
         self.inner.limit.add(bytes);
         Ok(())
+    }
+
+    /// The directory of a disk that has rejected a client's write for lack of space since the last call.
+    #[must_use]
+    pub fn take_rejection(&self) -> Option<PathBuf> {
+        let mut rejections: Vec<PathBuf> =
+            self.working().iter().filter_map(|log| log.inner.headroom.take_rejection()).collect();
+        rejections.pop()
+    }
+
+    /// Sets whether garbage collection and compaction should free space as early as they safely can.
+    pub fn set_reclaim_urgent(&self, is_urgent: bool) {
+        self.inner.is_reclaim_urgent.store(is_urgent, Ordering::Relaxed);
+    }
+
+    /// The value last given to [`Disks::set_reclaim_urgent`].
+    #[must_use]
+    pub fn is_reclaim_urgent(&self) -> bool {
+        self.inner.is_reclaim_urgent.load(Ordering::Relaxed)
     }
 
     /// Measures the free room now, which others use up too. Blocks for a system call for each disk.

@@ -28,6 +28,7 @@ mod writing;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
@@ -115,6 +116,8 @@ struct Inner {
     /// The room of the disk that has the tables.
     tables: Arc<Headroom>,
     limit: Limit,
+    /// Whether a node of the cluster is full.
+    is_reclaim_urgent: AtomicBool,
     /// Held by the one change of the roster that is under way.
     changing: tokio::sync::Mutex<()>,
     /// Told when a write failed, so that the disks are probed at once.
@@ -191,6 +194,7 @@ impl Disks {
             reads: Mutex::default(),
             tables,
             limit: Limit::default(),
+            is_reclaim_urgent: AtomicBool::new(false),
             changing: tokio::sync::Mutex::default(),
             troubled: Arc::default(),
         };

@@ -1,0 +1,87 @@
+//! `quorate layout cancel`: shows the plan that returns to the former members, and commits it if it is safe.
+
+use std::io::{IsTerminal, Write};
+
+use anyhow::bail;
+use clap::Args;
+
+use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
+use crate::membership::Liveness;
+use crate::topology::PlanReport;
+
+use super::Output;
+use super::client::AdminClient;
+use super::layout::{committed, render_plan};
+use super::node::{check_unchanged, is_agreed, refusal};
+use super::report::Report;
+use super::transfers::Waiting;
+
+#[derive(Args, Debug)]
+pub(super) struct CancelArgs {
+    /// Show the plan without changing anything
+    #[arg(long, conflicts_with_all = ["force", "wait"])]
+    dry_run: bool,
+    /// Do not ask for confirmation of a forced cancellation
+    #[arg(long, short)]
+    yes: bool,
+    /// Cancel even if the plan shows a danger, such as data loss
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    waiting: Waiting,
+}
+
+/// Runs `quorate layout cancel`. A safe cancellation never asks, so that scripts need no flag for it.
+pub(super) async fn run(
+    admin: &AdminClient,
+    args: CancelArgs,
+    output: Output,
+) -> anyhow::Result<Report> {
+    match preview(admin).await {
+        Ok(plan) if args.dry_run => return Report::of(output, &plan, render_plan),
+        Ok(plan) => review(admin, &plan, &args).await?,
+        Err(error) if is_unknown_route(&error) && !args.dry_run => {
+            review_without_plan(admin, &args).await?;
+        }
+        Err(error) => return Err(error),
+    }
+    let layout = admin.post("/v1/layout/cancel", &CommitRequest { force: args.force }).await?;
+    committed(admin, layout, &args.waiting, output).await
+}
+
+async fn preview(admin: &AdminClient) -> anyhow::Result<PlanReport> {
+    admin.post("/v1/layout/cancel/plan", &serde_json::json!({})).await
+}
+
+fn is_unknown_route(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<AdminError>().is_some_and(|error| error.code == ErrorKind::NotFound)
+}
+
+async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> anyhow::Result<()> {
+    drop(write!(std::io::stderr(), "{}", render_plan(plan)));
+    if plan.dangers.is_empty() {
+        return Ok(());
+    }
+    if !args.force {
+        return Err(refusal(admin, plan).await.into());
+    }
+    if !args.yes && std::io::stdin().is_terminal() {
+        if !is_agreed()? {
+            bail!("nothing was changed");
+        }
+        check_unchanged(plan, &preview(admin).await?)?;
+    }
+    Ok(())
+}
+
+/// A node of an earlier release has neither the plan nor the guard, and gives up new members that are down.
+async fn review_without_plan(admin: &AdminClient, args: &CancelArgs) -> anyhow::Result<()> {
+    let status: ClusterStatus = admin.get("/v1/status").await?;
+    if args.force || status.nodes.iter().all(|node| node.liveness == Liveness::Up) {
+        return Ok(());
+    }
+    let message = "nothing was changed: members are down, and this node's release cannot show \
+                   whether cancelling would lose their data";
+    let next = "start the members that are down, or use an upgraded node with --admin-url";
+    Err(AdminError::new(ErrorKind::Dangerous, message).next(next).into())
+}

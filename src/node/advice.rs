@@ -1,0 +1,253 @@
+//! Advice that depends on the state of the cluster. Pure.
+//!
+//! # Invariants
+//! 1. Advice names a membership change only if a majority of the metadata voters can decide it.
+//! 2. Advice names `node replace` or `node remove` only if that plan can finish, and says if it needs `--force`.
+//! 3. Advice never asks to start a node that a plan has given up, unless the plan cannot proceed without it.
+
+use std::collections::BTreeSet;
+
+use crate::admin::{DiskState, Finding, HealthLevel, MemberState, NodeStatus, READ_ONLY};
+use crate::consensus::majority;
+use crate::membership::Liveness;
+use crate::ring::Layout;
+use crate::topology::PlanProgress;
+use crate::types::NodeId;
+
+/// The recovery that needs no majority, and works for any number of lost nodes.
+const REBUILD: &str =
+    "start it once with an empty data directory, the same node.name and --rebuild";
+
+const WATCH_PLAN: &str =
+    "wait for the running plan, which restores the replicas: quorate transfers --watch";
+
+/// Commands that the metadata voters have to decide.
+const MEMBERSHIP_COMMANDS: [&str; 4] =
+    ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
+
+/// The facts that decide which remedies work.
+pub(super) struct Situation<'a> {
+    /// Members that are down and that the cluster waits for.
+    down: Vec<&'a NodeStatus>,
+    /// Members that are being rebuilt.
+    rebuilding: Vec<&'a NodeStatus>,
+    /// Members that are down and that the running plan has given up.
+    given_up: Vec<&'a NodeStatus>,
+    /// Metadata voters that cannot vote, if the others are not a majority.
+    missing_voters: Vec<&'a NodeStatus>,
+}
+
+fn names(nodes: &[&NodeStatus]) -> String {
+    nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn warning(code: &str, summary: String, next: String) -> Finding {
+    Finding { code: code.to_owned(), level: HealthLevel::Warn, summary, next }
+}
+
+impl<'a> Situation<'a> {
+    pub(super) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
+        let voters = layout.map(|layout| layout.deciders().nodes).unwrap_or_default();
+        let lost = layout.map(|layout| layout.course().lost.clone()).unwrap_or_default();
+        Self::among(nodes, &voters, &lost)
+    }
+
+    fn among(nodes: &'a [NodeStatus], voters: &[NodeId], lost: &BTreeSet<NodeId>) -> Self {
+        let is_down = |node: &&NodeStatus| node.liveness == Liveness::Down;
+        let cannot_vote =
+            |node: &&NodeStatus| is_down(node) || !node.votes || node.disk == DiskState::Stopped;
+        let mut missing_voters: Vec<&NodeStatus> = nodes
+            .iter()
+            .filter(|node| voters.contains(&node.node_id))
+            .filter(cannot_vote)
+            .collect();
+        if voters.len().saturating_sub(missing_voters.len()) >= majority(voters.len()) {
+            missing_voters.clear();
+        }
+        let is_given_up =
+            |node: &&NodeStatus| missing_voters.is_empty() && lost.contains(&node.node_id);
+        let (given_up, down) = nodes.iter().filter(is_down).partition(is_given_up);
+        let rebuilding = nodes.iter().filter(|node| !is_down(node) && node.rebuilding.is_some());
+        Self { down, rebuilding: rebuilding.collect(), given_up, missing_voters }
+    }
+
+    /// The step that brings back the members that are down, if there are any.
+    fn start_members(&self) -> Option<String> {
+        let names = names(&self.down);
+        (!self.down.is_empty())
+            .then(|| format!("start {names}; if a node's data is lost, {REBUILD}"))
+    }
+
+    /// The step that restores a majority of the metadata voters, if there is none.
+    pub(super) fn restore_majority(&self) -> Option<String> {
+        if self.missing_voters.is_empty() {
+            return None;
+        }
+        let is_stopped = |node: &&NodeStatus| node.disk == DiskState::Stopped;
+        let stopped: Vec<&NodeStatus> =
+            self.missing_voters.iter().copied().filter(is_stopped).collect();
+        Some(self.start_members().unwrap_or_else(|| match stopped.is_empty() {
+            true => {
+                format!("keep all nodes up until {} can vote again", names(&self.missing_voters))
+            }
+            false => format!("repair the disks of {} and restart them", names(&stopped)),
+        }))
+    }
+
+    /// The findings about members that are down, and about the metadata voters. `loses_data` reports whether giving
+    /// up a node would lose acknowledged data.
+    pub(super) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
+        let down = self.down.iter().map(|node| {
+            let summary = format!("node {} ({}) is down", node.name, node.address);
+            let next = format!(
+                "start node {} again if it does not run, and look at its log; if its data is lost, {}",
+                node.name,
+                self.recovery_of(node, loses_data)
+            );
+            warning("NODE_DOWN", summary, next)
+        });
+        let voters = self.restore_majority().map(|next| {
+            let summary = format!(
+                "a majority of the metadata voters is not available (missing: {}): members, buckets and \
+                 credentials cannot be changed",
+                names(&self.missing_voters)
+            );
+            warning("NO_METADATA_QUORUM", summary, next)
+        });
+        down.chain(voters).collect()
+    }
+
+    /// The recovery of a member whose data is lost.
+    fn recovery_of(&self, node: &NodeStatus, loses_data: &dyn Fn(NodeId) -> bool) -> String {
+        let is_only_failure =
+            self.down.len() == 1 && self.given_up.is_empty() && self.rebuilding.is_empty();
+        if !is_only_failure || !self.missing_voters.is_empty() {
+            return REBUILD.to_owned();
+        }
+        let command = match node.member {
+            MemberState::Leaving => format!("quorate node remove {}", node.name),
+            _ => format!("quorate node replace {} NEW", node.name),
+        };
+        match loses_data(node.node_id) {
+            false => format!("{REBUILD}, or run: {command}"),
+            true => format!(
+                "{REBUILD}, or run: {command} (it may hold the only replica of some data, so the command \
+                 lists the buckets and requires --force)"
+            ),
+        }
+    }
+
+    /// Replaces the general advice of findings with the step that applies now.
+    pub(super) fn adapt(&self, findings: &mut [Finding]) {
+        let is_paused = findings.iter().any(|finding| finding.code == "REPAIR_PAUSED");
+        let resume = || is_paused.then(|| "quorate repair resume".to_owned());
+        let watch_plan = || (!self.given_up.is_empty()).then(|| WATCH_PLAN.to_owned());
+        let blocker = || self.start_members().or_else(resume);
+        for finding in findings {
+            let next = match finding.code.as_str() {
+                "PARTITION_UNAVAILABLE"
+                | "UNDER_REPLICATED"
+                | "NO_STRONG_QUORUM"
+                | "NO_VOTE"
+                | "NOT_PROVEN" => blocker().or_else(watch_plan),
+                "REBUILDING" | "PLAN_STALLED" => blocker(),
+                READ_ONLY => {
+                    self.start_members().map(|start| format!("{}; or {start}", finding.next))
+                }
+                _ if MEMBERSHIP_COMMANDS.iter().any(|command| finding.next.contains(command)) => {
+                    self.restore_majority()
+                        .map(|first| format!("first {first}; then {}", finding.next))
+                }
+                _ => None,
+            };
+            if let Some(next) = next {
+                finding.next = next;
+            }
+        }
+    }
+}
+
+/// The finding that the running plan makes no progress.
+pub(super) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
+    let summary = format!(
+        "the membership change is stalled at {} of {} partitions: {}",
+        plan.done,
+        plan.partitions,
+        plan.stalled.as_ref()?
+    );
+    Some(warning("PLAN_STALLED", summary, "quorate transfers".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{Situation, warning};
+    use crate::admin::NodeStatus;
+    use crate::types::NodeId;
+
+    fn id(number: u8) -> NodeId {
+        NodeId::from_bytes([number; 16])
+    }
+
+    fn nodes(count: u8, down: &[u8]) -> Vec<NodeStatus> {
+        let node = |number: u8| {
+            let liveness = match down.contains(&number) {
+                true => crate::membership::Liveness::Down,
+                false => crate::membership::Liveness::Up,
+            };
+            let status = serde_json::json!({
+                "name": format!("n{number}"), "node_id": id(number), "zone": "a", "address": "?",
+                "capacity": 1, "liveness": liveness, "layout_version": 1, "software_version": "?",
+            });
+            serde_json::from_value(status).unwrap()
+        };
+        (1..=count).map(node).collect()
+    }
+
+    /// The advice of all findings, after one with this code and advice is added. Every node is a voter.
+    fn advice(nodes: &[NodeStatus], lost: &[u8], code: &str, next: &str) -> Vec<String> {
+        let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
+        let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();
+        let situation = Situation::among(nodes, &voters, &lost);
+        let mut findings = vec![warning(code, String::new(), next.to_owned())];
+        findings.extend(situation.findings(&|_| false));
+        situation.adapt(&mut findings);
+        findings.into_iter().map(|finding| finding.next).collect()
+    }
+
+    #[test]
+    fn a_replacement_is_advised_only_if_it_can_be_decided_and_can_finish() {
+        let advises_replacement = |nodes: &[NodeStatus]| {
+            advice(nodes, &[], "UNDER_REPLICATED", "").concat().contains("node replace")
+        };
+        let mut one_voteless = nodes(3, &[3]);
+        one_voteless[1].votes = false;
+
+        assert!(advises_replacement(&nodes(3, &[3])));
+        for blocked in [nodes(2, &[2]), nodes(3, &[2, 3]), nodes(5, &[4, 5]), one_voteless] {
+            assert!(!advises_replacement(&blocked), "{blocked:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_was_given_up_is_asked_for_only_if_the_majority_needs_it() {
+        let waiting = advice(&nodes(3, &[3]), &[3], "UNDER_REPLICATED", "");
+        let stuck = advice(&nodes(3, &[2, 3]), &[3], "UNDER_REPLICATED", "");
+
+        assert!(
+            matches!(&waiting[..], [only] if only.contains("quorate transfers")),
+            "{waiting:?}"
+        );
+        assert!(stuck[0].starts_with("start n2, n3;"), "{stuck:?}");
+    }
+
+    #[test]
+    fn a_membership_command_comes_after_the_step_that_restores_the_majority() {
+        let command = "quorate layout stage set n1";
+
+        assert_eq!(advice(&nodes(3, &[3]), &[], "CAPACITY_REACHED", command)[0], command);
+        let blocked = advice(&nodes(3, &[2, 3]), &[], "CAPACITY_REACHED", command);
+        assert!(blocked[0].starts_with("first start n2, n3;") && blocked[0].ends_with(command));
+    }
+}

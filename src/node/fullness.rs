@@ -1,0 +1,83 @@
+//! Full-disk detection for disks that have some free space, but too little for the objects that clients send. Pure.
+//!
+//! A rejected upload leaves dead bytes, and compaction frees them within seconds. Free space alone therefore shows a
+//! disk that accepts writes while every upload fails. A rejection marks the node as full until space is really freed.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::env::Monotonic;
+
+/// A rejection is forgotten after this time, because later objects may be small enough.
+const REJECTION_LIFETIME: Duration = Duration::from_secs(300);
+
+/// Usage must fall by more than this many bytes to count as freed space.
+const USAGE_NOISE: u64 = 512 << 10;
+
+/// The usage of a node's data disks, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Usage {
+    /// Bytes that compaction cannot free.
+    pub(super) occupied: u64,
+    pub(super) total: u64,
+}
+
+#[derive(Debug)]
+struct Rejection {
+    directory: PathBuf,
+    at: Monotonic,
+    occupied: u64,
+}
+
+/// The last client write that was rejected for lack of space, as long as it describes the disks.
+#[derive(Debug, Default)]
+pub(super) struct Fullness(Option<Rejection>);
+
+impl Fullness {
+    /// Records a measurement, and the directory that rejected a write since the last one. Returns the full directory.
+    pub(super) fn observe(
+        &mut self,
+        rejected: Option<PathBuf>,
+        usage: Usage,
+        now: Monotonic,
+    ) -> Option<&Path> {
+        if let Some(directory) = rejected {
+            self.0 = Some(Rejection { directory, at: now, occupied: usage.occupied });
+        }
+        // If the disks are mostly empty, the object was too large for them.
+        self.0.take_if(|rejection| {
+            usage.occupied < usage.total / 2
+                || usage.occupied.saturating_add(USAGE_NOISE) < rejection.occupied
+                || now.since(rejection.at) > REJECTION_LIFETIME
+        });
+        self.0.as_ref().map(|rejection| rejection.directory.as_path())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Fullness, Usage};
+    use crate::env::Monotonic;
+
+    /// Whether disks of 96 MiB are full after these observations: rejection, MiB occupied, second.
+    fn is_full(observations: &[(bool, u64, u64)]) -> bool {
+        let (mut fullness, mut is_full) = (Fullness::default(), false);
+        for &(is_rejected, mib, second) in observations {
+            let usage = Usage { occupied: mib << 20, total: 96 << 20 };
+            let (rejected, now) = (is_rejected.then(|| "/a".into()), Duration::from_secs(second));
+            is_full = fullness.observe(rejected, usage, Monotonic(now)).is_some();
+        }
+        is_full
+    }
+
+    #[test]
+    fn a_rejection_marks_the_disks_as_full_until_space_is_freed() {
+        assert!(!is_full(&[(false, 80, 0)]));
+        assert!(is_full(&[(true, 80, 0), (false, 80, 200)]));
+        assert!(!is_full(&[(true, 80, 0), (false, 72, 10)]));
+        assert!(!is_full(&[(true, 80, 0), (false, 80, 301)]));
+        assert!(!is_full(&[(true, 1, 0)]), "the object was larger than the disks");
+    }
+}

@@ -1,0 +1,81 @@
+//! The quorum watcher: publishes whether this node can vote, and keeps the quorum metrics current.
+//!
+//! `status`, `/health/cluster` and the metrics all use [`Node::reach`], so they cannot disagree about a quorum.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::env::{Monotonic, Next, Step, Worker};
+use crate::membership::{Liveness, PeerState, facts};
+use crate::ring::Layout;
+use crate::types::NodeId;
+
+use super::reach::{Ability, Reach, reach};
+use super::start::Node;
+use super::{disk, figures};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The gossip fact that is `no` while a majority of the members has not confirmed a restarted node's data directory.
+const CONFIRMED: &str = "confirmed";
+
+/// Every restart needs a moment for that confirmation, and requests wait for it. Only a longer delay is published.
+const CONFIRMATION_GRACE: Duration = Duration::from_secs(5);
+
+/// What a node can do for its partitions, according to gossip.
+pub(super) fn ability(peers: &[PeerState], id: NodeId) -> Ability {
+    let denies = |peer: &PeerState, fact: &str| peer.facts.get(fact).is_some_and(|it| it == "no");
+    match peers.iter().find(|peer| peer.node == id && peer.liveness == Liveness::Up) {
+        None => Ability::Down,
+        Some(peer) if !disk::told(peer).takes_writes() => Ability::ReadOnly,
+        Some(peer) if denies(peer, facts::VOTES) || denies(peer, CONFIRMED) => Ability::Voteless,
+        Some(_) => Ability::Up,
+    }
+}
+
+impl Node {
+    /// The partitions that lack a quorum, as of the last survey of joining and rebuilding replicas.
+    pub(super) fn reach(&self, layout: &Layout, peers: &[PeerState]) -> Reach {
+        let stopped = self.stopped_disk().map(|_| self.coordinator.site().node);
+        let of =
+            |node| if stopped == Some(node) { Ability::ReadOnly } else { ability(peers, node) };
+        reach(layout, &self.quorum_demands(), &of, &self.topology.uncounted(layout))
+    }
+
+    /// Updates the survey of joining and rebuilding replicas.
+    pub(super) async fn survey_replicas(&self) {
+        if let Some(layout) = self.membership.holder().current() {
+            self.topology.survey_uncounted(&layout).await;
+        }
+    }
+
+    pub(super) fn quorum_watcher(self: &Arc<Self>) -> Worker {
+        let step: Step<(Weak<Self>, Monotonic)> = |(node, started)| {
+            async move {
+                node.upgrade()?.check_quorums(*started).await;
+                Some(Next::after(CHECK_INTERVAL))
+            }
+            .boxed()
+        };
+        let state = (Arc::downgrade(self), self.seams.clock.monotonic());
+        Worker::new("quorums", Next::now(), state, step)
+    }
+
+    async fn check_quorums(&self, started: Monotonic) {
+        let (electorates, gossip) =
+            (self.coordinator.replica().electorates(), self.membership.gossip());
+        let has_vote = electorates.has_vote();
+        let is_starting = self.seams.clock.monotonic().since(started) < CONFIRMATION_GRACE;
+        let fact = |is_true: bool| if is_true { "yes" } else { "no" }.to_owned();
+        gossip.publish(facts::VOTES, fact(has_vote));
+        gossip.publish(CONFIRMED, fact(is_starting || electorates.is_trusted()));
+        self.survey_replicas().await;
+        if let Some(layout) = self.membership.holder().current() {
+            let (own, peers) =
+                (if has_vote { Ability::Up } else { Ability::Voteless }, self.peers());
+            figures::show_votes(own, &layout, &self.reach(&layout, &peers), &peers);
+        }
+    }
+}

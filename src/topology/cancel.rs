@@ -1,0 +1,59 @@
+//! Cancellation: a plan whose target is the members from before the running plan.
+//!
+//! It removes the nodes that the running plan added. These may already be the only replicas of some data, so a
+//! cancellation is reviewed and guarded like any other removal.
+
+use std::collections::BTreeSet;
+
+use crate::ring::Layout;
+
+use super::decide::TopologyError;
+use super::plan::{Dangers, Plan};
+use super::report::{LayoutInfo, PlanReport, StagedInfo};
+use super::service::Topology;
+
+impl Topology {
+    fn cancellation(&self, layout: &Layout) -> Result<Plan, TopologyError> {
+        if layout.course().goal.is_none() {
+            return Err(TopologyError::Refused("no plan is being carried out".to_owned()));
+        }
+        let plan = self.plan_of(layout, layout.course().origin.clone())?;
+        Ok(Plan { is_cancellation: true, ..plan })
+    }
+
+    /// Reports what cancelling the running plan would do.
+    ///
+    /// # Errors
+    /// [`TopologyError::Refused`] if no plan is running.
+    pub fn cancel_plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
+        let plan = self.cancellation(layout)?;
+        let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
+        let what = format!("cancel: return to the members {}", self.name_list(&members));
+        Ok(PlanReport { staged: vec![StagedInfo { what }], ..self.report_of(layout, &plan) })
+    }
+
+    /// Returns to the members from before the running plan, unless that is dangerous.
+    ///
+    /// # Errors
+    /// As [`cancel_with`](Self::cancel_with).
+    pub async fn cancel(&self) -> Result<LayoutInfo, TopologyError> {
+        self.cancel_with(Dangers::Refused).await
+    }
+
+    /// Returns to the members from before the running plan.
+    ///
+    /// # Errors
+    /// [`TopologyError::Refused`] if no plan is running; [`TopologyError::Dangerous`] if the cancellation has dangers
+    /// that are not accepted.
+    pub async fn cancel_with(&self, dangers_are: Dangers) -> Result<LayoutInfo, TopologyError> {
+        let cancel = |layout: &Layout| {
+            let plan = self.cancellation(layout)?;
+            let dangers = self.dangers(layout, &plan);
+            if dangers_are == Dangers::Refused && !dangers.is_empty() {
+                return Err(TopologyError::Dangerous(dangers.join("; ")));
+            }
+            self.begin(layout, plan, vec!["cancel".to_owned()])
+        };
+        Ok(self.info(&*self.change(cancel).await?))
+    }
+}

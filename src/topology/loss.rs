@@ -1,0 +1,254 @@
+//! Loss assessment: the acknowledged data that a plan would lose by giving up nodes that are down. Pure.
+//!
+//! A node that is down cannot report what it stores, so the assessment uses placement alone. A write is durable on as
+//! many nodes as acknowledged it, and it may be lost as soon as that many replicas of its partition are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::blob::needed_for;
+use crate::directory::BucketRecord;
+use crate::directory::settings::KvMode;
+use crate::replication::{Keepers, Level};
+use crate::ring::{Layout, Partition};
+use crate::types::{Code, NodeId};
+
+/// The maximum number of buckets that one message names.
+const NAMED_MAX: usize = 100;
+
+/// How a bucket stores some of its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Scheme {
+    Replicas { n: usize, level: Level },
+    Erasure(Code),
+}
+
+/// The extent of a loss, the worst last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Severity {
+    /// Writes that repair had not yet copied to the other replicas.
+    RecentWrites,
+    /// All data of the partition.
+    Everything,
+}
+
+/// Nodes whose data is not available to the plan.
+pub(super) struct Casualties<'a> {
+    /// Nodes that the plan gives up.
+    pub(super) given_up: &'a BTreeSet<NodeId>,
+    /// Nodes that lost their data directory earlier and are still being rebuilt.
+    pub(super) rebuilding: &'a BTreeSet<NodeId>,
+}
+
+impl Scheme {
+    fn of(bucket: &BucketRecord) -> Vec<Self> {
+        let n = usize::from(bucket.n);
+        let mut schemes = vec![Self::Replicas { n, level: bucket.level }];
+        if bucket.settings.kv == KvMode::Strong && bucket.level == Level::All {
+            // Strong values are acknowledged by a majority, whatever the bucket's level is.
+            schemes = vec![Self::Replicas { n, level: Level::Strong }];
+        }
+        schemes.extend(bucket.settings.codes.iter().copied().map(Self::Erasure));
+        schemes
+    }
+
+    const fn width(self) -> usize {
+        match self {
+            Self::Replicas { n, .. } => n,
+            Self::Erasure(code) => code.fragments(),
+        }
+    }
+
+    /// The loss if `gone` of `replicas` nodes are gone.
+    fn severity(self, replicas: usize, gone: usize) -> Option<Severity> {
+        let (acknowledged, needed) = match self {
+            Self::Replicas { level, .. } => (level.writes(replicas), 1),
+            Self::Erasure(code) => (needed_for(code, Level::Strong), code.data()),
+        };
+        if replicas < gone + needed {
+            return Some(Severity::Everything);
+        }
+        (acknowledged < gone + needed).then_some(Severity::RecentWrites)
+    }
+}
+
+impl Casualties<'_> {
+    /// How many of these nodes are gone; zero unless the plan gives up one of them.
+    fn among(&self, nodes: &BTreeSet<NodeId>) -> usize {
+        let is_gone =
+            |node: &&NodeId| self.given_up.contains(node) || self.rebuilding.contains(node);
+        if nodes.is_disjoint(self.given_up) { 0 } else { nodes.iter().filter(is_gone).count() }
+    }
+
+    fn severity(&self, layout: &Layout, partition: Partition, scheme: Scheme) -> Option<Severity> {
+        let keepers = Keepers::of(layout, partition);
+        let replicas: BTreeSet<NodeId> = keepers.owners(scheme.width()).iter().copied().collect();
+        let current = scheme.severity(replicas.len(), self.among(&replicas));
+        let Some(shift) = layout.shift(partition) else { return current };
+        // During a move, former replicas may store rows and bytes that the current ones have not fetched yet.
+        let former = shift.before.iter().take(scheme.width()).map(|tenure| tenure.node).collect();
+        let holders = replicas.union(&shift.leaving).copied().collect();
+        let unfetched = [(BTreeSet::len(&former), former), (replicas.len(), holders)];
+        let is_at_risk = unfetched.iter().any(|(count, nodes)| {
+            let gone = self.among(nodes);
+            gone > 0 && scheme.severity(*count, gone).is_some()
+        });
+        current.max(is_at_risk.then_some(Severity::RecentWrites))
+    }
+
+    /// The worst loss for this scheme, and the number of partitions that would suffer it.
+    fn worst(&self, layout: &Layout, scheme: Scheme) -> Option<(Severity, usize)> {
+        let mut counts: BTreeMap<Severity, usize> = BTreeMap::new();
+        for partition in layout.partitions().iter() {
+            let keepers = Keepers::of(layout, partition);
+            let is_affected =
+                keepers.owners(scheme.width()).iter().any(|it| self.given_up.contains(it));
+            if !is_affected && layout.shift(partition).is_none_or(|shift| shift.is_over()) {
+                continue;
+            }
+            if let Some(severity) = self.severity(layout, partition, scheme) {
+                *counts.entry(severity).or_default() += 1;
+            }
+        }
+        counts.pop_last()
+    }
+
+    /// One message for each kind of loss, naming the buckets. `names` lists the nodes that are given up.
+    pub(super) fn losses<'b>(
+        &self,
+        layout: &Layout,
+        buckets: impl Iterator<Item = &'b BucketRecord>,
+        names: &str,
+    ) -> Vec<String> {
+        if self.given_up.is_empty() {
+            return Vec::new();
+        }
+        let mut by_scheme: BTreeMap<Scheme, Vec<&str>> = BTreeMap::new();
+        for bucket in buckets {
+            for scheme in Scheme::of(bucket) {
+                by_scheme.entry(scheme).or_default().push(bucket.name.as_str());
+            }
+        }
+        let message = |(scheme, buckets): (Scheme, Vec<&str>)| {
+            let (severity, count) = self.worst(layout, scheme)?;
+            let place = format!("{count} of {} partitions", layout.partitions().get());
+            let loss = describe(scheme, severity, &bucket_list(&buckets), &place);
+            Some(format!("giving up {names} {loss}"))
+        };
+        by_scheme.into_iter().filter_map(message).collect()
+    }
+}
+
+fn describe(scheme: Scheme, severity: Severity, buckets: &str, place: &str) -> String {
+    match (scheme, severity) {
+        (Scheme::Replicas { n, .. }, Severity::Everything) => format!(
+            "loses every replica of {buckets} (n={n}) in {place}: the objects and values stored there \
+             would be lost"
+        ),
+        (Scheme::Replicas { n, level }, Severity::RecentWrites) => format!(
+            "may lose recent writes to {buckets} (n={n}, level {level}) in {place}: no remaining node is \
+             certain to have them"
+        ),
+        (Scheme::Erasure(code), Severity::Everything) => format!(
+            "leaves fewer than {} fragments of the {code} objects of {buckets} in {place}: those objects \
+             would be lost",
+            code.data()
+        ),
+        (Scheme::Erasure(code), Severity::RecentWrites) => format!(
+            "may lose recent writes to {buckets} in {place}: {code} objects that lack a fragment would be \
+             unreadable"
+        ),
+    }
+}
+
+fn bucket_list(names: &[&str]) -> String {
+    let noun = if names.len() == 1 { "bucket" } else { "buckets" };
+    let shown = names[..names.len().min(NAMED_MAX)].join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => format!("{noun} {shown}"),
+        more => format!("{noun} {shown} and {more} more"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{Casualties, Scheme, Severity};
+    use crate::replication::{Keepers, Level};
+    use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Shift};
+    use crate::types::{ClusterId, NodeId, Zone};
+
+    fn node(number: u8) -> NodeId {
+        NodeId::from_bytes([number; 16])
+    }
+
+    fn layout(nodes: u8) -> Layout {
+        let member = |number| Member {
+            node: node(number),
+            zone: Zone::new("a"),
+            capacity: Capacity(1),
+            tags: Vec::new(),
+        };
+        let (partitions, members) = (PartitionCount::new(64).unwrap(), (1..=nodes).map(member));
+        Layout::first(ClusterId::from_bytes([9; 16]), partitions, members.collect()).unwrap()
+    }
+
+    fn worst(nodes: u8, given_up: &[u8], rebuilding: &[u8], scheme: Scheme) -> Option<Severity> {
+        let set = |numbers: &[u8]| numbers.iter().copied().map(node).collect();
+        let casualties = Casualties { given_up: &set(given_up), rebuilding: &set(rebuilding) };
+        casualties.worst(&layout(nodes), scheme).map(|(severity, _)| severity)
+    }
+
+    const fn replicas(n: usize, level: Level) -> Scheme {
+        Scheme::Replicas { n, level }
+    }
+
+    #[test]
+    fn replicas_are_at_risk_once_as_many_nodes_are_gone_as_acknowledge_a_write() {
+        let (recent, all) = (Some(Severity::RecentWrites), Some(Severity::Everything));
+
+        assert_eq!(worst(3, &[1], &[], replicas(1, Level::Strong)), all);
+        assert_eq!(worst(3, &[1], &[], replicas(2, Level::Strong)), None);
+        assert_eq!(worst(2, &[1, 2], &[], replicas(2, Level::Strong)), all);
+        assert_eq!(worst(3, &[1], &[], replicas(2, Level::Eventual)), recent);
+        assert_eq!(worst(3, &[1], &[], replicas(3, Level::Strong)), None);
+        assert_eq!(worst(3, &[1, 2], &[], replicas(3, Level::Strong)), recent);
+        assert_eq!(worst(3, &[1, 2], &[], replicas(3, Level::All)), None);
+    }
+
+    #[test]
+    fn a_node_that_is_being_rebuilt_is_not_a_remaining_replica() {
+        let scheme = replicas(3, Level::Strong);
+
+        assert_eq!(worst(3, &[1], &[2], scheme), Some(Severity::RecentWrites));
+        assert_eq!(worst(3, &[], &[1, 2], scheme), None, "the plan gives up nothing");
+    }
+
+    #[test]
+    fn fragments_are_at_risk_at_the_parity_and_lost_beyond_it() {
+        let scheme = Scheme::Erasure("4+2".parse().unwrap());
+
+        assert_eq!(worst(6, &[1], &[], scheme), None);
+        assert_eq!(worst(6, &[1, 2], &[], scheme), Some(Severity::RecentWrites));
+        assert_eq!(worst(6, &[1, 2, 3], &[], scheme), Some(Severity::Everything));
+    }
+
+    #[test]
+    fn a_former_replica_that_has_not_finished_its_handoff_still_matters() {
+        let (first, partition) = (layout(4), Partition(0));
+        let former = Keepers::of(&first, partition).all()[3];
+        let mut next = first.successor();
+        let shift = Shift { leaving: BTreeSet::from([former]), ..Shift::default() };
+        next.course.shifts.insert(partition, shift);
+        next.course.word = 1;
+        let moving = first.succeeded(next).unwrap();
+        let given_up = BTreeSet::from([former]);
+        let casualties = Casualties { given_up: &given_up, rebuilding: &BTreeSet::new() };
+        let severity =
+            |layout, n| casualties.severity(layout, partition, replicas(n, Level::Strong));
+
+        assert_eq!(severity(&first, 1), None);
+        assert_eq!(severity(&moving, 1), Some(Severity::RecentWrites));
+        assert_eq!(severity(&moving, 3), None);
+    }
+}

@@ -1,0 +1,157 @@
+//! Plan review: the checks of a target layout for lost data, reduced redundancy, uneven load and cluster size.
+
+use std::collections::BTreeSet;
+
+use crate::membership::facts;
+use crate::replication::Keepers;
+use crate::ring::{Layout, NodeReport};
+use crate::types::NodeId;
+
+use super::decide::TopologyError;
+use super::loss::Casualties;
+use super::service::{COPIES, Topology};
+
+/// A node is overloaded if it holds this multiple of the partitions that its capacity justifies.
+const OVERLOAD_FACTOR: f64 = 1.25;
+
+/// Rounding alone may give a node this many partitions more than its share.
+const ROUNDING_PARTITIONS: f64 = 2.0;
+
+impl Topology {
+    /// The acknowledged data that would be lost by giving up these nodes, one message for each kind of loss.
+    #[must_use]
+    pub fn losses(&self, layout: &Layout, given_up: &BTreeSet<NodeId>) -> Vec<String> {
+        let buckets = self.directory.buckets();
+        let casualties = Casualties { given_up, rebuilding: &self.rebuilding_nodes() };
+        casualties.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name_list(given_up))
+    }
+
+    /// The nodes that gossip reports as being rebuilt.
+    pub(super) fn rebuilding_nodes(&self) -> BTreeSet<NodeId> {
+        let mut peers = self.membership.gossip().peers();
+        peers.retain(|peer| peer.facts.get(facts::REBUILDING).is_some_and(|it| !it.is_empty()));
+        peers.iter().map(|peer| peer.node).collect()
+    }
+
+    /// The names of these nodes, sorted and separated by commas.
+    pub(super) fn name_list(&self, nodes: &BTreeSet<NodeId>) -> String {
+        let mut names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+        names.sort();
+        names.join(", ")
+    }
+
+    /// Warnings about nodes that gain partitions and end up with far more than their capacity justifies.
+    pub(super) fn overload_warnings(&self, layout: &Layout, goal: &Layout) -> Vec<String> {
+        let warning = |Overload { node, before, factor }: Overload| {
+            format!(
+                "{} would hold {} partitions instead of {before}, {factor:.1} times its share by capacity, and \
+                 would fill up first: replicas are spread over nodes and zones, so add capacity to zone {}",
+                self.name(node.node),
+                node.partitions,
+                node.zone
+            )
+        };
+        overloads(layout, goal).into_iter().map(warning).collect()
+    }
+}
+
+struct Overload {
+    node: NodeReport,
+    /// The number of partitions that the node holds now.
+    before: usize,
+    /// Its partitions in the target layout, as a multiple of its share by capacity.
+    factor: f64,
+}
+
+fn overloads(layout: &Layout, goal: &Layout) -> Vec<Overload> {
+    let (current, target) = (layout.report().nodes, goal.report().nodes);
+    let capacity: f64 = target.iter().map(|node| f64::from(node.capacity.0)).sum();
+    let replicas: usize = target.iter().map(|node| node.partitions).sum();
+    let overload = |node: NodeReport| {
+        let before = current.iter().find(|it| it.node == node.node).map_or(0, |it| it.partitions);
+        let share = replicas as f64 * f64::from(node.capacity.0) / capacity;
+        let held = node.partitions as f64;
+        let is_overloaded =
+            held > share * OVERLOAD_FACTOR && held > share.max(before as f64) + ROUNDING_PARTITIONS;
+        is_overloaded.then(|| Overload { node, before, factor: held / share })
+    };
+    target.into_iter().filter_map(overload).collect()
+}
+
+/// The ways in which the target layout has fewer replicas or zones than the current one.
+pub(super) fn reduced_redundancy(layout: &Layout, goal: &Layout) -> Vec<String> {
+    let mut reductions = Vec::new();
+    let (before, after) = (layout.storage_nodes(), goal.storage_nodes());
+    if after < before && after < COPIES {
+        reductions.push(format!(
+            "{after} nodes would be left to store objects on: buckets of {COPIES} copies would \
+             have {after}"
+        ));
+    }
+    let spread = |layout: &Layout| layout.copies_report(COPIES).zone_spread;
+    let (was, is) = (spread(layout), spread(goal));
+    if is < was {
+        reductions.push(format!("copies would lie in {is} zones instead of {was}"));
+    }
+    reductions
+}
+
+/// Whether a node can store acknowledged data. A gateway cannot, nor can a new node before its first assignment.
+pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
+    layout.partitions().iter().any(|partition| {
+        Keepers::of(layout, partition).may_hold(node)
+            || layout.shift(partition).is_some_and(|shift| shift.leaving.contains(&node))
+    })
+}
+
+/// Rejects growth from `before` to `after` members beyond `limit`. A cluster above the limit may still shrink.
+pub(super) fn check_size(before: usize, after: usize, limit: usize) -> Result<(), TopologyError> {
+    if after <= limit.max(before) {
+        return Ok(());
+    }
+    Err(TopologyError::Refused(format!(
+        "cannot grow the cluster to {after} members: gossip supports at most {limit}. Replace members with \
+         larger nodes, or add disks to them"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{check_size, overloads};
+    use crate::membership::MEMBERS_MAX;
+    use crate::ring::{Capacity, Layout, Member, PartitionCount};
+    use crate::types::{ClusterId, NodeId, Zone};
+
+    fn members(zones: &[(u8, &str)]) -> Vec<Member> {
+        let member = |(number, zone): &(u8, &str)| Member {
+            node: NodeId::from_bytes([*number; 16]),
+            zone: Zone::new(*zone),
+            capacity: Capacity(10),
+            tags: Vec::new(),
+        };
+        zones.iter().map(member).collect()
+    }
+
+    #[test]
+    fn a_replacement_in_another_zone_overloads_the_node_that_is_left_alone() {
+        let staying = [(2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "c")];
+        let with = |last| members(&[&staying[..], &[last]].concat());
+        let (cluster, partitions) = (ClusterId::from_bytes([9; 16]), PartitionCount::new(256));
+        let layout = Layout::first(cluster, partitions.unwrap(), with((1, "a"))).unwrap();
+
+        let elsewhere = overloads(&layout, &layout.next(with((7, "b"))).unwrap());
+
+        let found: Vec<_> =
+            elsewhere.iter().map(|it| (it.node.node, it.before, it.factor)).collect();
+        assert_eq!(found, [(NodeId::from_bytes([2; 16]), 128, 2.0)]);
+        assert!(overloads(&layout, &layout.next(with((7, "a"))).unwrap()).is_empty());
+    }
+
+    #[test]
+    fn a_cluster_does_not_grow_beyond_the_member_limit() {
+        assert!(check_size(439, 440, MEMBERS_MAX).is_ok());
+        let refusal = check_size(440, 441, MEMBERS_MAX).unwrap_err().to_string();
+        assert!(refusal.contains("441 members") && refusal.contains("at most 440"), "{refusal}");
+        assert!(check_size(450, 450, MEMBERS_MAX).is_ok(), "a member can still be replaced");
+    }
+}

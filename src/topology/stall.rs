@@ -1,0 +1,67 @@
+//! Stall detection: whether the running plan has stopped making progress, and why.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::ring::Layout;
+use crate::types::NodeId;
+
+use super::learning::AT_ONCE;
+use super::service::Topology;
+
+/// A pause shorter than this is never a stall: a handoff alone waits ten seconds for late writes.
+const STALL_MIN: Duration = Duration::from_secs(30);
+
+/// The longest normal pause of a plan that moved `done` partitions in `active`, `parallel` of them at a time. Partitions
+/// finish in waves, so the limit is the duration of two waves.
+fn longest_pause(active: Duration, done: u64, parallel: u64) -> Duration {
+    let waves = u32::try_from(done / parallel.max(1)).unwrap_or(u32::MAX).max(1);
+    (active.saturating_mul(2) / waves).max(STALL_MIN)
+}
+
+impl Topology {
+    /// Records when this node first saw this layout version. Each step of a plan is a new version.
+    pub(super) fn note_step(&self, layout: &Layout) {
+        let now = self.coordinator.site().clock.monotonic();
+        let mut way = self.way.lock();
+        if way.last_step.is_none_or(|(version, _)| version != layout.version()) {
+            way.last_step = Some((layout.version(), now));
+        }
+    }
+
+    /// The reason why the plan cannot finish at its present rate, if there is one.
+    pub(super) fn stall(&self, layout: &Layout, elapsed: Duration, done: u64) -> Option<String> {
+        let members = layout.members().iter().map(|member| member.node);
+        let is_awaited = |node: &NodeId| !self.is_up(*node) && !layout.course().lost.contains(node);
+        let down: BTreeSet<NodeId> = members.filter(is_awaited).collect();
+        if !down.is_empty() {
+            return Some(format!("waiting for {} to return", self.name_list(&down)));
+        }
+        if self.repair.progress().paused {
+            return Some("repair is paused".to_owned());
+        }
+        let (version, since) = self.way.lock().last_step?;
+        let idle = self.coordinator.site().clock.monotonic().since(since);
+        let parallel = (layout.members().len() * AT_ONCE) as u64;
+        let is_stalled = version == layout.version()
+            && done > 0
+            && idle > longest_pause(elapsed.saturating_sub(idle), done, parallel);
+        is_stalled.then(|| format!("no partition has moved for {} s", idle.as_secs()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{STALL_MIN, longest_pause};
+
+    #[test]
+    fn a_plan_may_pause_for_two_waves_of_partitions() {
+        let minutes = |count: u64| Duration::from_secs(60 * count);
+
+        assert_eq!(longest_pause(minutes(600), 960, 16), minutes(20));
+        assert_eq!(longest_pause(minutes(10), 4, 16), minutes(20));
+        assert_eq!(longest_pause(Duration::from_secs(5), 500, 16), STALL_MIN);
+    }
+}
