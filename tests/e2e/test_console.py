@@ -358,6 +358,21 @@ def test_an_upload_that_goes_on_sends_again_what_has_changed(owner, s3, bucket, 
     assert parts == ["1"]
 
 
+def test_customer_keys_are_blocked_and_open_uploads_are_shown(owner, s3, bucket):
+    upload = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
+    s3.upload_part(Bucket=bucket, Key="k", UploadId=upload, PartNumber=1, Body=b"part")
+    owner.go(at("settings", bucket=bucket, setting="encryption")).sees("1 open upload, 4 B")
+
+    owner.choose("Customer keys (SSE-C)", "SSE-C")
+    owner.press("Save")
+
+    owner.sees("Encryption: saved")
+    (rule,) = s3.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"]
+    assert rule["BlockedEncryptionTypes"] == {"EncryptionType": ["SSE-C"]}
+    owner.page.reload()
+    expect(owner.page.get_by_label("Customer keys (SSE-C)")).to_have_value("SSE-C")
+
+
 def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.go(at("settings", bucket=bucket, setting="versions")).choose("Versioning", "Enabled")
     owner.press("Save")

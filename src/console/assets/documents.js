@@ -115,10 +115,12 @@ const DEFAULT = 'Rules.0.ApplyServerSideEncryptionByDefault';
 const encryption = {
   title: 'Encryption', about: 'How new objects are encrypted if their writers do not say. Those that are there stay as they are.',
   ...ofS3({ resource: 'encryption', root: 'ServerSideEncryptionConfiguration', put: 'put-bucket-encryption', flag: '--server-side-encryption-configuration', remove: 'delete-bucket-encryption' }),
-  isEmpty: (content) => !content.Rules?.[0]?.ApplyServerSideEncryptionByDefault?.SSEAlgorithm,
+  isEmpty: ({ Rules: rules }) => !rules?.[0]?.ApplyServerSideEncryptionByDefault?.SSEAlgorithm
+    && !rules?.[0]?.BlockedEncryptionTypes?.EncryptionType?.includes('SSE-C'),
   fields: () => [
     { label: 'Method', path: `${DEFAULT}.SSEAlgorithm`, options: orNone([{ value: 'AES256', label: 'AES256: the cluster’s key' }, { value: 'aws:kms', label: 'aws:kms: a key by name' }]) },
-    { label: 'Name of the key', path: `${DEFAULT}.KMSMasterKeyID`, placeholder: 'for aws:kms' }],
+    { label: 'Name of the key', path: `${DEFAULT}.KMSMasterKeyID`, placeholder: 'for aws:kms' },
+    { label: 'Customer keys (SSE-C)', path: 'Rules.0.BlockedEncryptionTypes.EncryptionType.0', options: orNone([{ value: 'NONE', label: 'allowed' }, { value: 'SSE-C', label: 'blocked' }], 'not set: allowed') }],
 };
 
 const tags = {
