@@ -23,6 +23,10 @@ fn limit_arenas() {
 }
 
 fn main() -> ExitCode {
+    if let Err(error) = quorate::env::check_cpu() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
     #[cfg(target_env = "gnu")]
     limit_arenas();
     quorate::cli::run()

@@ -8,6 +8,7 @@
 
 mod bulk_threads;
 mod clock;
+mod cpu;
 mod entropy;
 pub mod metrics;
 pub mod mutation;
@@ -18,6 +19,7 @@ mod workers;
 
 pub use bulk_threads::BulkThreads;
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
+pub use cpu::{UnsupportedCpu, check_cpu};
 pub use entropy::Entropy;
 pub use real::{OsClock, OsEntropy, TokioTasks};
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};

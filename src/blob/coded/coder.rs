@@ -1,4 +1,4 @@
-//! Reed-Solomon codes over chunks: nothing else knows the crate that computes them.
+//! Reed-Solomon codes over chunks: only this file and `kernel.rs` know the crate that computes them.
 //!
 //! Which parity belongs to which data is a stored format: the field is GF(2^8) with the polynomial 0x11d, the matrix
 //! Vandermonde's, made systematic (Plank and Ding, "Note: Correction to the 1997 Tutorial on Reed-Solomon Coding").
@@ -9,13 +9,14 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use reed_solomon_erasure::galois_8::ReedSolomon;
 
 use crate::store::Scratch;
 use crate::types::Code;
 
+use super::kernel::Kernel;
+
 /// Each has its matrices, which take longer to compute than a stripe.
-static CODERS: LazyLock<Mutex<BTreeMap<Code, Arc<ReedSolomon>>>> = LazyLock::new(Mutex::default);
+static CODERS: LazyLock<Mutex<BTreeMap<Code, Arc<Kernel>>>> = LazyLock::new(Mutex::default);
 
 /// Chunks that cannot be coded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,12 +26,12 @@ pub(super) struct Uncodable {
     reason: String,
 }
 
-fn coder(code: Code) -> Result<Arc<ReedSolomon>, Uncodable> {
+fn coder(code: Code) -> Result<Arc<Kernel>, Uncodable> {
     let mut coders = CODERS.lock();
     if let Some(coder) = coders.get(&code) {
         return Ok(Arc::clone(coder));
     }
-    let coder = ReedSolomon::new(code.data(), code.parity());
+    let coder = Kernel::new(code);
     let coder = Arc::new(coder.map_err(|error| uncodable(code, &error))?);
     coders.insert(code, Arc::clone(&coder));
     Ok(coder)

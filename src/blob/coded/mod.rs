@@ -27,6 +27,7 @@
 mod bringing;
 mod coder;
 mod gathering;
+mod kernel;
 mod serving;
 mod stripes;
 mod writing;

@@ -1,0 +1,138 @@
+//! Selection of the Reed-Solomon implementation at run time: the crate's SIMD code if this CPU can run it, otherwise
+//! portable Rust. Both compute the same bytes.
+//!
+//! The crate compiles its SIMD code for the CPU that `RUST_REED_SOLOMON_ERASURE_ARCH` names, and never checks the CPU
+//! that it runs on. `.cargo/config.toml` sets that variable, but `cargo install --git` ignores the file, and the crate
+//! then compiles for Haswell (AVX2).
+
+use reed_solomon_erasure::galois_8::Field as Accelerated;
+use reed_solomon_erasure::{Error, Field, ReedSolomon};
+
+use crate::types::Code;
+
+/// The crate's GF(2^8) without its SIMD code: slices are multiplied by the trait's default methods.
+pub(super) struct Portable;
+
+impl Field for Portable {
+    const ORDER: usize = Accelerated::ORDER;
+    type Elem = u8;
+
+    fn add(a: u8, b: u8) -> u8 {
+        Accelerated::add(a, b)
+    }
+
+    fn mul(a: u8, b: u8) -> u8 {
+        Accelerated::mul(a, b)
+    }
+
+    fn div(a: u8, b: u8) -> u8 {
+        Accelerated::div(a, b)
+    }
+
+    fn exp(a: u8, n: usize) -> u8 {
+        Accelerated::exp(a, n)
+    }
+
+    fn zero() -> u8 {
+        Accelerated::zero()
+    }
+
+    fn one() -> u8 {
+        Accelerated::one()
+    }
+
+    fn nth_internal(n: usize) -> u8 {
+        Accelerated::nth_internal(n)
+    }
+}
+
+/// An encoder and decoder for one erasure code.
+pub(super) enum Kernel {
+    Accelerated(ReedSolomon<Accelerated>),
+    Portable(ReedSolomon<Portable>),
+}
+
+impl Kernel {
+    /// The fastest implementation that this CPU can run.
+    pub(super) fn new(code: Code) -> Result<Self, Error> {
+        let (data, parity) = (code.data(), code.parity());
+        if can_run_simd_code() {
+            return ReedSolomon::new(data, parity).map(Self::Accelerated);
+        }
+        tracing::warn!(
+            %code,
+            "selected slow erasure coding, because this CPU cannot run the binary's SIMD code; a \
+             binary compiled with RUST_REED_SOLOMON_ERASURE_ARCH=nehalem needs only SSE4.2 for it"
+        );
+        ReedSolomon::new(data, parity).map(Self::Portable)
+    }
+
+    /// Computes `parity` from `data`.
+    pub(super) fn encode_sep(
+        &self,
+        data: &[impl AsRef<[u8]>],
+        parity: &mut [impl AsRef<[u8]> + AsMut<[u8]>],
+    ) -> Result<(), Error> {
+        match self {
+            Self::Accelerated(coder) => coder.encode_sep(data, parity),
+            Self::Portable(coder) => coder.encode_sep(data, parity),
+        }
+    }
+
+    /// Fills in the missing chunks of a stripe.
+    pub(super) fn reconstruct(&self, chunks: &mut [Option<Vec<u8>>]) -> Result<(), Error> {
+        match self {
+            Self::Accelerated(coder) => coder.reconstruct(chunks),
+            Self::Portable(coder) => coder.reconstruct(chunks),
+        }
+    }
+}
+
+#[cfg(target_arch = "x86_64")]
+fn can_run_simd_code() -> bool {
+    let is_nehalem = is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("popcnt");
+    let is_haswell = is_x86_feature_detected!("avx2")
+        && is_x86_feature_detected!("bmi1")
+        && is_x86_feature_detected!("bmi2")
+        && is_x86_feature_detected!("movbe");
+    // Any other value is treated like the crate's default.
+    is_haswell || (is_nehalem && option_env!("RUST_REED_SOLOMON_ERASURE_ARCH") == Some("nehalem"))
+}
+
+/// `Cargo.toml` enables the crate's C code on x86-64 only.
+#[cfg(not(target_arch = "x86_64"))]
+const fn can_run_simd_code() -> bool {
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use reed_solomon_erasure::ReedSolomon;
+
+    use super::Kernel;
+    use crate::types::Code;
+
+    #[test]
+    fn the_portable_kernel_computes_the_same_bytes_as_the_selected_one() {
+        for (data, parity) in [(2, 1), (4, 2), (16, 4)] {
+            let code = Code::new(data, parity).unwrap();
+            let portable = Kernel::Portable(ReedSolomon::new(code.data(), code.parity()).unwrap());
+            let chunk = |seed: u8| (0..=255_u8).map(|at| at.wrapping_mul(seed) ^ seed).collect();
+            let chunks: Vec<Vec<u8>> = (1..=data).map(chunk).collect();
+            let encode = |kernel: &Kernel| {
+                let mut parity = vec![vec![0_u8; 256]; code.parity()];
+                kernel.encode_sep(&chunks, &mut parity).unwrap();
+                parity
+            };
+
+            let expected = encode(&Kernel::new(code).unwrap());
+            assert_eq!(encode(&portable), expected);
+
+            let stripe: Vec<_> = chunks.iter().cloned().chain(expected).map(Some).collect();
+            let mut degraded = stripe.clone();
+            degraded[..code.parity()].fill(None);
+            portable.reconstruct(&mut degraded).unwrap();
+            assert_eq!(degraded, stripe);
+        }
+    }
+}
