@@ -11,9 +11,10 @@ use super::api::{
 };
 use super::disks::{DiskChange, DisksReport};
 use super::encryption::{EncryptionChange, EncryptionReport, RewrapReport, RewrapRequest};
-use super::error::AdminError;
+use super::error::{AdminError, ErrorKind};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
+use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::survey::{PartitionsReport, TrafficReport};
 use super::workers::WorkersReport;
@@ -112,6 +113,15 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Wraps the keys of a page of a bucket's objects anew.
     async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError>;
+
+    /// Allows the member with this name or id to be rebuilt if it starts with an empty data directory.
+    ///
+    /// # Errors
+    /// If there is no such member, or if it is running.
+    fn approve_rebuild(&self, name: &str) -> Result<RebuildApproval, AdminError> {
+        let message = format!("cannot rebuild {name}: this node does not support the operation");
+        Err(AdminError::new(ErrorKind::NotFound, message))
+    }
 
     /// Creates a credential.
     async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError>;

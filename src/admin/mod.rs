@@ -14,6 +14,7 @@ mod encryption;
 mod error;
 mod layout;
 mod model;
+mod rebuild;
 mod repair;
 mod router;
 mod survey;
@@ -41,6 +42,7 @@ pub use model::{
     Lacking, Location, MemberState, NodeStatus, READ_ONLY, Rebuilt, Replica, RingNode, RingReport,
     Role, WithoutQuorum,
 };
+pub use rebuild::RebuildApproval;
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, Unproven,
 };

@@ -85,6 +85,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/keys", get(keys).post(create_key))
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
         .route("/v1/keys/{id}/rotate", post(rotate_key))
+        .merge(super::rebuild::routes())
         .merge(super::disks::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)

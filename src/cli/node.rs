@@ -5,7 +5,7 @@ use std::io::{IsTerminal, Write};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
-use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
+use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind, RebuildApproval};
 use crate::membership::Liveness;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest};
 
@@ -38,6 +38,38 @@ pub(super) enum NodeCommand {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Rebuild a member that lost its disk: at its next start with an empty data directory, the other members
+    /// restore its data
+    Rebuild {
+        /// The name or id of the member, which must be down
+        #[arg(value_parser = member_name)]
+        node: String,
+        /// Accepted for symmetry with the other subcommands; this one never asks
+        #[arg(long, short, hide = true)]
+        yes: bool,
+    },
+}
+
+/// Accepts only the characters of node names, because the name becomes part of a URL.
+fn member_name(given: &str) -> Result<String, &'static str> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    match !given.is_empty() && given.chars().all(is_legal) {
+        true => Ok(given.to_owned()),
+        false => Err("a node name consists of letters, digits, '-', '_' and '.'"),
+    }
+}
+
+fn render_approval(approval: &RebuildApproval) -> String {
+    let RebuildApproval { name, held_by, valid_seconds, .. } = approval;
+    format!(
+        "Approved: if {name} starts with an empty data directory within {minutes} minutes, the other \
+         members restore its data.\n\
+         Data that only {name} held cannot be restored. If its disk is merely not mounted, mount it \
+         first.\n\
+         Next: start {name} (in Kubernetes: kubectl delete pod {name}) while {held_by} is running, \
+         then watch 'quorate status'\n",
+        minutes = valid_seconds / 60
+    )
 }
 
 /// What is agreed to beforehand.
@@ -63,6 +95,10 @@ pub(super) async fn run(
         NodeCommand::Add { nodes, consent } => (nodes.added(), consent),
         NodeCommand::Remove { nodes, consent } => (nodes.removed(), consent),
         NodeCommand::Replace { pair, consent } => (pair.replaced(), consent),
+        NodeCommand::Rebuild { node, yes: _ } => {
+            let approval = admin.post(&format!("/v1/nodes/{node}/rebuild"), &()).await?;
+            return Report::of(output, &approval, render_approval);
+        }
     };
     if !consent.yes && !std::io::stdin().is_terminal() {
         bail!("this moves data, and there is no terminal to ask on\nNext: the same with --yes");

@@ -43,6 +43,7 @@ fn what_the_documentation_types_is_understood() {
         "quorate locate bucket a/b",
         "quorate node add n4 n5 --yes --wait --timeout 2h",
         "quorate node remove n2",
+        "quorate node rebuild n2",
         "quorate node replace n2 n5 --force -y -o json",
         "quorate layout stage add n4",
         "quorate layout stage remove n2 n3",

@@ -29,6 +29,7 @@ use super::identity::Identity;
 use super::layout_holder::LayoutHolder;
 use super::lives::Remembered;
 use super::memory::Memory;
+use super::rebuild_approval::RebuildApprovals;
 use super::rejoin::Recollection;
 
 /// Requests about membership.
@@ -102,6 +103,11 @@ pub(super) enum MembershipRequest {
         name: String,
         address: SocketAddr,
     },
+    /// Report whether an operator approved the rebuild of `node`, whose last boot was `boot`.
+    RebuildApproval {
+        node: NodeId,
+        boot: u32,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -123,6 +129,9 @@ pub(super) enum MembershipReply {
     },
     Was {
         recollection: Recollection,
+    },
+    RebuildApproval {
+        is_approved: bool,
     },
 }
 
@@ -161,6 +170,7 @@ pub struct Membership {
     making: tokio::sync::Mutex<()>,
     /// Whether this node came to a cluster that there was already, and has not seen to that yet.
     has_arrived: AtomicBool,
+    pub(super) rebuild_approvals: RebuildApprovals,
 }
 
 impl Membership {
@@ -188,6 +198,7 @@ impl Membership {
             taking: tokio::sync::Mutex::new(()),
             making: tokio::sync::Mutex::new(()),
             has_arrived: AtomicBool::new(false),
+            rebuild_approvals: RebuildApprovals::default(),
         })
     }
 
@@ -519,6 +530,13 @@ impl Membership {
             MembershipRequest::WhoWas { name, address } => {
                 MembershipReply::Was { recollection: self.recollect(&name, address) }
             }
+            MembershipRequest::RebuildApproval { node, boot } => MembershipReply::RebuildApproval {
+                is_approved: self.rebuild_approvals.covers(
+                    node,
+                    boot,
+                    self.seams.clock.monotonic(),
+                ),
+            },
         };
         encode_message(&reply)
             .map(Message::from)

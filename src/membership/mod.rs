@@ -20,6 +20,7 @@ mod identity;
 mod layout_holder;
 mod lives;
 mod memory;
+mod rebuild_approval;
 mod rejoin;
 mod rounds;
 
@@ -34,6 +35,7 @@ pub use identity::{IDENTITY_FILE, Identity, IdentityError};
 pub use layout_holder::LayoutHolder;
 pub use lives::{Awakening, Folder, Remembered};
 pub use memory::Memory;
+pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
 pub use rejoin::{FormerMember, Past, Recollection, past_of, who_was};
 
 #[cfg(test)]

@@ -342,6 +342,10 @@ impl ClusterControl for Control {
         self.node.change_disks(change).await
     }
 
+    fn approve_rebuild(&self, name: &str) -> Result<crate::admin::RebuildApproval, AdminError> {
+        self.record_rebuild_approval(name)
+    }
+
     fn workers(&self) -> WorkersReport {
         self.node.workers_report()
     }

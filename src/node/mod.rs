@@ -31,6 +31,7 @@ mod preflight;
 mod quorum;
 mod reach;
 mod rebuild;
+mod rebuild_approval;
 mod redundancy;
 mod rejoin;
 mod reserve;

@@ -4,7 +4,8 @@
 //! # What can go wrong, and what answers it
 //! - *The disk was not mounted after a reboot.* It looks like a lost one, and a refill would fill
 //!   the disk below. So the node does not start, and leaves nothing in the folder.
-//! - *The disk is lost.* A person says so, once: the node re-enters as that member, rebuilding.
+//! - *The disk is lost.* An operator confirms that once, with `--rebuild` or `quorate node rebuild`. The node then
+//!   re-enters as that member and is rebuilt.
 //! - *A member was ended before it had the first layout.* Its folder has the id that peers know, so
 //!   nothing is lost: it starts as it is and fetches the layout.
 
@@ -18,7 +19,9 @@ use anyhow::{Context, bail};
 use futures_util::future::join_all;
 
 use crate::env::{Clock, Entropy, Tasks, blocking, deadline_in};
-use crate::membership::{FormerMember, Identity, Past, Recollection, past_of, who_was};
+use crate::membership::{
+    FormerMember, Identity, Past, Recollection, is_rebuild_approved, past_of, who_was,
+};
 use crate::net::{
     ClusterSecret, LinkFacts, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, Transport,
 };
@@ -85,18 +88,40 @@ pub(super) async fn recall(
     let transport = provisional(config, secret, outside)?;
     let who = (config.node.name.as_str(), address);
     let asked = ask_until_clear(&*transport, outside, &seeds, who, found.as_ref()).await;
+    let is_lost = match &asked {
+        Ok(Some(member)) if empty == EmptyFolder::Unmounted => {
+            has_approval(&*transport, outside, &seeds, who, member).await
+        }
+        _ => empty == EmptyFolder::Lost,
+    };
     transport.close(Duration::from_millis(100)).await;
-    match (asked?, empty) {
-        (Some(_), EmptyFolder::Unmounted) => bail!(
-            "the data folder '{}' {}, but the cluster knows node {} as a member: is its disk \
-             mounted? If that disk is really lost, start this node once with --rebuild (or \
-             QUORATE_REBUILD=1), and the others refill it",
+    match asked? {
+        Some(_) if !is_lost => bail!(
+            "the data folder '{}' {}, but the cluster knows node {name} as a member: is its disk \
+             mounted? If that disk is really lost, run 'quorate node rebuild {name}' on another \
+             member and start this node again, or start it once with --rebuild (or \
+             QUORATE_REBUILD=1). The other members then restore its data",
             config.node.data_dir.display(),
             if found.is_none() { "is empty" } else { "is a new node's" },
-            config.node.name,
+            name = config.node.name,
         ),
-        (former, _) => Ok(former),
+        former => Ok(former),
     }
+}
+
+/// Whether any reachable member holds an operator's approval to rebuild `member`.
+async fn has_approval(
+    transport: &dyn Transport,
+    outside: &Outside,
+    seeds: &[SocketAddr],
+    who: (&str, SocketAddr),
+    member: &FormerMember,
+) -> bool {
+    let (peers, _) = ask_all(transport, outside, seeds, who).await;
+    let deadline = deadline_in(&*outside.clock, ANSWER_MAX);
+    let asked =
+        peers.into_iter().map(|peer| is_rebuild_approved(transport, peer, member, deadline));
+    join_all(asked).await.contains(&true)
 }
 
 /// Who the folder says that it is. Nothing is left in a folder that says nothing.
@@ -140,7 +165,7 @@ async fn ask_until_clear(
 ) -> anyhow::Result<Option<FormerMember>> {
     let deadline = deadline_in(&*outside.clock, FALLEN_WAIT);
     loop {
-        let answers = ask_all(transport, outside, seeds, (name, address)).await;
+        let (_, answers) = ask_all(transport, outside, seeds, (name, address)).await;
         if own.is_some_and(|own| is_meant(own, &answers)) {
             return Ok(None);
         }
@@ -172,25 +197,25 @@ fn is_meant(own: &Identity, answers: &[Recollection]) -> bool {
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
 }
 
-/// The answers of the seeds, and of the members that they name.
+/// Queries the seeds and the members that they name. Returns the nodes that responded, and their responses.
 async fn ask_all(
     transport: &dyn Transport,
     outside: &Outside,
     seeds: &[SocketAddr],
     who: (&str, SocketAddr),
-) -> Vec<Recollection> {
+) -> (Vec<NodeId>, Vec<Recollection>) {
     let ask = |address: SocketAddr| async move {
         let deadline = deadline_in(&*outside.clock, ANSWER_MAX);
         let node = transport.identify(address, deadline).await.ok()?;
-        who_was(transport, node, who, deadline).await.ok()
+        Some((node, who_was(transport, node, who, deadline).await.ok()?))
     };
     let mut asked: BTreeSet<SocketAddr> = seeds.iter().copied().collect();
-    let mut answers: Vec<Recollection> =
+    let mut answers: Vec<(NodeId, Recollection)> =
         join_all(asked.iter().map(|seed| ask(*seed))).await.into_iter().flatten().collect();
-    let named = answers.iter().flat_map(|answer| answer.others.clone());
+    let named = answers.iter().flat_map(|(_, answer)| answer.others.clone());
     let others: BTreeSet<SocketAddr> = named.filter(|other| asked.insert(*other)).collect();
     answers.extend(join_all(others.into_iter().map(ask)).await.into_iter().flatten());
-    answers
+    answers.into_iter().unzip()
 }
 
 /// Gives an empty folder the identity of the member that lost its disk.

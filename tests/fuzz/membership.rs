@@ -26,6 +26,7 @@ fn requests_and_answers() {
             MembershipRequest::Propose { expected: 3, partitions: 64, patience_millis: 1 },
             MembershipRequest::Clock { about: NODE },
             MembershipRequest::WhoWas { name: "n1".to_owned(), address },
+            MembershipRequest::RebuildApproval { node: NodeId::from_bytes([1; 16]), boot: 3 },
         ],
     );
     let member = FormerMember {
@@ -44,6 +45,7 @@ fn requests_and_answers() {
             MembershipReply::Refused { reason: "why".to_owned() },
             MembershipReply::Clock { wall: UnixMillis(7), remembered: Some(Remembered::default()) },
             MembershipReply::Was { recollection },
+            MembershipReply::RebuildApproval { is_approved: true },
         ],
     );
 }

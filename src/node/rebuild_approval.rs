@@ -1,0 +1,58 @@
+//! The node's side of `quorate node rebuild`: resolves the member's name and records the approval.
+
+use crate::admin::{AdminError, ErrorKind, RebuildApproval};
+use crate::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
+use crate::types::NodeId;
+
+use super::control::Control;
+
+impl Control {
+    /// Approves the rebuild of the member with this name or id.
+    pub(super) fn record_rebuild_approval(
+        &self,
+        name: &str,
+    ) -> Result<RebuildApproval, AdminError> {
+        let id = self.member_to_rebuild(name)?;
+        self.node.membership.approve_rebuild(id).map_err(|error| {
+            let next = match error {
+                ApprovalError::Running => {
+                    "stop it, empty its data directory, wait until 'quorate status' shows it as \
+                     down, and repeat this command"
+                }
+                ApprovalError::Unknown => "run this command on another member",
+            };
+            AdminError::new(ErrorKind::Conflict, format!("cannot rebuild {name}: {error}"))
+                .next(next)
+        })?;
+        tracing::info!(name, node = %id, "approved the rebuild of a member");
+        Ok(RebuildApproval {
+            name: self.node.names().remove(&id).unwrap_or_else(|| id.short()),
+            id,
+            held_by: self.node.settings.name.clone(),
+            valid_seconds: REBUILD_APPROVAL_LIFETIME.as_secs(),
+        })
+    }
+
+    /// Only members are candidates: a node that started empty while no peer responded runs under the same name.
+    fn member_to_rebuild(&self, name: &str) -> Result<NodeId, AdminError> {
+        let (layout, names) = (self.layout_in_force()?, self.node.names());
+        let is_meant = |id: &NodeId| {
+            names.get(id).is_some_and(|known| known == name)
+                || id.short() == name
+                || id.to_string() == name
+        };
+        let members = layout.members().iter().map(|member| member.node);
+        match members.filter(is_meant).collect::<Vec<_>>()[..] {
+            [id] => Ok(id),
+            [] => {
+                let message = format!("cannot rebuild {name}: no member has this name or id");
+                Err(AdminError::new(ErrorKind::NotFound, message).next("quorate status"))
+            }
+            _ => {
+                let message = format!("cannot rebuild {name}: several members have this name");
+                Err(AdminError::new(ErrorKind::Conflict, message)
+                    .next("specify the member's id, which 'quorate status -o json' shows"))
+            }
+        }
+    }
+}
