@@ -122,7 +122,7 @@ def configuration(options, moment):
         "os": "linux",
         "config": {
             "User": f"{USER}:0",
-            "Env": ["PATH=/usr/bin", "QUORATE_NODE__DATA_DIR=/data", "QUORATE_ADMIN__LISTEN=0.0.0.0:9001"],
+            "Env": ["PATH=/usr/bin", "QUORATE_NODE__DATA_DIR=/data", "QUORATE_ADMIN__LISTEN=:9001"],
             "Entrypoint": ["/usr/bin/quorate"],
             "Cmd": ["server"],
             "WorkingDir": "/data",

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::anyhow;
 use clap::Subcommand;
 
-use crate::node::config::ConfigError;
+use crate::node::config::{ConfigError, with_minio_env_file};
 use crate::node::preflight;
 
 use super::place::Place;
@@ -24,7 +24,7 @@ pub(super) enum ConfigCommand {
 /// The variables that a node reads. Those of other programs may be no text.
 ///
 /// # Errors
-/// If one of them is no text.
+/// If one of them is not text, or if MinIO's file of variables cannot be read.
 pub(super) fn overrides(
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> anyhow::Result<impl Iterator<Item = (String, String)>> {
@@ -37,13 +37,13 @@ pub(super) fn overrides(
         let value = value.into_string().map_err(|_| anyhow!("the value of {name} is no UTF-8"))?;
         found.push((name.to_owned(), value));
     }
-    Ok(found.into_iter())
+    Ok(with_minio_env_file(found)?.into_iter())
 }
 
 /// Runs `quorate config`.
 pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
     let ConfigCommand::Check { file } = command;
-    let config = Place::of_file(file.clone()).settle()?.config;
+    let config = Place::of_file(file.clone()).settle_for_start()?.config;
     let faults = preflight(&config).await;
     if !faults.is_empty() {
         return Err(ConfigError::Unusable(faults).into());

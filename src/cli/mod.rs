@@ -24,6 +24,7 @@ mod key;
 mod kv;
 mod layout;
 mod manual;
+mod minio;
 mod node;
 mod object;
 mod place;
@@ -127,7 +128,7 @@ enum Command {
     Status,
     /// Show who owns how much of the ring
     Ring,
-    /// Add, remove and replace nodes while the cluster serves
+    /// Add, remove, replace and rebuild nodes while the cluster serves
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// List, retire and replace the disks of the node that is asked
@@ -180,7 +181,7 @@ enum Command {
 /// Runs the command that the process was started with.
 #[must_use]
 pub fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::parse_from(minio::normalized(std::env::args_os()));
     match execute(cli) {
         Ok(report) => {
             // A reader that went away (`| head`) is no failure.

@@ -11,7 +11,8 @@ use rustix::system::uname;
 
 use crate::env::OsEntropy;
 use crate::node::config::{
-    Beginning, Completed, Config, Fileless, Kept, RootCredential, Secret, Starter,
+    Beginning, Completed, Config, DirectoryChoice, Fileless, Kept, MIGRATION_GUIDE, MinioVariables,
+    RootCredential, Secret, Starter,
 };
 
 use super::config::overrides;
@@ -19,6 +20,8 @@ use super::given;
 
 /// What the service of a package reads.
 const SERVICE: &str = "/etc/quorate/quorate.toml";
+/// The data directory variable with the value that Quorate's image gives it, which is a default and not a choice.
+const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
 /// Where a node's settings come from, beside variables.
 #[derive(Args, Clone, Debug, Default)]
@@ -32,6 +35,9 @@ pub(super) struct Place {
     /// The data folder, instead of node.data_dir
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// The positional argument of `server`
+    #[arg(skip)]
+    positional: Option<PathBuf>,
     /// What other flags say, as variables
     #[arg(skip)]
     said: Vec<(String, String)>,
@@ -75,7 +81,7 @@ impl Place {
 
     /// The same place with another data folder.
     pub(super) fn with_data(mut self, folder: PathBuf) -> Self {
-        self.data = Some(folder);
+        self.positional = Some(folder);
         self
     }
 
@@ -116,15 +122,40 @@ impl Place {
     ) -> anyhow::Result<Config> {
         let home = std::env::home_dir();
         let starter = Starter { is_root: geteuid().is_root(), home: home.as_deref() };
-        let variables = overrides(environment)?.chain(self.said.clone());
+        let environment: Vec<_> = overrides(environment)?.collect();
+        let minio = MinioVariables::new(environment.iter().cloned());
+        let choice = self.directory_choice(&environment);
+        let variables = minio.defaults().into_iter().chain(environment).chain(self.said.clone());
         let mut config = match self.fileless() {
             None => Config::load(self.config.as_deref(), variables)?,
             Some(fileless) => Config::without_file(fileless, starter, variables)?,
         };
-        if let Some(folder) = &self.data {
-            config.node.data_dir.clone_from(folder);
-        }
+        let given = self.data.as_ref().or(self.positional.as_ref());
+        config.node.data_dir = minio.data_dir(given.unwrap_or(&config.node.data_dir), choice)?;
         Ok(config)
+    }
+
+    fn directory_choice(&self, environment: &[(String, String)]) -> DirectoryChoice {
+        let (variable, default) = IMAGE_DATA_DIR;
+        let is_set = |(name, value): &(String, String)| {
+            name == variable && ![default, ""].contains(&value.trim())
+        };
+        match self.config.is_some() || self.data.is_some() || environment.iter().any(is_set) {
+            true => DirectoryChoice::Explicit,
+            false => DirectoryChoice::Overridable,
+        }
+    }
+
+    /// Like [`settle`](Self::settle), with the MinIO variables that concern only a starting node.
+    ///
+    /// # Errors
+    /// If the node could not start.
+    pub(super) fn settle_for_start(&self) -> anyhow::Result<Settled> {
+        let minio = MinioVariables::new(overrides(std::env::vars_os())?);
+        minio.check()?;
+        let mut settled = self.settle()?;
+        settled.beginning.encrypts_all = minio.encrypts_all()?;
+        Ok(settled)
     }
 
     /// The node of this place, with all that it says or draws by itself.
@@ -154,7 +185,7 @@ pub(super) fn one_folder(folders: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
     if folders.len() > 1 || folders.iter().any(|folder| is_many(&folder)) {
         bail!(
             "a node has one folder; each further one is for a node of its own. Nodes find each other by \
-             QUORATE_CLUSTER__PEERS and found a cluster by QUORATE_CLUSTER__EXPECT"
+             QUORATE_CLUSTER__PEERS and found a cluster by QUORATE_CLUSTER__EXPECT (see {MIGRATION_GUIDE})"
         );
     }
     Ok(folders.first().map(PathBuf::as_path))
@@ -186,12 +217,9 @@ pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> Str
 
 /// Where this machine reaches what listens at `address`.
 pub(super) fn local_url(address: std::net::SocketAddr) -> String {
-    use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
+    use std::net::{Ipv4Addr, SocketAddr};
+    // `[::]` accepts IPv4 too, and containers without IPv6 have no `::1`.
+    let ip = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
     format!("http://{}", SocketAddr::new(ip, address.port()))
 }
 
@@ -220,7 +248,7 @@ mod tests {
     #[test]
     fn what_listens_everywhere_is_reached_on_this_machine() {
         assert_eq!(local_url("0.0.0.0:9000".parse().unwrap()), "http://127.0.0.1:9000");
-        assert_eq!(local_url("[::]:9000".parse().unwrap()), "http://[::1]:9000");
+        assert_eq!(local_url("[::]:9000".parse().unwrap()), "http://127.0.0.1:9000");
         assert_eq!(local_url("192.0.2.1:80".parse().unwrap()), "http://192.0.2.1:80");
     }
 

@@ -11,11 +11,14 @@ use tokio::sync::oneshot;
 use tracing_subscriber::EnvFilter;
 
 use crate::env::{BulkThreads, Tasks};
-use crate::node::config::{Config, Fileless, Log, LogFormat, RootCredential, unread_of_minio};
+use crate::node::config::{
+    Config, Fileless, Kept, Log, LogFormat, RootCredential, unread_of_minio,
+};
 use crate::node::{EmptyFolder, Start};
 
 use super::config::overrides;
 use super::given;
+use super::minio::MinioFlags;
 use super::place::{Place, Settled, local_url, one_folder, shell_lines};
 use super::report::Report;
 
@@ -29,12 +32,8 @@ pub(super) struct ServerArgs {
     /// The disk of this node is lost: if its data folder is empty, let it be refilled by the others
     #[arg(long, env = "QUORATE_REBUILD", value_parser = given::yes)]
     rebuild: bool,
-    /// The same as QUORATE_S3__LISTEN, as MinIO calls it
-    #[arg(long, hide = true)]
-    address: Option<String>,
-    /// Where MinIO has its console
-    #[arg(long, hide = true)]
-    console_address: Option<String>,
+    #[command(flatten)]
+    minio: MinioFlags,
 }
 
 impl ServerArgs {
@@ -45,10 +44,7 @@ impl ServerArgs {
             Some(folder) => place = place.with_data(folder.to_owned()),
             None => {}
         }
-        Ok(match &self.address {
-            Some(address) => place.with("QUORATE_S3__LISTEN", address),
-            None => place,
-        })
+        self.minio.apply(place)
     }
 }
 
@@ -67,7 +63,7 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let Settled { config, drawn, beginning, fileless } = args.place()?.settle()?;
+    let Settled { config, drawn, beginning, fileless } = args.place()?.settle_for_start()?;
     start_logging(&config.log)?;
     let unread = unread_of_minio(overrides(std::env::vars_os())?.map(|(name, _)| name));
     if !unread.is_empty() {
@@ -76,9 +72,11 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
             unread.join(", ")
         );
     }
-    if args.console_address.is_some() {
+    args.minio.warn_of_ignored();
+    if beginning.encrypts_all && drawn.as_ref().is_some_and(Kept::has_secret) {
         tracing::warn!(
-            "--console-address is not read: the console is at admin.listen, and at console.tls_listen"
+            "generated a cluster secret and stored it in the data directory, where it does not \
+             protect encrypted objects from a reader of the volume; set QUORATE_CLUSTER__SECRET"
         );
     }
     let empty = if args.rebuild { EmptyFolder::Lost } else { EmptyFolder::Unmounted };
@@ -87,7 +85,8 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
         config: config.clone(),
         root: beginning.root.clone(),
         // Others may read what goes into a file: secrets are for a terminal.
-        with_secrets: is_dev || (fileless.is_some() && std::io::stdout().is_terminal()),
+        with_secrets: args.minio.allow_banner()
+            && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let (ready, is_ready) = oneshot::channel();
     let start = Start { config, drawn, empty, beginning, ready, tasks };

@@ -90,7 +90,9 @@ impl Connection {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let clock = Arc::clone(&self.environment.clock);
-        let caller = Caller { address: stream.peer_addr().ok(), encrypted: tls.is_some() };
+        // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
+        let address = stream.peer_addr().ok().map(|it| (it.ip().to_canonical(), it.port()).into());
+        let caller = Caller { address, encrypted: tls.is_some() };
         let (stream, back) = Lent::new(stream);
         let guarded = StallGuard::new(stream, Arc::clone(&clock), self.limits.write_stall_max);
         let stopping = self.stopping.clone();

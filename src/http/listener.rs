@@ -10,7 +10,7 @@ use axum::body::Body;
 use http::{Request, Response};
 use prometheus::{IntCounterVec, IntGaugeVec};
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
@@ -87,6 +87,17 @@ pub struct Listener {
     tls: Option<Tls>,
 }
 
+/// Like `TcpListener::bind`, but `[::]` includes IPv4 whatever `net.ipv6.bindv6only` is set to.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if address.is_ipv6() && address.ip().is_unspecified() {
+        SockRef::from(&socket).set_only_v6(false)?;
+    }
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(1_024)
+}
+
 impl Listener {
     /// Binds `address`; port 0 takes a free one. `name` says in errors, logs and metrics which
     /// listener this is.
@@ -103,7 +114,7 @@ impl Listener {
             io::ErrorKind::AddrInUse => ListenError::InUse { listener: name, address },
             _ => ListenError::Refused { listener: name, address, source },
         };
-        let socket = TcpListener::bind(address).await.map_err(refused)?;
+        let socket = listen(address).map_err(refused)?;
         let address = socket.local_addr().map_err(refused)?;
         Ok(Self { name, socket, address, limits, tls })
     }

@@ -167,6 +167,10 @@ fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
     // What the kernel grants is enough to go on with.
     drop(socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES));
     drop(socket.set_send_buffer_size(SOCKET_BUFFER_BYTES));
+    if listen.is_ipv6() && listen.ip().is_unspecified() {
+        // `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is set to.
+        socket.set_only_v6(false)?;
+    }
     socket.bind(&listen.into())?;
     Ok(socket.into())
 }

@@ -2,7 +2,8 @@
 //!
 //! # What can go wrong, and what answers it
 //! - *A name has addresses of both families* (`localhost` has, mostly). The peer port may be of one:
-//!   the first address that it reaches is taken.
+//!   an address that it reaches is taken. IPv4 is preferred where this machine has a route for it, because
+//!   earlier releases listen on IPv4 only by default.
 //! - *The machine gives its own name to itself alone*, as Debian does (127.0.1.1 in `/etc/hosts`).
 //!   Peers would look for this node on their own machines, so it does not start.
 //! - *The DNS comes back last after a power cut, or needs this very cluster.* A node that was started
@@ -67,22 +68,20 @@ async fn own_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<Ip
         return Ok(*own);
     }
     let all_are_here = !ways.is_empty() && ways.len() == config.cluster.peers.len();
-    if all_are_here || config.cluster.expect == 1 {
+    if all_are_here || (config.cluster.expect == 1 && config.cluster.peers.is_empty()) {
         return Ok(ways.first().copied().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)));
     }
     let machine = uname().nodename().to_string_lossy().into_owned();
     let listen = config.peer.listen;
     let found = tokio::net::lookup_host((machine.as_str(), listen.port())).await;
-    let mut found = found.into_iter().flatten().map(|address| address.ip());
-    found.find(|own| reaches(listen.ip(), *own) && !own.to_canonical().is_loopback()).with_context(
-        || {
-            format!(
-                "no peer can be resolved, and '{machine}' leads to no address of this machine: say \
+    let found = found.into_iter().flatten().filter(|own| !own.ip().to_canonical().is_loopback());
+    preferred(found, listen).map(|own| own.ip()).with_context(|| {
+        format!(
+            "no peer can be resolved, and '{machine}' leads to no address of this machine: say \
                  where others reach it in peer.advertise (QUORATE_PEER__ADVERTISE=HOST:{})",
-                listen.port()
-            )
-        },
-    )
+            listen.port()
+        )
+    })
 }
 
 /// The address of this machine from which packets to `peer` go. None is sent.
@@ -97,12 +96,17 @@ fn way_to(peer: SocketAddr) -> std::io::Result<IpAddr> {
 }
 
 async fn resolve(host: &HostPort, listen: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let mut found = tokio::net::lookup_host(host.to_string())
+    let found = tokio::net::lookup_host(host.to_string())
         .await
         .with_context(|| format!("'{host}' cannot be resolved"))?;
-    found
-        .find(|address| reaches(listen.ip(), address.ip()))
+    preferred(found, listen)
         .with_context(|| format!("'{host}' has no address that a port at {listen} reaches"))
+}
+
+/// Picks among the addresses of one name: a routable one before an unroutable one, and IPv4 before IPv6.
+fn preferred(found: impl Iterator<Item = SocketAddr>, listen: SocketAddr) -> Option<SocketAddr> {
+    let usable = found.filter(|address| reaches(listen.ip(), address.ip()));
+    usable.min_by_key(|address| (way_to(*address).is_err(), address.is_ipv6()))
 }
 
 /// Whether a socket that is bound to `from` can send to `to`, as far as families go.

@@ -80,6 +80,9 @@ impl Control {
             self.gather(usize::try_from(expect).unwrap_or(usize::MAX), &peers).await;
         }
         self.wait_to_serve().await;
+        if wanted.encrypts_all {
+            self.turn_on_encryption().await;
+        }
         let mut tries = 0;
         while let Err(error) = self.make(&wanted).await {
             tries += 1;
@@ -91,6 +94,24 @@ impl Control {
         }
         self.has_begun.store(true, Ordering::Relaxed);
         let _whoever_waits = ready.send(());
+    }
+
+    /// Runs before the root credential is created and before the node reports ready, and never gives up, so that
+    /// clients are not sent to a node that would store their objects unencrypted.
+    async fn turn_on_encryption(&self) {
+        let directory = &self.node.directory;
+        let mut tries = 0_u32;
+        while !directory.encrypts_all() {
+            let Err(error) = directory.encrypt_all().await else {
+                tracing::info!("turned on encryption for all new objects");
+                return;
+            };
+            tries = tries.wrapping_add(1);
+            if tries.is_multiple_of(TRIES) {
+                tracing::warn!(%error, "failed to turn on encryption; the node is not ready");
+            }
+            self.node.seams.clock.sleep(TRY_AGAIN).await;
+        }
     }
 
     /// Waits until this node serves. If it is no member, it says once what is to be done.
@@ -122,6 +143,15 @@ impl Control {
             }
             let lasts = clock.monotonic().since(since);
             match &seen {
+                // Of several nodes with the same settings, only the one that the peer entry names may begin alone.
+                Gathering::Complete(_) if expect == 1 && !self.unheard(peers).await.is_empty() => {
+                    if lasts >= HEARD && told.is_empty() {
+                        told = "waiting for the node that cluster.peers names to initialize the cluster"
+                            .to_owned();
+                        tracing::info!("{told}");
+                    }
+                    clock.sleep(TRY_AGAIN).await;
+                }
                 Gathering::Complete(_) if expect == 1 || lasts >= CALM => {
                     let founded = membership.init(expect, self.partitions, PATIENCE).await;
                     let problem = founded.err().map(|error| error.to_string()).unwrap_or_default();

@@ -25,6 +25,7 @@ mod kept;
 mod levels;
 mod members;
 mod memory;
+mod minio_volume;
 mod partitions;
 mod peers;
 mod preflight;

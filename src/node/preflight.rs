@@ -6,7 +6,7 @@
 //! may be running.
 
 use std::io::{Error, ErrorKind};
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
 use anyhow::bail;
@@ -18,6 +18,7 @@ use crate::types::with_causes;
 
 use super::addresses::addresses;
 use super::config::{Config, Fault};
+use super::minio_volume;
 
 /// Ports below need a right that most programs do not have.
 const PORTS_OF_ANYBODY: u16 = 1024;
@@ -33,7 +34,8 @@ enum Next {
 
 /// Why a node with this configuration would not start here, and as this user.
 pub async fn preflight(config: &Config) -> Vec<Fault> {
-    let mut faults: Vec<Fault> = folder_fault(&config.node.data_dir).into_iter().collect();
+    let mut faults = minio_volume::faults(&config.node);
+    faults.extend(folder_fault(&config.node.data_dir));
     if let (Some(certificate), Some(key)) = (&config.s3.tls_cert, &config.s3.tls_key)
         && let Err(error) = Tls::from_files(certificate, key)
     {
@@ -55,6 +57,9 @@ pub async fn preflight(config: &Config) -> Vec<Fault> {
 /// # Errors
 /// If the node could not have them; the message names the first, and what to do.
 pub(super) fn try_claims(config: &Config) -> anyhow::Result<()> {
+    if let Some(fault) = minio_volume::faults(&config.node).first() {
+        bail!("{fault}");
+    }
     let folder = &config.node.data_dir;
     let ports = port_faults(config, Next::Start).into_iter().next();
     // Why it cannot be made is told by what is there.
@@ -115,7 +120,11 @@ fn fault_of(
 ) -> Option<Fault> {
     let error = bound.err()?;
     let variable = format!("QUORATE_{}", key.replace('.', "__").to_ascii_uppercase());
-    let ip = address.ip();
+    let ip = match address.ip() {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) if ip.is_unspecified() => String::new(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
+    };
     let reason = match error.kind() {
         ErrorKind::AddrInUse if next == Next::Nothing => return None,
         ErrorKind::AddrInUse => format!(

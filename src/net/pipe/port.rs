@@ -50,6 +50,10 @@ pub(in crate::net) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket_for(address)?;
     // What is accepted inherits it.
     socket.set_recv_buffer_size(UNREAD_BYTES)?;
+    if address.is_ipv6() && address.ip().is_unspecified() {
+        // `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is set to.
+        SockRef::from(&socket).set_only_v6(false)?;
+    }
     socket.bind(address)?;
     socket.listen(1_024)
 }

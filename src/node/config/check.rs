@@ -173,7 +173,8 @@ impl Config {
             faults.add("cluster.partitions", reason);
         }
         let (expect, peers) = (self.cluster.expect, &self.cluster.peers);
-        if expect == 1 && !peers.is_empty() {
+        // A single entry may be this node itself, which only the DNS can tell.
+        if expect == 1 && peers.len() > 1 {
             let reason = "is 1, but cluster.peers names others: say how many nodes begin together, or 0 if \
                           there is a cluster already";
             faults.add("cluster.expect", reason);

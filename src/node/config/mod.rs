@@ -15,6 +15,7 @@ mod fileless;
 mod kept;
 mod keys;
 mod load;
+mod minio;
 mod root;
 mod sections;
 mod understood;
@@ -29,7 +30,11 @@ pub use classes::Classes;
 pub use fileless::{Fileless, Starter};
 pub use kept::{Completed, Kept, KeptError};
 pub use load::ConfigError;
-pub use root::{Beginning, BeginningError, RootCredential, unread_of_minio};
+pub use minio::{
+    DirectoryChoice, MIGRATION_GUIDE, MinioError, MinioVariables, unread_of_minio,
+    with_minio_env_file,
+};
+pub use root::{Beginning, BeginningError, RootCredential};
 pub use sections::{
     Admin, Cluster, Config, Console, Kv, Limits, Log, LogFormat, Node, Peer, S3, Store, Vault,
 };

@@ -5,13 +5,27 @@ use std::path::{Path, PathBuf};
 
 use crate::directory::{BucketName, check_credential};
 use crate::net::ClusterSecret;
+use crate::types::text_of;
 
 use super::values::Secret;
 
-const ID: Names = Names { ours: "QUORATE_ROOT_ACCESS_KEY_ID", of_minio: "MINIO_ROOT_USER" };
-const SECRET: Names =
-    Names { ours: "QUORATE_ROOT_SECRET_ACCESS_KEY", of_minio: "MINIO_ROOT_PASSWORD" };
-const BUCKETS: Names = Names { ours: "QUORATE_BUCKETS", of_minio: "MINIO_DEFAULT_BUCKETS" };
+const ID: Names = Names {
+    ours: "QUORATE_ROOT_ACCESS_KEY_ID",
+    of_minio: "MINIO_ROOT_USER",
+    deprecated: Some("MINIO_ACCESS_KEY"),
+};
+const SECRET: Names = Names {
+    ours: "QUORATE_ROOT_SECRET_ACCESS_KEY",
+    of_minio: "MINIO_ROOT_PASSWORD",
+    deprecated: Some("MINIO_SECRET_KEY"),
+};
+const BUCKETS: Names =
+    Names { ours: "QUORATE_BUCKETS", of_minio: "MINIO_DEFAULT_BUCKETS", deprecated: None };
+/// MinIO's variables that this module reads, each also with the suffix `_FILE`.
+pub(super) const CREDENTIAL_VARIABLES: [&str; 5] =
+    [ID.of_minio, SECRET.of_minio, BUCKETS.of_minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
+/// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files exist.
+const IMAGE_DEFAULT_FILES: [&str; 2] = ["access_key", "secret_key"];
 /// Where containers find their secrets: MinIO looks for files without a folder here.
 const CONTAINER_SECRETS: &str = "/run/secrets";
 
@@ -33,6 +47,8 @@ pub struct Beginning {
     pub root: Option<RootCredential>,
     /// Its first buckets.
     pub buckets: Vec<BucketName>,
+    /// Whether to turn on encryption of all new objects, as `quorate encryption on` does.
+    pub encrypts_all: bool,
 }
 
 /// Why variables name no credential, or no buckets.
@@ -77,6 +93,8 @@ pub enum BeginningError {
 struct Names {
     ours: &'static str,
     of_minio: &'static str,
+    /// MinIO's former name, which counts only if no current name gives a credential.
+    deprecated: Option<&'static str>,
 }
 
 /// What a variable says, or the file that it names.
@@ -113,52 +131,92 @@ impl Beginning {
             given: given.variable.clone(),
             missing: names.like(given),
         };
-        let root = match (ID.read(&environment)?, SECRET.read(&environment)?) {
+        let given = match (ID.read(&environment)?, SECRET.read(&environment)?) {
+            (None, None) => {
+                (ID.read_deprecated(&environment), SECRET.read_deprecated(&environment))
+            }
+            given => given,
+        };
+        let root = match given {
             (None, None) => None,
             (Some(id), None) => return Err(half(&id, &SECRET)),
             (None, Some(secret)) => return Err(half(&secret, &ID)),
             (Some(id), Some(secret)) => Some(credential(id, secret)?),
         };
         let buckets = BUCKETS.read(&environment)?.map(|said| buckets(&said)).transpose()?;
-        Ok(Self { root, buckets: buckets.unwrap_or_default() })
+        Ok(Self { root, buckets: buckets.unwrap_or_default(), encrypts_all: false })
     }
-}
-
-/// The variables of MinIO among `names` that say nothing here, as somebody who comes from there may not expect.
-pub fn unread_of_minio(names: impl Iterator<Item = String>) -> Vec<String> {
-    let read = [ID, SECRET, BUCKETS].map(|names| names.of_minio);
-    let is_read = |name: &String| read.contains(&name.strip_suffix("_FILE").unwrap_or(name));
-    names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
 }
 
 impl Names {
     /// The name that belongs to what was given.
     fn like(&self, given: &Said) -> &'static str {
-        if given.variable.starts_with("MINIO_") { self.of_minio } else { self.ours }
+        match (given.variable.as_str(), self.deprecated) {
+            ("MINIO_ACCESS_KEY" | "MINIO_SECRET_KEY", Some(deprecated)) => deprecated,
+            (variable, _) if variable.starts_with("MINIO_") => self.of_minio,
+            _ => self.ours,
+        }
     }
 
     fn read(&self, environment: &BTreeMap<String, String>) -> Result<Option<Said>, BeginningError> {
-        let mut found: Option<Said> = None;
-        for name in [self.ours, self.of_minio] {
-            for said in [said(environment, name), said_in_file(environment, name)?] {
-                let Some(said) = said else { continue };
-                match &found {
-                    Some(first) if first.value != said.value => {
-                        let (one, other) = (first.variable.clone(), said.variable);
-                        return Err(BeginningError::Twice { one, other });
-                    }
-                    Some(_) => {}
-                    None => found = Some(said),
+        let ours = [said(environment, self.ours), said_in_file(environment, self.ours)?];
+        let mut given = ours.into_iter().chain([self.read_minio(environment)?]).flatten();
+        let Some(first) = given.next() else { return Ok(None) };
+        match given.find(|other| other.value != first.value) {
+            Some(other) => {
+                Err(BeginningError::Twice { one: first.variable, other: other.variable })
+            }
+            None => Ok(Some(first)),
+        }
+    }
+
+    /// Follows MinIO: a file overrides the plain variable, and a missing or empty file is skipped. Unlike MinIO, this
+    /// reports a missing file that the user named if no other source has a value.
+    fn read_minio(
+        &self,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Option<Said>, BeginningError> {
+        let mut missing = None;
+        for name in [self.of_minio].into_iter().chain(self.deprecated) {
+            match said_in_file(environment, name) {
+                Ok(Some(said)) if !said.value.is_empty() => return Ok(Some(said)),
+                Ok(_) => {}
+                Err(BeginningError::Unreadable { variable, path, source })
+                    if source.kind() == std::io::ErrorKind::NotFound =>
+                {
+                    let is_default = IMAGE_DEFAULT_FILES.iter().any(|it| path == Path::new(it));
+                    let error = BeginningError::Unreadable { variable, path, source };
+                    missing = missing.or((!is_default).then_some(error));
                 }
+                Err(error) => return Err(error),
             }
         }
-        Ok(found)
+        match (said(environment, self.of_minio), missing) {
+            (None, Some(error)) if self.read_deprecated(environment).is_none() => Err(error),
+            (plain, _) => Ok(plain),
+        }
+    }
+
+    fn read_deprecated(&self, environment: &BTreeMap<String, String>) -> Option<Said> {
+        said(environment, self.deprecated?)
     }
 }
 
+/// MinIO removes all surrounding white space from a value. Quorate's own variables lose only a line ending, which
+/// `echo` and editors add to Kubernetes secrets, so that an existing secret with a space at its end stays valid.
 fn said(environment: &BTreeMap<String, String>, variable: &str) -> Option<Said> {
-    let value = environment.get(variable).filter(|value| !value.trim().is_empty())?.clone();
-    Some(Said { variable: variable.to_owned(), value })
+    let value = environment.get(variable).filter(|value| !value.trim().is_empty())?;
+    let value = match variable.starts_with("MINIO_") {
+        true => value.trim(),
+        false => value.trim_end_matches(['\r', '\n']),
+    };
+    Some(Said { variable: variable.to_owned(), value: value.to_owned() })
+}
+
+/// The file that a `_FILE` variable names: the container secret of that name if there is one.
+pub(super) fn secret_path(name: &str) -> PathBuf {
+    let secret = Path::new(CONTAINER_SECRETS).join(name);
+    if secret.is_file() { secret } else { PathBuf::from(name) }
 }
 
 fn said_in_file(
@@ -166,9 +224,8 @@ fn said_in_file(
     variable: &str,
 ) -> Result<Option<Said>, BeginningError> {
     let Some(file) = said(environment, &format!("{variable}_FILE")) else { return Ok(None) };
-    let secret = Path::new(CONTAINER_SECRETS).join(&file.value);
-    let path = if secret.is_file() { secret } else { PathBuf::from(&file.value) };
-    match std::fs::read_to_string(&path) {
+    let path = secret_path(&file.value);
+    match std::fs::read(&path).and_then(|bytes| text_of(bytes).map_err(std::io::Error::other)) {
         Ok(text) => Ok(Some(Said { variable: file.variable, value: text.trim().to_owned() })),
         Err(source) => Err(BeginningError::Unreadable { variable: file.variable, path, source }),
     }

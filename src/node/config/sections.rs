@@ -398,5 +398,5 @@ impl FromStr for LogFormat {
 }
 
 fn everywhere(port: u16) -> SocketAddr {
-    SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))
+    SocketAddr::new(listener::all_addresses(), port)
 }

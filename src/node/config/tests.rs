@@ -184,8 +184,8 @@ fn values_are_read_in_the_forms_that_people_know() {
 
     assert_eq!(config.node.capacity, ByteCount(2_000_000_000_000));
     assert_eq!((config.cluster.partitions, config.cluster.peers.len()), (1024, 2));
-    assert_eq!(config.s3.listen.to_string(), "0.0.0.0:9100");
-    assert_eq!(config.s3.tls_listen.unwrap().to_string(), "0.0.0.0:9103");
+    assert_eq!((config.s3.listen.ip().is_unspecified(), config.s3.listen.port()), (true, 9100));
+    assert_eq!(config.s3.tls_listen, Some((config.s3.listen.ip(), 9103).into()));
     assert_eq!(config.s3.default_level, Level::Strict);
     assert_eq!(config.admin.listen.to_string(), "127.0.0.1:9101");
     assert_eq!(config.admin.token.unwrap().reveal(), "1234567890123456");

@@ -78,6 +78,9 @@ impl FromStr for HostPort {
             };
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(fault)?;
+        // Templates write `[$(POD_IP)]:9002` without knowing the IP version.
+        let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let host = bracketed.filter(|inner| inner.parse::<Ipv4Addr>().is_ok()).unwrap_or(host);
         let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
         match port.parse() {
             Ok(port) if port != 0 && !host.is_empty() && host.chars().all(legal) => {
@@ -170,7 +173,18 @@ where
 /// Addresses that this node listens on: `127.0.0.1:9000`, `localhost:9000`, and `:9000` or `9000` for all
 /// addresses of the machine.
 pub(super) mod listener {
-    use super::{Deserialize, Deserializer, Ipv4Addr, SocketAddr, Written, de};
+    use std::net::{Ipv6Addr, UdpSocket};
+    use std::sync::LazyLock;
+
+    use super::{Deserialize, Deserializer, IpAddr, Ipv4Addr, SocketAddr, Written, de};
+
+    /// The wildcard address for both IP versions: `::`, which the listeners also open for IPv4, or `0.0.0.0` on a
+    /// kernel without IPv6.
+    pub(in crate::node::config) fn all_addresses() -> IpAddr {
+        static HAS_IPV6: LazyLock<bool> =
+            LazyLock::new(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok());
+        if *HAS_IPV6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+    }
 
     /// The address that `text` names.
     ///
@@ -183,8 +197,8 @@ pub(super) mod listener {
         }
         let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
         let host = match host {
-            "" | "*" => Some(Ipv4Addr::UNSPECIFIED),
-            "localhost" => Some(Ipv4Addr::LOCALHOST),
+            "" | "*" => Some(all_addresses()),
+            "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
             _ => None,
         };
         host.zip(port.parse().ok()).map(SocketAddr::from).ok_or_else(|| {
@@ -369,10 +383,12 @@ mod tests {
 
     #[test]
     fn a_port_alone_is_served_on_all_addresses() {
+        let all = std::net::SocketAddr::new(listener::all_addresses(), 9000).to_string();
         for (text, address) in [
-            ("9000", "0.0.0.0:9000"),
-            (":9000", "0.0.0.0:9000"),
-            ("*:9000", "0.0.0.0:9000"),
+            ("9000", all.as_str()),
+            (":9000", all.as_str()),
+            ("*:9000", all.as_str()),
+            ("0.0.0.0:9000", "0.0.0.0:9000"),
             ("localhost:9000", "127.0.0.1:9000"),
             ("[::1]:9000 ", "[::1]:9000"),
         ] {

@@ -1,0 +1,216 @@
+//! MinIO's environment variables, as a compose file has them after its image was replaced.
+//!
+//! # Invariants
+//! 1. A variable that decides where or how data is stored is either followed or rejected. A warning is not enough,
+//!    because the node would store data in the wrong place, or unencrypted.
+//! 2. Values are interpreted as MinIO interprets them: surrounding white space is removed, an empty value counts as
+//!    not set, and the file in `MINIO_CONFIG_ENV_FILE` overrides the environment.
+//!
+//! The root credential and the first buckets are read in `root.rs`.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use crate::membership::IDENTITY_FILE;
+use crate::types::{bare, text_of};
+
+use super::root::{CREDENTIAL_VARIABLES, secret_path};
+
+/// Where messages send people who come from MinIO.
+pub const MIGRATION_GUIDE: &str = "docs/from-minio.md";
+
+const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
+const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";
+const KEY_FILE: &str = "MINIO_KMS_SECRET_KEY_FILE";
+const DOMAIN: &str = "MINIO_DOMAIN";
+/// The variables that name the drives, in order of precedence.
+const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
+/// Variables that are followed, apart from [`VOLUMES`] and the credentials.
+const FOLLOWED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
+
+/// Variables that decide where or how data is stored and have no equivalent here, each with a remedy. A name that ends
+/// in `_` is a prefix.
+const UNSUPPORTED: [(&[&str], &str); 7] = [
+    (
+        &["MINIO_KMS_", "MINIO_SSE_"],
+        "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in Vault \
+         (QUORATE_VAULT__URL)",
+    ),
+    (
+        &["MINIO_STORAGE_CLASS_", "MINIO_ERASURE_SET_DRIVE_COUNT"],
+        "Quorate stores replicas or erasure-coded fragments on different nodes, as \
+         QUORATE_CLASSES__STANDARD specifies",
+    ),
+    (
+        &["MINIO_COMPRESS", "MINIO_COMPRESS_ENABLE", "MINIO_COMPRESSION_ENABLE"],
+        "Quorate does not compress objects",
+    ),
+    (&["MINIO_WORM"], "create buckets with object lock instead"),
+    (&["MINIO_ETCD_", "MINIO_DNS_WEBHOOK_ENDPOINT"], "Quorate does not federate buckets"),
+    (&["MINIO_CONFIG"], "Quorate reads its own configuration file, from QUORATE_CONFIG"),
+    (
+        &["MINIO_ROOTDRIVE_THRESHOLD_SIZE", "MINIO_ROOTDISK_THRESHOLD_SIZE"],
+        "Quorate recognizes an unmounted disk by its missing identity file, not by its size",
+    ),
+];
+
+/// Why a MinIO variable cannot be followed.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot follow {variable}: {reason} (see {MIGRATION_GUIDE})")]
+pub struct MinioError {
+    variable: String,
+    reason: String,
+}
+
+fn rejected(variable: &str, reason: impl Into<String>) -> MinioError {
+    MinioError { variable: variable.to_owned(), reason: reason.into() }
+}
+
+/// How the data directory was chosen before MinIO's variables were considered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectoryChoice {
+    /// By one of Quorate's own settings, which MinIO's variables must not contradict.
+    Explicit,
+    /// By default, or by the positional argument, which MinIO's variables override.
+    Overridable,
+}
+
+/// The `MINIO_*` variables that have a value.
+pub struct MinioVariables(BTreeMap<String, String>);
+
+impl MinioVariables {
+    /// Selects MinIO's variables from `environment`.
+    pub fn new(environment: impl Iterator<Item = (String, String)>) -> Self {
+        let trimmed = environment.map(|(name, value)| (name, value.trim().to_owned()));
+        Self(trimmed.filter(|(name, it)| name.starts_with("MINIO_") && !it.is_empty()).collect())
+    }
+
+    /// Checks that no variable asks for a kind of storage that Quorate does not provide.
+    ///
+    /// # Errors
+    /// [`MinioError`] naming all such variables of the first kind found.
+    pub fn check(&self) -> Result<(), MinioError> {
+        for (patterns, remedy) in UNSUPPORTED {
+            let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
+            let set = self.0.iter().filter(|(name, it)| is_listed(name) && is_demand(name, it));
+            let names: Vec<&str> = set.map(|(name, _)| name.as_str()).collect();
+            if !names.is_empty() {
+                return Err(rejected(&names.join(", "), format!("{remedy}. Remove the setting")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every new object must be encrypted.
+    ///
+    /// # Errors
+    /// [`MinioError`] if the value is not a Boolean.
+    pub fn encrypts_all(&self) -> Result<bool, MinioError> {
+        let Some(value) = self.0.get(AUTO_ENCRYPTION) else { return Ok(false) };
+        switch(value)
+            .ok_or_else(|| rejected(AUTO_ENCRYPTION, format!("'{value}' is neither on nor off")))
+    }
+
+    /// Quorate's equivalents of MinIO's variables. Quorate's own variables take precedence.
+    #[must_use]
+    pub fn defaults(&self) -> Vec<(String, String)> {
+        let domains = self.0.get(DOMAIN).cloned();
+        domains.map(|it| ("QUORATE_S3__ROOT_DOMAINS".to_owned(), it)).into_iter().collect()
+    }
+
+    /// The data directory of a node that would use `chosen` without these variables.
+    ///
+    /// # Errors
+    /// [`MinioError`] if the variables name several drives, contradict an explicit choice, or would make an existing
+    /// node abandon its data.
+    pub fn data_dir(&self, chosen: &Path, choice: DirectoryChoice) -> Result<PathBuf, MinioError> {
+        let Some((name, value)) = VOLUMES.iter().find_map(|name| self.0.get_key_value(*name))
+        else {
+            return Ok(chosen.to_owned());
+        };
+        let value = bare(value);
+        if value.contains(char::is_whitespace) || value.contains("...") || value.contains("://") {
+            let reason = format!(
+                "'{value}' names several drives or servers. Give each node one data directory, its \
+                 other disks in QUORATE_NODE__DISKS, and its peers in QUORATE_CLUSTER__PEERS"
+            );
+            return Err(rejected(name, reason));
+        }
+        let (volume, other) = (PathBuf::from(value), chosen.display());
+        let conflict = if volume == chosen {
+            return Ok(volume);
+        } else if chosen.join(IDENTITY_FILE).exists() && !volume.join(IDENTITY_FILE).exists() {
+            format!("this node's data is in '{other}'. Remove the variable, or move the data")
+        } else if choice == DirectoryChoice::Explicit {
+            format!("node.data_dir is '{other}'. Remove one of the two settings")
+        } else {
+            return Ok(volume);
+        };
+        Err(rejected(name, format!("it names '{value}', but {conflict}")))
+    }
+}
+
+fn is_match(pattern: &str, name: &str) -> bool {
+    name == pattern || (pattern.ends_with('_') && name.starts_with(pattern))
+}
+
+/// Whether a variable of the [`UNSUPPORTED`] list asks for anything. `EC:0` asks for no redundancy.
+fn is_demand(name: &str, value: &str) -> bool {
+    match name {
+        AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
+        // MinIO's image always sets this variable, and MinIO ignores it unless the file exists.
+        KEY_FILE => secret_path(value).exists(),
+        _ => switch(value) != Some(false) && bare(value) != "EC:0",
+    }
+}
+
+fn switch(value: &str) -> Option<bool> {
+    match bare(value).to_ascii_lowercase().as_str() {
+        "on" | "true" | "t" | "1" | "enabled" => Some(true),
+        "off" | "false" | "f" | "0" | "disabled" => Some(false),
+        _ => None,
+    }
+}
+
+/// Adds the `MINIO_*` variables of the file that `MINIO_CONFIG_ENV_FILE` names, if that file exists.
+///
+/// # Errors
+/// [`MinioError`] if the file cannot be read or has a line that is not an assignment.
+pub fn with_minio_env_file(
+    mut environment: Vec<(String, String)>,
+) -> Result<Vec<(String, String)>, MinioError> {
+    let named = environment.iter().find(|(name, _)| name == ENV_FILE);
+    let Some(path) = named.map(|(_, path)| bare(path).to_owned()) else { return Ok(environment) };
+    let unusable = |cause: String| rejected(ENV_FILE, format!("cannot read '{path}': {cause}"));
+    let text = match std::fs::read(&path) {
+        Ok(bytes) => text_of(bytes).map_err(|error| unusable(error.to_string()))?,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(environment),
+        Err(error) => return Err(unusable(error.to_string())),
+    };
+    for (number, line) in (1_usize..).zip(text.lines().map(str::trim)) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let assignment = line.strip_prefix("export ").unwrap_or(line).split_once('=');
+        let (name, value) =
+            assignment.ok_or_else(|| unusable(format!("line {number} is not NAME=value")))?;
+        let name = name.trim();
+        if name.starts_with("MINIO_") {
+            // The line also overrides a secret file that the environment names.
+            environment.retain(|(it, _)| it != name && it.strip_suffix("_FILE") != Some(name));
+            environment.push((name.to_owned(), bare(value).to_owned()));
+        }
+    }
+    Ok(environment)
+}
+
+/// The variables of MinIO among `names` that have no effect here.
+pub fn unread_of_minio(names: impl Iterator<Item = String>) -> Vec<String> {
+    let is_read = |name: &str| {
+        CREDENTIAL_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))
+            || VOLUMES.contains(&name)
+            || FOLLOWED.contains(&name)
+    };
+    names.filter(|name| name.starts_with("MINIO_") && !is_read(name)).collect()
+}

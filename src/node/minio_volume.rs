@@ -1,0 +1,41 @@
+//! Detection of MinIO's drives. Quorate cannot read their format, so a node that started on one would appear empty to
+//! its clients and would write its own files among MinIO's buckets.
+
+use std::path::{Path, PathBuf};
+
+use crate::membership::IDENTITY_FILE;
+
+use super::config::{Fault, MIGRATION_GUIDE, Node};
+
+/// The directory in which MinIO stores its metadata, at the top of every drive.
+const MINIO_METADATA: &str = ".minio.sys";
+/// The file that marks a directory of `node.disks` as one that a node already uses.
+const DISK_LABEL: &str = "disk.json";
+
+/// Returns a fault for each directory of this node that overlaps a MinIO drive. A directory that already holds this
+/// node's data is accepted, so that data written by earlier releases still opens.
+pub(super) fn faults(node: &Node) -> Vec<Fault> {
+    let data_dir = [("node.data_dir", &node.data_dir, IDENTITY_FILE)];
+    let disks = node.disks.iter().map(|disk| ("node.disks", disk, DISK_LABEL));
+    let unused = data_dir.into_iter().chain(disks).filter(|(_, it, mark)| !it.join(mark).exists());
+    let fault = |(key, directory, _): (&'static str, &PathBuf, &str)| {
+        let reason = format!(
+            "cannot use '{}', because '{}' holds MinIO's data ({MINIO_METADATA}), which Quorate \
+             cannot read. Nothing was written. Give Quorate an empty volume, and copy the objects \
+             as {MIGRATION_GUIDE} describes",
+            directory.display(),
+            overlapping_drive(directory)?.display()
+        );
+        Some(Fault { key, reason })
+    };
+    unused.filter_map(fault).collect()
+}
+
+/// Finds a MinIO drive that is `directory`, contains it (MinIO would take it for a bucket), or is directly inside it
+/// (the volume is mounted at `/data`, and MinIO was given `/data/minio`).
+fn overlapping_drive(directory: &Path) -> Option<PathBuf> {
+    let directory = std::path::absolute(directory).ok()?;
+    let children = std::fs::read_dir(&directory).into_iter().flatten().flatten();
+    let ancestors = directory.ancestors().map(Path::to_owned);
+    ancestors.chain(children.map(|child| child.path())).find(|it| it.join(MINIO_METADATA).is_dir())
+}
