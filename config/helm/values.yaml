@@ -1,5 +1,7 @@
-# How many nodes there are. Raise it first, then type in one of them `quorate node add` and the new pod's name. Or
-# remove the last pod's node first; then lower it, and delete that pod's volume claim.
+# The number of pods, from 1 to 440. Changing it restarts no pod, and neither adds nor removes a cluster member:
+# - To grow, raise it, and then run `quorate node add` with the names of the new pods.
+# - To shrink, FIRST run `quorate node remove --wait` with the names of the last pods, and then lower it.
+# docs/kubernetes.md has the commands.
 nodes: 3
 
 image:
@@ -25,6 +27,17 @@ disk:
 
 # Variables of the nodes, QUORATE_SECTION__KEY: see config/quorate.toml.
 environment: {}
+
+# Further entries for the container's `env` and `envFrom`, for values that come from a Secret or a ConfigMap.
+extraEnv: []
+extraEnvFrom: []
+
+# Further volumes of the pod and their mounts, for files such as Vault's token, a CA or a TLS certificate.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Annotations of the pods. Changing them restarts the pods one by one.
+podAnnotations: {}
 
 service:
   type: ClusterIP

@@ -167,6 +167,12 @@ install_browser() {
         echo "e2e: npm cannot install axe; its test is skipped"
 }
 
+install_helm() {
+    [[ -x "$E2E_SDKS/helm/bin/helm" ]] && return 0
+    echo "e2e: installing helm into $E2E_SDKS/helm"
+    "$ROOT/config/conda-install.sh" "$E2E_SDKS/helm" kubernetes-helm=4.2.0 || fail "cannot install helm from conda-forge"
+}
+
 ARGUMENTS=("$@")
 install_debian
 install_python
@@ -175,6 +181,8 @@ install_go
 if wanted test_backups.py; then install_backups; fi
 if wanted test_console.py; then install_browser; fi
 if wanted test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
+if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
+if wanted test_helm.py; then install_helm; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
 if wanted test_tables.py test_libraries.py test_balanced.py; then install_tables; fi

@@ -23,3 +23,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   valueFrom:
     secretKeyRef: { name: {{ .secret }}, key: {{ .key }} }
 {{- end }}
+
+{{- /* A value as the text of a variable. Helm reads every number as a float, and would print 1000000 as 1e+06. */ -}}
+{{- define "quorate.text" -}}
+{{- if kindIs "slice" . }}{{ join "," . }}
+{{- else if and (kindIs "float64" .) (eq (floor .) (float64 .)) }}{{ int64 . }}
+{{- else if not (kindIs "invalid" .) }}{{ . }}
+{{- end }}
+{{- end }}

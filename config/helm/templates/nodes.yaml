@@ -1,12 +1,9 @@
 {{- $name := include "quorate.name" . }}
 {{- $secret := include "quorate.secret" . }}
-{{- $peers := list }}
-{{- range $i := until (int .Values.nodes) }}
-{{- $peers = append $peers (printf "%s-%d.%s-nodes:9002" $name $i $name) }}
-{{- end }}
 {{- $usual := dict "QUORATE_NODE__CAPACITY" (printf "%sB" .Values.disk.size) }}
-{{- $_ := set $usual "QUORATE_CLUSTER__EXPECT" .Values.nodes }}
-{{- $_ := set $usual "QUORATE_CLUSTER__PEERS" (join "," $peers) }}
+{{- $_ := set $usual "QUORATE_ADMIN__LISTEN" ":9001" }}
+{{- $_ := set $usual "QUORATE_PEER__ADVERTISE" "[$(POD_IP)]:9002" }}
+{{- /* The pod template must not depend on .Values.nodes, because a changed template restarts every pod. */}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -22,6 +19,9 @@ spec:
   template:
     metadata:
       labels: {{- include "quorate.labels" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -57,13 +57,21 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }
+          envFrom:
+            - configMapRef: { name: {{ $name }}-peers }
+            {{- with .Values.extraEnvFrom }}{{ toYaml . | nindent 12 }}{{ end }}
           env:
+            - name: POD_IP
+              valueFrom:
+                fieldRef: { fieldPath: status.podIP }
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_CLUSTER__SECRET" "secret" $secret "key" "cluster-secret") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_ACCESS_KEY_ID" "secret" $secret "key" "root-access-key-id") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_SECRET_ACCESS_KEY" "secret" $secret "key" "root-secret-access-key") | nindent 12 }}
-            {{- range $variable, $value := merge (dict) .Values.environment $usual }}
-            - { name: {{ $variable }}, value: {{ $value | quote }} }
+            {{- range .Values.extraEnv }}{{ $_ := unset $usual .name }}{{ end }}
+            {{- range $variable, $value := merge (dict) (.Values.environment | default dict) $usual }}
+            - { name: {{ $variable }}, value: {{ include "quorate.text" $value | quote }} }
             {{- end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: s3, containerPort: 9000 }
             - { name: admin, containerPort: 9001 }
@@ -86,6 +94,10 @@ spec:
           {{- end }}
           volumeMounts:
             - { name: data, mountPath: /data }
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      {{- with .Values.extraVolumes }}
+      volumes: {{- toYaml . | nindent 8 }}
+      {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,0 +1,180 @@
+"""The Helm chart: rendered by helm, and run as real nodes through the procedures of docs/kubernetes.md."""
+
+import json
+import os
+import shutil
+import socket
+
+import pytest
+
+from cluster import until
+from containers import own_network
+from content import KIB, MIB, data
+from pods import PATIENCE_SECONDS, Release, helm, render
+from test_start import Bare
+
+BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
+SMALL = {"environment": {"QUORATE_CLUSTER__PARTITIONS": 16}, "disk": {"size": "1Gi"}}
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="creates network namespaces")
+
+
+@pytest.fixture
+def install(tmp_path):
+    releases = []
+
+    def create(nodes, ip_version):
+        releases.append(Release(tmp_path, ip_version))
+        releases[-1].upgrade(nodes=nodes, **SMALL)
+        for pod in releases[-1].pods:
+            pod.wait()
+        s3 = releases[-1].pods[0].s3()
+        s3.create_bucket(Bucket="kept")
+        for key, body in BODIES.items():
+            s3.put_object(Bucket="kept", Key=key, Body=body)
+        return releases[-1]
+
+    with own_network():
+        yield create
+        for release in releases:
+            release.uninstall()
+
+
+def check_objects(pod):
+    for key, body in BODIES.items():
+        assert pod.s3().get_object(Bucket="kept", Key=key)["Body"].read() == body
+
+
+def members(pod):
+    layout = json.loads(pod.execute_until_success("layout", "show", "-o", "json"))
+    return sorted(member["name"] for member in layout["members"])
+
+
+def wait_until_seen_down(observer, deleted):
+    """For a second after its end, gossip reports a node as up, and its name would still refer to it."""
+
+    def last_report():
+        return [line for line in observer.log.read_text().splitlines() if f"address={deleted.address}:" in line][-1]
+
+    until(lambda: "liveness=Down" in last_report(), PATIENCE_SECONDS, last_report)
+
+
+def pod_template(**values):
+    return render(**values)["StatefulSet"]["spec"]["template"]
+
+
+def test_the_chart_passes_the_linter_and_rejects_impossible_sizes():
+    assert helm("lint", "--strict").returncode == 0
+    for nodes in (0, 441, "three"):
+        assert "nodes must be a number from 1 to 440" in helm("template", nodes=nodes).stderr
+
+
+def test_the_number_of_nodes_does_not_change_the_pod_template():
+    assert pod_template(nodes=1) == pod_template(nodes=3) == pod_template(nodes=440)
+
+
+def test_extra_volumes_and_variables_reach_the_pod():
+    volume = {"name": "vault", "secret": {"secretName": "vault"}}
+    mount = {"name": "vault", "mountPath": "/vault", "readOnly": True}
+    variable = {"name": "QUORATE_NODE__CAPACITY", "valueFrom": {"configMapKeyRef": {"name": "c", "key": "k"}}}
+    source = {"secretRef": {"name": "more"}}
+
+    template = pod_template(
+        extraVolumes=[volume],
+        extraVolumeMounts=[mount],
+        extraEnv=[variable],
+        extraEnvFrom=[source],
+        podAnnotations={"a": "b"},
+        environment={"QUORATE_LIMITS__CONNECTIONS": 1_000_000, "QUORATE_PEER__TCP": False},
+    )
+
+    (container,) = template["spec"]["containers"]
+    assert template["spec"]["volumes"] == [volume] and mount in container["volumeMounts"]
+    assert [entry for entry in container["env"] if entry["name"] == variable["name"]] == [variable]
+    assert source in container["envFrom"] and template["metadata"]["annotations"] == {"a": "b"}
+    assert {"name": "QUORATE_LIMITS__CONNECTIONS", "value": "1000000"} in container["env"]
+    assert {"name": "QUORATE_PEER__TCP", "value": "false"} in container["env"]
+
+
+@needs_root
+def test_one_pod_grows_to_three_without_a_restart(install):
+    release = install(nodes=1, ip_version=4)
+    (first,) = release.pods
+
+    # A pod that has the settings for one node, because the chart was bypassed, must not start a cluster of its own.
+    release.scale(2)
+    release.pods[1].wait_for_log("quorate node add quorate-1")
+    assert not release.pods[1].passes("readinessProbe")
+
+    release.upgrade(nodes=3, **SMALL)
+    first.execute_until_success("node", "add", "quorate-1", "quorate-2", "--yes", "--wait")
+
+    assert members(first) == ["quorate-0", "quorate-1", "quorate-2"]
+    for pod in release.pods:
+        pod.wait()
+    first.delete()
+    check_objects(release.pods[2])
+
+
+@needs_root
+def test_a_lost_volume_is_rebuilt_in_an_ipv6_only_cluster(install):
+    release = install(nodes=3, ip_version=6)
+    first, lost, third = release.pods
+
+    lost.delete()
+    shutil.rmtree(lost.volume)
+    lost.recreate()
+    assert lost.process.wait(PATIENCE_SECONDS) == 1
+    assert "quorate node rebuild quorate-1" in lost.log.read_text()
+    third.execute_until_success("node", "rebuild", "quorate-1")
+    lost.recreate()
+    lost.wait()
+    lost.wait_for_log("votes again")
+
+    first.delete()
+    check_objects(lost)
+
+
+@needs_root
+@pytest.mark.lengthy
+def test_a_cluster_grows_shrinks_and_grows_again_under_the_same_name(install):
+    release = install(nodes=3, ip_version=4)
+    first = release.pods[0]
+
+    for _ in range(2):
+        release.upgrade(nodes=4, **SMALL)
+        fourth = release.pods[3]
+        fourth.wait("livenessProbe")
+        first.execute_until_success("node", "add", "quorate-3", "--yes", "--wait")
+        fourth.wait()
+        check_objects(fourth)
+
+        first.execute_until_success("node", "remove", "quorate-3", "--yes", "--wait")
+        until(lambda: "safe to power off" in first.execute("transfers").stdout, PATIENCE_SECONDS, first.log.read_text)
+        release.upgrade(nodes=3, **SMALL)
+        shutil.rmtree(fourth.volume)
+        wait_until_seen_down(first, fourth)
+        assert members(first) == ["quorate-0", "quorate-1", "quorate-2"]
+        check_objects(first)
+    first.execute_until_success("status")
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("setting", "hosts"),
+    [("bindv6only", ["127.0.0.1", "::1"]), ("conf/lo/disable_ipv6", ["127.0.0.1"])],
+)
+def test_a_port_alone_listens_on_every_ip_version_that_the_machine_has(tmp_path, setting, hosts):
+    with own_network():
+        with open(f"/proc/sys/net/ipv6/{setting}", "w", encoding="ascii") as sysctl:
+            sysctl.write("1")
+        node = Bare(tmp_path / "data", QUORATE_ADMIN__LISTEN=":9001", QUORATE_CLUSTER__PARTITIONS="16")
+        for default in ("QUORATE_S3__LISTEN", "QUORATE_KV__LISTEN", "QUORATE_PEER__LISTEN"):
+            del node.said[default]
+        node.start()
+        try:
+            node.ready()
+            for host in hosts:
+                for port in (9000, 9001, 9002, 9004):
+                    socket.create_connection((host, port), timeout=10).close()
+        finally:
+            node.stop()
