@@ -1,4 +1,4 @@
-# Fifteen rules for Prometheus, whose targets are the nodes' admin ports (/metrics, no token; admin.listen lets
+# Rules for Prometheus, whose targets are the nodes' admin ports (/metrics, no token; admin.listen lets
 # only the node's own machine in unless it is changed).
 # Counters appear when they first count, so rules about damage look at their value, not at its growth: they
 # are silent again once the node was restarted.
@@ -29,6 +29,19 @@ groups:
           severity: critical
         annotations:
           summary: "Too few owners of {{ $value }} partitions serve '{{ $labels.keys }}': quorate status."
+      - alert: QuorateObjectsUnreadable
+        expr: sum without (instance) (quorate_objects_at_risk{state=~"unreadable|lost"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} objects are {{ $labels.state }}. quorate object list --unreadable names them."
+      - alert: QuorateDataLost
+        expr: max without (instance) (quorate_lost_shards) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} index shards lost all their replicas. quorate loss list names the buckets."
       - alert: QuorateDiskStopped
         expr: quorate_disk_stopped > 0
         labels:

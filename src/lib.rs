@@ -38,6 +38,7 @@ pub mod kv;
 pub mod s3;
 
 pub mod node;
+pub mod object_health;
 
 pub mod cli;
 

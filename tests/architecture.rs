@@ -30,6 +30,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("directory", 6),
     ("catalog", 7),
     ("topology", 7),
+    ("object_health", 8),
     ("kv", 8),
     ("s3", 8),
     ("admin", 8),

@@ -380,6 +380,18 @@ pub const TABLE: &[Entry] = &[
         1,
         "what is lost does not count as missing",
     ),
+    test(
+        Mutation::LossUnrecorded,
+        ("health", "removing_the_only_replica_while_it_is_down_is_reported_as_a_loss"),
+        1,
+        "I11: objects answer 404 and status has no DATA_LOST",
+    ),
+    test(
+        Mutation::GarbageCounts,
+        ("health", "fragments_that_no_object_refers_to_raise_no_alarm_and_delay_no_plan"),
+        2,
+        "I11: BYTES_MISSING is reported although every object is complete",
+    ),
 ];
 
 /// All bugs, each with what it does, who finds it, and the rule that is then reported as broken.

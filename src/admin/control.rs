@@ -14,6 +14,7 @@ use super::encryption::{EncryptionChange, EncryptionReport, RewrapReport, Rewrap
 use super::error::{AdminError, ErrorKind};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
+use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::survey::{PartitionsReport, TrafficReport};
@@ -98,6 +99,16 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// How the bytes of an object are kept, and where.
     async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError>;
+
+    /// Lists one page of the objects that are not at full redundancy.
+    async fn objects_at_risk(&self, _query: ObjectListQuery) -> Result<ObjectList, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this server does not check object health"))
+    }
+
+    /// Reports or acknowledges lost data.
+    async fn losses(&self, _action: LossAction) -> Result<LossReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this server does not record lost data"))
+    }
 
     /// What stands under a key, and what lost to a concurrent write.
     async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError>;

@@ -14,6 +14,7 @@ mod encryption;
 mod error;
 mod layout;
 mod model;
+mod object_health;
 mod rebuild;
 mod repair;
 mod router;
@@ -41,6 +42,10 @@ pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Holding, KeptHints,
     Lacking, Location, MemberState, NodeStatus, READ_ONLY, Rebuilt, Replica, RingNode, RingReport,
     Role, WithoutQuorum,
+};
+pub use object_health::{
+    BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
+    ObjectPart, SkippedShard,
 };
 pub use rebuild::RebuildApproval;
 pub use repair::{

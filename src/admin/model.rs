@@ -7,6 +7,7 @@ use crate::replication::Level;
 use crate::topology::PlanProgress;
 use crate::types::{ByteCount, ClusterId, NodeId, Zone};
 
+use super::object_health::ObjectCounts;
 use super::repair::Redundancy;
 
 /// The code of the finding that too few disks take writes: a cluster that has it still reads, and
@@ -216,6 +217,9 @@ pub struct ClusterStatus {
     /// How many copies are proven; `None` before `cluster init`.
     #[serde(default)]
     pub redundancy: Option<Redundancy>,
+    /// Object versions by availability; `None` before `cluster init`.
+    #[serde(default)]
+    pub objects: Option<ObjectCounts>,
     /// The partitions that cannot do all that they should, and whom they wait for.
     #[serde(default)]
     pub without_quorum: WithoutQuorum,
@@ -239,6 +243,14 @@ impl ClusterStatus {
         let mut grave = findings.filter(|it| it.level == HealthLevel::Critical).peekable();
         let reads = grave.peek().is_some() && grave.all(|finding| finding.code == READ_ONLY);
         (reads || self.health.level != HealthLevel::Critical) && self.layout_version > 0
+    }
+
+    /// The finding that speaks against erasing a removed node's disks, if objects lack redundancy or are lost.
+    #[must_use]
+    pub fn data_at_risk(&self) -> Option<&Finding> {
+        let is_about_data =
+            |it: &&Finding| it.code == "DATA_LOST" || it.code.starts_with("OBJECTS_");
+        self.health.findings.iter().find(is_about_data)
     }
 
     /// How many nodes seem alive.

@@ -6,8 +6,12 @@ use serde_json::Value;
 
 const DOCUMENT: &str = include_str!("../../docs/openapi-admin.json");
 /// A router does not tell its routes, so they are read from the files that have some.
-const ROUTER: &str =
-    concat!(include_str!("router.rs"), include_str!("rebuild.rs"), include_str!("disks.rs"));
+const ROUTER: &str = concat!(
+    include_str!("router.rs"),
+    include_str!("rebuild.rs"),
+    include_str!("disks.rs"),
+    include_str!("object_health.rs")
+);
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 

@@ -87,6 +87,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/keys/{id}/rotate", post(rotate_key))
         .merge(super::rebuild::routes())
         .merge(super::disks::routes())
+        .merge(super::object_health::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, demand_token));

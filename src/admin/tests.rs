@@ -46,6 +46,7 @@ impl ClusterControl for Double {
             partitions: 256,
             default_level: Level::Quorum,
             redundancy: None,
+            objects: None,
             without_quorum: WithoutQuorum::default(),
             plan: None,
             answered_by: NodeId::from_bytes([2; 16]),

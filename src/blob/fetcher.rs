@@ -4,7 +4,8 @@
 //! - *The node that sends dies, or its chunk is damaged.* The next one goes on at the same chunk;
 //!   what is good here already is read here.
 //! - *Nobody has the bytes now.* The fetch stays queued, durable, and is tried again later and
-//!   later, up to [`BACKOFF_MAX`].
+//!   later, up to [`BACKOFF_MAX`]. It is retried at once when a node returns or the partition is reassigned.
+//! - *No object refers to the bytes.* They stay queued and do not count as missing: see `stranded`.
 //! - *Nobody ever will*: the only node that had them lost its disks, or its copy rotted before
 //!   another was made. They stay queued until the collector frees them, and keep nobody from
 //!   being rebuilt ([`Blobs::lacks_to_be_had`]).
@@ -29,8 +30,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use crate::codec::{decode_format, encode_format};
 use crate::env::probe;
 use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, timeout_at};
-use crate::replication::{BytesHere, ReplicationError, Want};
-use crate::ring::Partition;
+use crate::membership::Liveness;
+use crate::replication::{BytesHere, Keepers, ReplicationError, Want};
+use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, lacks_unflagged};
 use crate::types::{ByteCount, ExtentId};
 
@@ -39,10 +41,18 @@ use super::extent_row::{ExtentRow, ExtentState};
 use super::fetch_pace::FetchPace;
 use super::reader::{Placed, Sink};
 use super::service::{BlobError, Blobs, SHARE};
+use super::stranded::Blocked;
 use super::wanted::{Wanted, queue_from};
 
 static MISSING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge("quorate_extents_missing", "Extents that this node should hold and does not.")
+});
+
+static UNREFERENCED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_extents_unreferenced",
+        "Extents that this node failed to fetch and that no object refers to, such as those of failed PUTs.",
+    )
 });
 
 static FETCHED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -86,6 +96,16 @@ const FETCH_MAX: Duration = Duration::from_secs(300);
 struct Later {
     at: Monotonic,
     wait: Duration,
+    /// The state of the cluster before the fetch failed. The backoff holds only while it is unchanged.
+    sources: Sources,
+}
+
+/// The state that decides which nodes can provide an extent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Sources {
+    epoch: Epoch,
+    /// One bit for each node of the partition's preference list that is up.
+    live: u64,
 }
 
 /// When each extent that could not be fetched is to be tried next.
@@ -167,7 +187,7 @@ impl Blobs {
             let mut due = Vec::new();
             for wanted in page.0 {
                 match later.get(&wanted.extent) {
-                    Some(waits) if waits.at > now => {
+                    Some(waits) if waits.at > now && waits.sources == self.sources_of(&wanted) => {
                         seen.insert(wanted.extent, *waits);
                     }
                     _ => due.push(wanted),
@@ -185,6 +205,16 @@ impl Blobs {
         Ok(())
     }
 
+    fn sources_of(&self, wanted: &Wanted) -> Sources {
+        let Ok(layout) = self.coordinator.layout() else {
+            return Sources { epoch: Epoch::FIRST, live: 0 };
+        };
+        let nodes = Keepers::of(&layout, wanted.partition);
+        let is_up = |node| self.coordinator.peers().liveness(node) == Liveness::Up;
+        let live = nodes.all().iter().fold(0, |bits, node| (bits << 1) | u64::from(is_up(*node)));
+        Sources { epoch: nodes.epoch(), live }
+    }
+
     /// Counts what is queued, and lets the metric say so.
     async fn count_missing(&self) -> Result<i64, StoreError> {
         let counted = self.coordinator.replica().rows().scan_with(|meta| {
@@ -195,7 +225,9 @@ impl Blobs {
             })?;
             Ok(queued)
         });
-        counted.await.inspect(|queued| MISSING.set(*queued))
+        let unreferenced = i64::try_from(self.companion.stranded.unreferenced()).unwrap_or(0);
+        UNREFERENCED.set(unreferenced);
+        counted.await.inspect(|queued: &i64| MISSING.set((*queued - unreferenced).max(0)))
     }
 
     fn note_settled(&self, extent: ExtentId) {
@@ -209,7 +241,8 @@ impl Blobs {
         FAILED.inc();
         let is_news = self.upkeep.unfetched.lock().insert(extent, why) != Some(why);
         let wait = (waited * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        if why == Unfetched::Nowhere && wait >= OVERDUE && (is_news || waited < OVERDUE) {
+        let is_lost = why == Unfetched::Nowhere && !self.companion.stranded.is_unreferenced(extent);
+        if is_lost && wait >= OVERDUE && (is_news || waited < OVERDUE) {
             tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
         }
         wait
@@ -250,7 +283,7 @@ impl Blobs {
         few: usize,
         counts: fn(Option<Unfetched>) -> bool,
     ) -> Result<bool, ReplicationError> {
-        let upkeep = Arc::clone(&self.upkeep);
+        let (upkeep, companion) = (Arc::clone(&self.upkeep), Arc::clone(&self.companion));
         let rows = self.coordinator.replica().rows();
         let lacks = rows.scan_with(move |meta| {
             let mut lacking = 0;
@@ -258,7 +291,8 @@ impl Blobs {
             meta.scan(Family::Fetches, &range, &mut |key, _| {
                 let wanted = Wanted::parse(key).map(|wanted| wanted.extent);
                 let last = |extent| upkeep.unfetched.lock().get(&extent).copied();
-                lacking += usize::from(counts(wanted.and_then(last)));
+                let is_garbage = wanted.is_some_and(|it| companion.stranded.is_unreferenced(it));
+                lacking += usize::from(!is_garbage && counts(wanted.and_then(last)));
                 if lacking > few { Visit::Stop } else { Visit::Next }
             })?;
             Ok(lacking > few || lacks_unflagged(meta)?)
@@ -280,16 +314,19 @@ impl Blobs {
             while under_way.len() < AT_ONCE
                 && let Some(wanted) = due.next()
             {
-                under_way.push(async move { (wanted.extent, self.fetch_paced(&wanted).await) });
+                let sources = self.sources_of(&wanted);
+                let fetch =
+                    async move { (wanted.extent, sources, self.fetch_paced(&wanted).await) };
+                under_way.push(fetch);
             }
-            let Some((extent, fetched)) = under_way.next().await else { return Ok(()) };
+            let Some((extent, sources, fetched)) = under_way.next().await else { return Ok(()) };
             let Fetched::Not(why) = fetched? else {
                 self.note_settled(extent);
                 continue;
             };
             let waited = later.get(&extent).map_or(Duration::ZERO, |later| later.wait);
             let wait = self.note_unfetched(extent, why, waited);
-            seen.insert(extent, Later { at: deadline_in(clock, wait), wait });
+            seen.insert(extent, Later { at: deadline_in(clock, wait), wait, sources });
         }
     }
 
@@ -338,6 +375,7 @@ impl Blobs {
         let held = replica.fetch(&wanted.row, wanted.partition, Want::Record).await?;
         let Some(record) = held.record else {
             let mut batch = Batch::new();
+            self.companion.stranded.remove(wanted.extent);
             batch.delete(Family::Fetches, wanted.row.stored(wanted.partition));
             replica.rows().commit(batch).await?;
             return Ok(Fetched::Settled(0));
@@ -350,6 +388,7 @@ impl Blobs {
             let placed = Placed { extent, routing: wanted.row.routing.clone() };
             if let Err(error) = self.bring(&placed, &row).await {
                 tracing::debug!(extent = %wanted.extent, %error, "no good copy within reach");
+                self.track_stranded((&wanted.row, wanted.partition), &row, Blocked::Fetch);
                 let nowhere = matches!(error, BlobError::Nowhere { .. });
                 return Ok(Fetched::Not(if nowhere {
                     Unfetched::Nowhere

@@ -29,6 +29,7 @@
 
 mod at_hand;
 mod attached;
+mod availability;
 mod coded;
 mod compaction;
 mod disk_care;
@@ -41,17 +42,20 @@ mod hot;
 mod lane;
 mod outbox;
 mod pace;
+mod probe;
 mod push;
 mod reader;
 mod registrar;
 mod scrubber;
 mod service;
 mod small_bodies;
+mod stranded;
 mod upkeep;
 mod wanted;
 mod wire;
 mod writer;
 
+pub use availability::{Availability, ExtentHealth};
 pub use coded::Coded;
 pub(crate) use coded::needed_for;
 pub use extent::{
@@ -62,8 +66,10 @@ pub use extent_row::{ExtentRow, ExtentState};
 pub use fetcher::Fetches;
 pub use holders::Share;
 pub use lane::STALL_MAX;
+pub use probe::RoutedExtent;
 pub use service::{BLOB_SERVICE, BlobError, Blobs};
 pub use small_bodies::SmallBodies;
+pub use stranded::{Reference, StrandedExtent};
 pub use upkeep::UpkeepSettings;
 pub use wanted::ExtentCompanion;
 pub use writer::BlobWriter;

@@ -8,6 +8,7 @@ use crate::codec::{decode_format, decode_message, encode_format, encode_message}
 use crate::env::{deadline_in, timeout_at};
 use crate::net::{BulkStream, Message};
 use crate::replication::{BytesPusher, RowKey};
+use crate::ring::Partition;
 use crate::types::{ExtentId, NodeId};
 
 use super::extent::{chunks_of, extent_of};
@@ -25,6 +26,10 @@ impl BytesPusher for Blobs {
     ) -> BoxFuture<'static, Result<(), String>> {
         let blobs = self.clone();
         async move { blobs.push_extent(owner, &row, &record).await }.boxed()
+    }
+
+    fn unreferenced_rows(&self, partition: Partition) -> u64 {
+        self.companion.stranded.unreferenced_in(partition)
     }
 }
 
@@ -44,7 +49,8 @@ impl Blobs {
         if let Some(coded) = &wanted.coded {
             // Which fragment it is to have only the owner finds out.
             let is_done = self.is_held_by(owner, extent).await?
-                || self.is_fragment_spare(extent, coded.code).await?;
+                || self.is_fragment_spare(extent, coded.code).await?
+                || self.is_fragment_garbage(row, &wanted).await;
             return if is_done { Ok(()) } else { Err("it has not got its fragment yet".into()) };
         }
         let here = self.segments.find(extent, SHARE);

@@ -18,6 +18,7 @@ use super::hot::HotRanges;
 use super::lane::{LaneError, reply_of};
 use super::outbox::ReadAhead;
 use super::pace::room_for;
+use super::probe::PROBE_EXTENTS_MAX;
 use super::upkeep::{Upkeep, UpkeepSettings};
 use super::wanted::ExtentCompanion;
 use super::wire::{BlobReply, BlobRequest, PieceHeader};
@@ -231,6 +232,14 @@ impl Blobs {
                 Some(fragment) => BlobReply::Keeps { fragment },
                 None => BlobReply::NotHeld,
             },
+            BlobRequest::Probe { extents } if extents.len() > PROBE_EXTENTS_MAX => {
+                return Err(refused(format!("a probe has more than {PROBE_EXTENTS_MAX} extents")));
+            }
+            BlobRequest::Probe { extents } => {
+                let states = self.local_states(extents).await;
+                let stopping = || HandlerError::Failed("the node is shutting down".to_owned());
+                BlobReply::Probed { states: states.ok_or_else(stopping)? }
+            }
             BlobRequest::Put { .. } | BlobRequest::Get { .. } | BlobRequest::Fragment { .. } => {
                 return Err(refused("this request needs a stream of its own".into()));
             }
@@ -257,6 +266,7 @@ impl Blobs {
             }
             BlobRequest::PutWhole { .. }
             | BlobRequest::Holds { .. }
+            | BlobRequest::Probe { .. }
             | BlobRequest::Which { .. } => {
                 Err(HandlerError::Refused("this request is sent by a call".into()))
             }

@@ -31,6 +31,7 @@ use crate::types::ExtentId;
 use super::extent::extent_of;
 use super::extent_row::{ExtentRow, ExtentState};
 use super::service::SHARE;
+use super::stranded::Stranded;
 
 /// Extents that may be doubted at once; others are found again by the next read or scrub.
 const DOUBTED_MAX: usize = 100_000;
@@ -87,6 +88,7 @@ pub struct ExtentCompanion {
     rows: Rows,
     doubted: Mutex<BTreeSet<ExtentId>>,
     queued: Arc<Notify>,
+    pub(super) stranded: Stranded,
 }
 
 impl ExtentCompanion {
@@ -107,7 +109,9 @@ impl ExtentCompanion {
         })?;
         // Before they are registered, and before anybody is told that they are here.
         doubted.extend(segments.incomplete()?);
-        Ok(Arc::new(Self { segments, rows, doubted: Mutex::new(doubted), queued: Arc::default() }))
+        let (doubted, queued, stranded) =
+            (Mutex::new(doubted), Arc::default(), Stranded::default());
+        Ok(Arc::new(Self { segments, rows, doubted, queued, stranded }))
     }
 
     /// Doubts an extent from now on; false if it is doubted already. Its row must be looked at
@@ -150,12 +154,14 @@ impl ExtentCompanion {
     fn forget(&self, extent: ExtentId, batch: &mut Batch) {
         forget(&self.segments, extent, batch);
         self.trust(extent);
+        self.stranded.remove(extent);
     }
 
     /// Takes a fetch out of the queue if it is there. Deleting one that is not would leave a mark for
     /// every extent, which each look through the queue would step over.
-    fn unqueue(&self, key: Bytes, batch: &mut Batch) {
+    fn unqueue(&self, extent: ExtentId, key: Bytes, batch: &mut Batch) {
         if !matches!(self.rows.newest(Family::Fetches, &key), Ok(None)) {
+            self.stranded.remove(extent);
             batch.delete(Family::Fetches, key);
         }
     }
@@ -175,11 +181,11 @@ impl Companion for ExtentCompanion {
         let key = change.row.stored(change.partition);
         if row.state == ExtentState::Gone {
             self.forget(extent, batch);
-            self.unqueue(key, batch);
+            self.unqueue(extent, key, batch);
             return Ok(BytesHere::All);
         }
         let Some(reason) = self.lacks(extent)? else {
-            self.unqueue(key, batch);
+            self.unqueue(extent, key, batch);
             return Ok(BytesHere::All);
         };
         let fetch = encode_format(&FetchRow { reason })

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::codec::Crc32c;
 use crate::types::{ExtentId, NodeId};
 
+use super::availability::LocalState;
+
 /// The first message of a bulk stream, or a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BlobRequest {
@@ -30,6 +32,8 @@ pub(crate) enum BlobRequest {
     Which { extent: ExtentId, rival: Option<Rival> },
     /// Wanted: the chunks of these stripes in the fragment that is there, the end not included.
     Fragment { extent: ExtentId, stripes: (u32, u32) },
+    /// Reports what the node stores of each of these extents.
+    Probe { extents: Vec<ExtentId> },
 }
 
 /// An owner, and the fragment that it has.
@@ -63,6 +67,8 @@ pub(crate) enum BlobReply {
     NotHeld,
     /// This fragment is there.
     Keeps { fragment: u8 },
+    /// The state of each probed extent, in the order of the request.
+    Probed { states: Vec<LocalState> },
 }
 
 /// Room for all chunks.

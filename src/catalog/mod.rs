@@ -50,6 +50,9 @@ pub use kms_attributes::KmsAttributes;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
 pub use objects::{
+    InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
+};
+pub use objects::{
     KeptBody, KeptExtent, KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory,
     ObjectReader, ObjectSettingsChange, OwnerHolds, Rewrapped, StandingWrite,
 };

@@ -191,6 +191,12 @@ impl Catalog {
         &self.directory
     }
 
+    /// The store of extents below.
+    #[must_use]
+    pub const fn blobs(&self) -> &Blobs {
+        &self.blobs
+    }
+
     /// The coordinator below.
     #[must_use]
     pub fn coordinator(&self) -> &Coordinator {

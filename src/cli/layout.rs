@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 
-use crate::admin::CommitRequest;
+use crate::admin::{ClusterStatus, CommitRequest};
 use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedInfo, Wish};
 use crate::types::{ByteCount, Zone};
 
@@ -13,7 +13,7 @@ use super::cancel::{self, CancelArgs};
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, age, moment};
-use super::transfers::Waiting;
+use super::transfers::{Waiting, removed_line};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LayoutCommand {
@@ -171,12 +171,13 @@ pub(super) async fn committed(
     }
     waiting.until_over(admin).await?;
     let now: LayoutInfo = admin.get("/v1/layout").await?;
-    let (text, exit) = ended(&layout, &now);
+    let status: ClusterStatus = admin.get("/v1/status").await?;
+    let (text, exit) = ended(&layout, &now, status.data_at_risk().map(|it| it.summary.as_str()));
     Ok(Report::of(output, &now, |_| text)?.exit(exit))
 }
 
 /// What became of the plan that made the layout `then`.
-fn ended(then: &LayoutInfo, now: &LayoutInfo) -> (String, Exit) {
+fn ended(then: &LayoutInfo, now: &LayoutInfo, risk: Option<&str>) -> (String, Exit) {
     if now.is_moving {
         let text = format!(
             "Partitions are still on their way: {} of {}\nNext: quorate transfers\n",
@@ -191,7 +192,10 @@ fn ended(then: &LayoutInfo, now: &LayoutInfo) -> (String, Exit) {
     for leaver in then.members.iter().filter(|member| member.leaves) {
         let is_member = now.members.iter().any(|member| member.node_id == leaver.node_id);
         text.push_str(&match is_member {
-            false => format!("{} is no member any more: safe to power off\n", leaver.name),
+            false => {
+                exit = if risk.is_some() { Exit::Warn } else { exit };
+                removed_line(&leaver.name, risk)
+            }
             true => {
                 exit = Exit::Warn;
                 format!("{} is a member still: the plan was changed meanwhile\n", leaver.name)
@@ -354,11 +358,17 @@ mod tests {
         let gone = layout(vec![member(1)]);
         let moving = LayoutInfo { is_moving: true, ..gone.clone() };
 
-        let (text, exit) = ended(&then, &gone);
+        let (text, exit) = ended(&then, &gone, Some("3 objects are lost"));
+        assert!(
+            text.contains("keep its disks: 3 objects") && !text.contains("power off"),
+            "{text}"
+        );
+        assert_eq!(exit, Exit::Warn);
+        let (text, exit) = ended(&then, &gone, None);
         assert!(text.ends_with("n2 is no member any more: safe to power off\n"), "{text}");
         assert_eq!(exit, Exit::Ok);
         for now in [&moving, &then] {
-            let (text, exit) = ended(&then, now);
+            let (text, exit) = ended(&then, now, None);
             assert!(!text.contains("power off"), "{text}");
             assert_eq!(exit, Exit::Warn);
         }

@@ -23,10 +23,12 @@ mod hints;
 mod key;
 mod kv;
 mod layout;
+mod loss;
 mod manual;
 mod minio;
 mod node;
 mod object;
+mod object_list;
 mod place;
 mod repair;
 mod report;
@@ -151,6 +153,9 @@ enum Command {
     /// Look into objects
     #[command(subcommand)]
     Object(object::ObjectCommand),
+    /// List and acknowledge lost data
+    #[command(subcommand)]
+    Loss(loss::LossCommand),
     /// Create, list, show and delete S3 credentials
     #[command(subcommand)]
     Key(key::KeyCommand),
@@ -236,6 +241,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,
         Command::Bucket(command) => bucket::run(&admin()?, command, output).await,
         Command::Object(command) => object::run(&admin()?, command, output).await,
+        Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
         Command::Encryption(command) => encryption::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,

@@ -7,11 +7,14 @@ use crate::client::encoded;
 
 use super::Output;
 use super::client::AdminClient;
+use super::object_list;
 use super::report::Report;
 use super::table::{Table, moment, or_dash};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ObjectCommand {
+    /// List objects that are degraded, unreadable or lost (exit code 3: some could not be examined)
+    List(object_list::ListArgs),
     /// Show what stands under a key and which writes lost to concurrent ones
     History {
         /// The bucket's name
@@ -38,6 +41,7 @@ pub(super) async fn run(
         format!("/v1/object/{what}?bucket={}&key={}", encoded(bucket), encoded(key))
     };
     match command {
+        ObjectCommand::List(args) => object_list::run(admin, args, output).await,
         ObjectCommand::History { bucket, key } => {
             let history: HistoryReport = admin.get(&path("history", &bucket, &key)).await?;
             Report::of(output, &history, render_history)

@@ -161,6 +161,7 @@ fn status_shows_health_then_nodes_then_the_next_step() {
         partitions: 256,
         default_level: Level::Quorum,
         redundancy: None,
+        objects: None,
         without_quorum: WithoutQuorum::default(),
         plan: None,
         answered_by: NodeId::from_bytes([7; 16]),

@@ -173,8 +173,10 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
             format!("{}\n{}\n\n", progress.what.join(", "), progress_line(progress))
         }
     };
-    let (removed, members): (Vec<_>, Vec<_>) =
-        transfers.nodes.iter().partition(|node| node.transfer.safe_to_power_off);
+    let (removed, members): (Vec<_>, Vec<_>) = transfers
+        .nodes
+        .iter()
+        .partition(|node| node.transfer.safe_to_power_off || node.transfer.keep_disks.is_some());
     if transfers.is_moving {
         text.push_str(&nodes(&members, paces));
         for node in &members {
@@ -185,9 +187,19 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
         text.push_str(&format!("{name} did not answer: what it is part of waits for it\n"));
     }
     for node in removed {
-        text.push_str(&format!("{} is no member any more: safe to power off\n", node.name));
+        text.push_str(&removed_line(&node.name, node.transfer.keep_disks.as_deref()));
     }
     text
+}
+
+/// Tells the operator whether a removed node can be powered off. `risk` describes data that lacks redundancy.
+pub(super) fn removed_line(name: &str, risk: Option<&str>) -> String {
+    match risk {
+        None => format!("{name} is no member any more: safe to power off\n"),
+        Some(risk) => {
+            format!("{name} was removed, but keep its disks: {risk}. Run quorate status\n")
+        }
+    }
 }
 
 fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> String {

@@ -47,6 +47,7 @@ const ASSETS: &[Asset] = assets![
     "frame.js",
     "icon.svg",
     "index.html",
+    "integrity.js",
     "layout.js",
     "main.js",
     "object.js",

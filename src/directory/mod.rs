@@ -19,6 +19,7 @@ mod full_copy;
 mod levels;
 mod local_copy;
 mod lock_rule;
+mod losses;
 mod named_keys;
 mod records;
 mod root;
@@ -35,6 +36,7 @@ pub use deletion::Contents;
 pub use error::DirectoryError;
 pub use local_copy::LocalCopy;
 pub use lock_rule::{LockRule, ObjectLocking, Retention, RetentionMode, RetentionPeriod};
+pub use losses::{LossRecords, ShardId};
 pub use named_keys::{InvalidKeyName, KeyName, NamedKey};
 pub use records::{
     BucketName, BucketRecord, COPIES_MAX, Credential, InvalidBucketName, LevelRefused, OwnerId,

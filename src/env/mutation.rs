@@ -138,6 +138,10 @@ mutations! {
     DateByStamps = "date-by-stamps",
     /// The extents of a disk that is out go on counting as copies.
     LostDiskUnflagged = "lost-disk-unflagged",
+    /// A partition that lost all its replicas is not recorded.
+    LossUnrecorded = "loss-unrecorded",
+    /// Extents that no object refers to count as missing.
+    GarbageCounts = "garbage-counts",
 }
 
 #[cfg(not(feature = "mutations"))]

@@ -15,6 +15,7 @@ use crate::admin::{
     PartitionsReport, RepairReport, RepairRequest, Replica, RewrapReport, RewrapRequest,
     RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
+use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::catalog::{CatalogError, OwnerHolds};
 use crate::causality::Stamp;
 use crate::directory::settings::{BucketSettings, Quota, Rights, SettingsChange};
@@ -267,8 +268,7 @@ impl Health for Control {
     }
 
     async fn is_cluster_fit(&self) -> bool {
-        // Proofs, which other nodes would be asked for, warn at most.
-        self.node.cluster_status(self.default_level, None).is_served()
+        self.is_cluster_served().await
     }
 }
 
@@ -279,9 +279,7 @@ impl ClusterControl for Control {
     }
 
     async fn status(&self) -> Result<ClusterStatus, AdminError> {
-        let (proof, ()) =
-            futures_util::future::join(self.node.proof(), self.node.survey_replicas()).await;
-        Ok(self.node.cluster_status(self.default_level, proof.as_ref()))
+        Ok(self.node.status(self.default_level).await)
     }
 
     fn unready(&self) -> Option<String> {
@@ -326,6 +324,7 @@ impl ClusterControl for Control {
 
     async fn transfers(&self) -> Result<Transfers, AdminError> {
         let mut transfers = self.node.topology.transfers(&*self.layout_in_force()?).await;
+        self.hold_removed_nodes(&mut transfers).await;
         for node in &mut transfers.nodes {
             for reason in &mut node.transfer.waits {
                 *reason = self.node.catalog.with_names(reason);
@@ -469,6 +468,14 @@ impl ClusterControl for Control {
             .map_err(|error| AdminError::new(ErrorKind::Invalid, error.to_string()))?;
         let kept = self.node.catalog.kept_body(&bucket, &key).await;
         Ok(self.bytes_report(query, kept.map_err(|error| self.untold(error))?))
+    }
+
+    async fn objects_at_risk(&self, query: ObjectListQuery) -> Result<ObjectList, AdminError> {
+        self.list_objects_at_risk(query).await
+    }
+
+    async fn losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
+        self.handle_losses(action).await
     }
 
     async fn delete_bucket(&self, name: &str) -> Result<(), AdminError> {

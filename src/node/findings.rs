@@ -138,7 +138,7 @@ fn class_finding(fault: &ClassFault) -> Finding {
 }
 
 /// The first few of a list, and how many more there are.
-fn some_of(names: &[String]) -> String {
+pub(super) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 3;
     let shown = names.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(SHOWN) {

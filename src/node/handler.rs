@@ -12,6 +12,7 @@ use crate::membership::{MEMBERSHIP_SERVICE, Membership};
 use crate::net::{
     BulkStream, Handler, HandlerError, LongCalls, Message, RequestContext, ServiceId, short_answer,
 };
+use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use crate::replication::{
     COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair,
 };
@@ -25,6 +26,7 @@ pub(super) struct Switchboard {
     pub(super) catalog: Catalog,
     pub(super) repair: Arc<Repair>,
     pub(super) topology: Topology,
+    pub(super) object_monitor: Arc<ObjectMonitor>,
     /// Requests about rows or members that came as transfers: no frame held them, or their answers.
     pub(super) long_calls: LongCalls,
 }
@@ -45,6 +47,7 @@ impl Handler for Switchboard {
             DIRECTORY_SERVICE => self.catalog.serve(request).await,
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(short_answer),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
+            OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(short_answer),
             ServiceId(number) => {
                 Err(HandlerError::Refused(format!("service {number} is not known here")))
             }
@@ -60,13 +63,14 @@ impl Handler for Switchboard {
     ) -> Result<(), HandlerError> {
         match service {
             BLOB_SERVICE => self.blobs.serve_bulk(header, stream).await,
-            MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE => {
+            MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.site().clock;
                 let taken_in = self.long_calls.take_in(clock, context, &header, stream).await;
                 let (request, caller) = taken_in?;
                 let answer = match service {
                     MEMBERSHIP_SERVICE => self.membership.serve(request).await?,
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
+                    OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     _ => self.coordinator.serve_replica(request).await?,
                 };
                 caller.answer(answer).await

@@ -26,6 +26,7 @@ mod levels;
 mod members;
 mod memory;
 mod minio_volume;
+mod object_health;
 mod partitions;
 mod peers;
 mod preflight;

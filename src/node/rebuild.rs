@@ -61,6 +61,24 @@ fn met_enough(
     })
 }
 
+/// Whether `node`, which is being rebuilt, is a replica of the partition's rows with replication factor `n`, and no
+/// other node retained those rows.
+fn has_lost_all_replicas(
+    layout: &Layout,
+    (partition, n): (Partition, usize),
+    node: NodeId,
+    met: &BTreeMap<NodeId, ReplicaStanding>,
+) -> bool {
+    let keepers = Keepers::of(layout, partition);
+    let is_intact = |replica: &NodeId| met.get(replica) == Some(&ReplicaStanding::Counted);
+    // During a reassignment the former replica still has the rows, unless it was removed while it was down.
+    let former = layout.shift(partition).into_iter().flat_map(|shift| shift.before.iter().take(n));
+    let mut former = former.map(|tenure| tenure.node).filter(|it| !keepers.is_owner(*it, n));
+    keepers.is_owner(node, n)
+        && !keepers.owners(n).iter().any(is_intact)
+        && former.all(|former| layout.course().lost.contains(&former))
+}
+
 impl Node {
     /// Marks partitions that are back, until all are.
     pub(super) fn rebuilder(self: &Arc<Self>) -> Worker {
@@ -218,6 +236,8 @@ impl Node {
             {
                 continue;
             }
+            let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &met);
+            self.directory.record_lost_partition(&layout, partition, is_lost).await?;
             rebuilt.note(partition).await?;
         }
         Ok(self.follow_rebuilding(&owned).await?)

@@ -7,6 +7,7 @@ use crate::admin::{
     RepairReport, RepairRequest, RepairRun, Unproven,
 };
 use crate::causality::HybridTime;
+use crate::object_health::ClusterObjects;
 use crate::replication::{Command, Inventory, PartitionRedundancy, ReplicationError};
 use crate::ring::Partition;
 use crate::types::NodeId;
@@ -68,10 +69,11 @@ impl Proof {
 
 impl Node {
     /// What is proven, as all nodes together know it; `None` before the first layout.
-    pub(super) async fn proof(&self) -> Option<Proof> {
-        let inventory = self.repair.inventory(Command::Tell).await.ok()?;
+    pub(super) async fn proof(&self) -> Option<(Proof, ClusterObjects)> {
+        let mut inventory = self.repair.inventory(Command::Tell).await.ok()?;
+        let objects = self.check_objects(&mut inventory).await;
         let paused = inventory.nodes.values().filter(|node| node.paused).count();
-        Some(Proof { redundancy: self.redundancy(&inventory), paused })
+        Some((Proof { redundancy: self.redundancy(&inventory), paused }, objects))
     }
 
     fn redundancy(&self, inventory: &Inventory) -> Redundancy {
@@ -94,13 +96,14 @@ impl Node {
         request: Option<RepairRequest>,
     ) -> Result<RepairReport, AdminError> {
         let command = self.command(request)?;
-        let inventory = self.repair.inventory(command).await.map_err(|error| match error {
+        let mut inventory = self.repair.inventory(command).await.map_err(|error| match error {
             ReplicationError::NoLayout => {
                 AdminError::new(ErrorKind::NotInitialized, error.to_string())
                     .next(first_step(&self.membership.gossip().peers()))
             }
             error => AdminError::new(ErrorKind::Unavailable, error.to_string()),
         })?;
+        self.check_objects(&mut inventory).await;
         let now = self.seams.clock.wall().0;
         let names = self.names();
         let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.short());

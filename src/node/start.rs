@@ -18,6 +18,7 @@ use crate::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipSeams, Memory, own_facts,
 };
 use crate::net::{LongCalls, Transport};
+use crate::object_health::ObjectMonitor;
 use crate::replication::{
     Companion, Coordinator, CoordinatorParts, CopiesInUse, Guard, HYBRID_TIME_KEY, HintLedger,
     HintLimits, Hints, OwnStandings, Patience, PeerView, Repair, RepairSettings, Replica,
@@ -190,6 +191,8 @@ pub struct Node {
     pub settings: NodeSettings,
     /// What its HTTPS ports show, once they are open.
     pub(super) certificate: OnceLock<Tls>,
+    /// Counts degraded, unreadable and lost objects.
+    pub object_monitor: Arc<ObjectMonitor>,
     /// What goes on beside requests.
     pub(super) workers: Workers,
 }
@@ -254,6 +257,7 @@ impl Node {
         directory.rely_on(&repair);
         let topology = Topology::new(&directory, &blobs, &repair, &hints, &membership);
         let node = Arc::new(Self {
+            object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             membership,
             directory,
             catalog,
@@ -282,6 +286,7 @@ impl Node {
             catalog: self.catalog.clone(),
             repair: Arc::clone(&self.repair),
             topology: self.topology.clone(),
+            object_monitor: Arc::clone(&self.object_monitor),
             long_calls: LongCalls::default(),
         }
     }

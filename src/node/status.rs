@@ -136,6 +136,7 @@ impl Node {
             partitions: layout.as_ref().map_or(0, |layout| layout.partitions().get()),
             default_level,
             redundancy: proof.map(|proof| proof.redundancy.clone()),
+            objects: None,
             without_quorum,
             plan,
             answered_by: own,
@@ -344,7 +345,7 @@ fn health(
 }
 
 /// Sorts the worst findings first. Of those that are equally bad, the one that has time comes last.
-fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
+pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
     (Reverse(finding.level), finding.code == disk::NEARFULL)
 }
 

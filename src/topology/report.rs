@@ -187,6 +187,9 @@ pub struct OwnTransfer {
     pub waits: Vec<String>,
     /// Whether it can be switched off for good: it is no member any more.
     pub safe_to_power_off: bool,
+    /// Why the disks of a removed node should not be erased yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_disks: Option<String>,
 }
 
 impl Topology {
@@ -227,6 +230,7 @@ impl Topology {
                 .map(|(partition, what)| format!("partition {partition}: {what}"))
                 .collect(),
             safe_to_power_off: layout.member(me).is_none(),
+            keep_disks: None,
         }
     }
 

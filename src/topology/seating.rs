@@ -112,6 +112,8 @@ impl Topology {
             return Ok(false);
         }
         if let Some(since) = since {
+            let is_lost = |n| self.were_all_abandoned(layout, &Seats::of(layout, partition, n));
+            self.directory.record_lost_partition(layout, partition, is_lost).await?;
             probe::crash_point("owners merged, copy does not count yet");
             tenures.note(partition, since).await?;
             probe::crash_point("copy counts, nobody told");
@@ -120,6 +122,14 @@ impl Topology {
         self.way.lock().settled.insert(partition, epoch);
         // The member that steps may go on at once.
         Ok(true)
+    }
+
+    /// Whether this node succeeds replicas that were all removed while they were down, so that their rows are lost.
+    fn were_all_abandoned(&self, layout: &Layout, seats: &Seats) -> bool {
+        let is_abandoned = |node| layout.course().lost.contains(&node) && !self.is_up(node);
+        seats.seat(self.me()).is_some()
+            && !seats.before.is_empty()
+            && seats.before.iter().all(|seat| is_abandoned(seat.node))
     }
 
     /// Gets this node its vote on what every member keeps, if it is to decide; whether it has it.

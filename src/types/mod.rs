@@ -10,6 +10,7 @@ mod id;
 mod key;
 mod naming;
 mod network;
+mod plural;
 mod written;
 mod zone;
 
@@ -19,5 +20,6 @@ pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseId
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
 pub use naming::{with_causes, with_names};
 pub use network::{Network, ParseNetworkError};
+pub use plural::counted;
 pub use written::{NotText, Written, bare, text_of, times};
 pub use zone::Zone;

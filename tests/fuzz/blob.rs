@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::availability::LocalState;
 use super::coded::Coded;
 use super::extent::{ExtentRecord, ObjectName, Origin};
 use super::extent_row::ExtentRow;
@@ -46,6 +47,7 @@ fn requests_and_answers() {
             BlobRequest::Get { extent, first: 0, last: 255, room: 12, routing },
             BlobRequest::PutWhole { extent, checksums, record },
             BlobRequest::Holds { extent },
+            BlobRequest::Probe { extents: vec![extent, extent] },
             BlobRequest::Which { extent, rival: Some(Rival { node: NODE, fragment: 2 }) },
             BlobRequest::Fragment { extent, stripes: (3, 5) },
         ],
@@ -56,6 +58,7 @@ fn requests_and_answers() {
             BlobReply::Sealed,
             BlobReply::Full { reason: "full".to_owned() },
             BlobReply::NotHeld,
+            BlobReply::Probed { states: vec![LocalState::Intact(2), LocalState::Absent] },
             BlobReply::Keeps { fragment: 4 },
         ],
     );

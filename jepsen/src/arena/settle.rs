@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::admin::{HintsReport, HistoryReport, RepairReport};
+use quorate::admin::{ClusterStatus, HealthLevel, HintsReport, HistoryReport, RepairReport};
 use quorate::env::{Clock, OsClock};
 use serde::de::DeserializeOwned;
 
@@ -71,7 +71,16 @@ async fn left(
             unproven.join("; ")
         )));
     }
-    Ok(None)
+    wrong_health(cluster, probe).await
+}
+
+/// Checks health against the healed cluster (I11). The caller goes on to read every acknowledged object, so a run holds
+/// only if status is not critical and all of them are readable.
+async fn wrong_health(cluster: &Cluster, probe: &Client) -> anyhow::Result<Option<String>> {
+    let status: ClusterStatus = ask_first(cluster, probe, "/v1/status").await?;
+    let is_degraded = status.objects.is_some_and(|objects| objects.degraded > 0);
+    let is_wrong = is_degraded || status.health.level == HealthLevel::Critical;
+    Ok(is_wrong.then(|| format!("all replicas agree, but status has {:?}", status.health.findings)))
 }
 
 async fn ask_first<T: DeserializeOwned>(

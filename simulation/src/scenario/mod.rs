@@ -5,6 +5,7 @@
 
 pub mod buckets;
 pub mod graves;
+pub mod health;
 pub mod members;
 pub mod objects;
 mod plan;

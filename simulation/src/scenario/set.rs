@@ -138,7 +138,8 @@ async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> any
     stage::end_changes(cluster, plan).await?;
     all_readable(cluster, state).await?;
     stage::restart_all(cluster);
-    all_readable(cluster, state).await
+    all_readable(cluster, state).await?;
+    super::health::is_not_critical(cluster).await
 }
 
 /// Waits until every gateway lists and reads every element.

@@ -6,6 +6,7 @@ mod codes;
 mod delete;
 mod get;
 mod history;
+mod inspect;
 mod keeping;
 mod list;
 mod location;
@@ -16,6 +17,9 @@ mod settings;
 
 pub use get::ObjectReader;
 pub use history::{ObjectHistory, StandingWrite};
+pub use inspect::{
+    InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
+};
 pub use keeping::{KeptBody, KeptExtent};
 pub use list::{ListEntry, ListObjects, ListPage};
 pub use location::{KeyLocation, OwnerHolds};

@@ -5,6 +5,7 @@ mod collector;
 mod leftovers;
 mod lifecycle;
 mod orphans;
+mod references;
 mod transitions;
 mod unref;
 

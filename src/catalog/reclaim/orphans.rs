@@ -99,11 +99,11 @@ struct Round {
 }
 
 /// An extent whose time has come.
-struct Suspect {
-    candidate: Candidate,
-    n: usize,
+pub(super) struct Suspect {
+    pub(super) candidate: Candidate,
+    pub(super) n: usize,
     /// When its writer's request began.
-    begun: HybridTime,
+    pub(super) begun: HybridTime,
 }
 
 impl Catalog {
@@ -159,7 +159,7 @@ impl Catalog {
     }
 
     /// Pauses for that long, and longer while clients wait.
-    async fn rest(&self, pause: Duration) {
+    pub(super) async fn rest(&self, pause: Duration) {
         let busy = u64::from(self.coordinator.replica().pause_millis());
         self.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
     }
@@ -350,7 +350,7 @@ impl Catalog {
     }
 
     /// The extents that all rows of a key name; lists are looked into only if something is not named yet.
-    async fn named(
+    pub(super) async fn named(
         &self,
         object: &ObjectName,
         n: usize,

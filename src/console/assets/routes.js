@@ -6,6 +6,7 @@ export const PAGES = {
   ring: { load: () => import('./ring.js'), menu: 'Ring', isForOperators: true },
   layout: { load: () => import('./layout.js'), menu: 'Layout', isForOperators: true },
   repair: { load: () => import('./repair.js'), menu: 'Repair', isForOperators: true },
+  integrity: { load: () => import('./integrity.js'), menu: 'Integrity', isForOperators: true },
   buckets: { load: () => import('./buckets.js'), menu: 'Buckets' },
   objects: { load: () => import('./objects.js'), under: 'buckets' },
   object: { load: () => import('./object.js'), under: 'buckets' },

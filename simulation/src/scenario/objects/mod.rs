@@ -204,5 +204,5 @@ async fn conduct(
     audit::is_tidy(cluster, plan.answer() * 20).await?;
     let last = audit::converge(cluster, state).await?;
     audit::compare(state, &after, &last);
-    Ok(())
+    super::health::is_not_critical(cluster).await
 }

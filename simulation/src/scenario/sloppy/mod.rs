@@ -168,5 +168,6 @@ async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> any
     cluster.all_up(Duration::from_secs(30)).await?;
     converge::all_agree(cluster, state.copies, CONVERGED).await?;
     converge::newest_stand(cluster, state).await?;
-    siblings::none_is_lost(cluster, state).await
+    siblings::none_is_lost(cluster, state).await?;
+    super::health::is_not_critical(cluster).await
 }

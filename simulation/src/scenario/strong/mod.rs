@@ -156,5 +156,6 @@ async fn conduct(
     audit::is_lively(cluster, state, &nodes).await?;
     let after = audit::look(cluster, state).await?;
     audit::compare(state, &before, &after);
-    all_agree(cluster, usize::from(plan.copies), CONVERGED).await
+    all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
+    super::health::is_not_critical(cluster).await
 }

@@ -123,7 +123,7 @@ impl Repair {
             their_floor: floor,
             report: PairReport {
                 complete: true,
-                missing_here: trees.missing,
+                missing_here: self.hints.referenced(partition, trees.missing),
                 missing_there: missing,
                 ..PairReport::default()
             },
@@ -381,8 +381,7 @@ impl Meeting<'_> {
         if self.report.complete && self.their_floor > self.my_floor && whole {
             self.report.erased += repair.purge(partition, self.their_floor).await?;
         }
-        let missing = repair.rows().scan_with(move |meta| local::read_missing(meta, partition));
-        self.report.missing_here = missing.await?;
+        self.report.missing_here = repair.missing_rows(partition).await?;
         let count = |how: &str, rows| figures::ROWS.with_label_values(&[how]).inc_by(rows);
         count("pulled", self.report.pulled);
         count("pushed", self.report.pushed);

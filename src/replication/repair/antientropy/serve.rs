@@ -227,7 +227,7 @@ impl Repair {
             self.begun.lock().note((partition, peer), exchange, floor);
         }
         let standing = self.coordinator.standing(partition);
-        let (floor, missing) = (my_floor, trees.missing);
+        let (floor, missing) = (my_floor, self.hints.referenced(partition, trees.missing));
         plain(RepairReply::Compared { floor, missing, differing, standing })
     }
 
@@ -353,8 +353,7 @@ impl Repair {
         {
             self.purge(partition, floor).await?;
         }
-        let missing = self.rows().scan_with(move |meta| local::read_missing(meta, partition));
-        let missing = missing.await?;
+        let missing = self.missing_rows(partition).await?;
         if let (Completed::Yes, Some(_)) = (complete, begun) {
             self.note_exchange(partition, peer, standing);
         }
@@ -376,7 +375,8 @@ impl Repair {
         let proofs = self.proofs.all();
         let short = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         let partitions = layout.partitions().iter().filter_map(|partition| {
-            let missing = lacking.get(&partition).copied();
+            let missing =
+                lacking.get(&partition).map(|rows| self.hints.referenced(partition, *rows));
             // A proof for former replicas says nothing about the current ones.
             let keepers = Keepers::of(&layout, partition);
             let proven =

@@ -235,6 +235,13 @@ impl Repair {
         self.coordinator.replica().rows()
     }
 
+    /// The number of a partition's rows that lack their bytes here, without those that no object refers to.
+    pub(super) async fn missing_rows(&self, partition: Partition) -> Result<u64, ReplicationError> {
+        let missing =
+            self.rows().scan_with(move |meta| super::local::read_missing(meta, partition));
+        Ok(self.hints.referenced(partition, missing.await?))
+    }
+
     pub(super) fn scope(&self, partition: Partition) -> Result<Scope, ReplicationError> {
         Ok(Scope { layout: self.coordinator.layout()?, partition })
     }

@@ -162,9 +162,7 @@ impl Repair {
             }
         }
         if living.contains(&me) {
-            let partition = scope.partition;
-            let missing = self.rows().scan_with(move |meta| local::read_missing(meta, partition));
-            exchanges.missing.insert(me, missing.await?);
+            exchanges.missing.insert(me, self.missing_rows(scope.partition).await?);
         }
         Ok(exchanges)
     }

@@ -58,6 +58,11 @@ pub trait BytesPusher: Send + Sync {
         row: RowKey,
         record: Bytes,
     ) -> BoxFuture<'static, Result<(), String>>;
+
+    /// The number of a partition's rows that lack their bytes on this node, and that no object refers to.
+    fn unreferenced_rows(&self, _partition: Partition) -> u64 {
+        0
+    }
 }
 
 /// One hint with its row, on its way.
@@ -454,6 +459,11 @@ impl Hints {
             return Ok(());
         }
         self.bring_bytes(owner, &parcel.name.row, &parcel.record).await
+    }
+
+    /// Of the `missing` rows of a partition that lack their bytes on this node, those that objects may refer to.
+    pub(in crate::replication) fn referenced(&self, partition: Partition, missing: u64) -> u64 {
+        missing.saturating_sub(self.pusher.unreferenced_rows(partition))
     }
 
     /// Brings the bytes of an extent to an owner; see [`BytesPusher::push`].

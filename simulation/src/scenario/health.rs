@@ -1,0 +1,40 @@
+//! The health property (I11) for a cluster that has healed: its status must not be critical.
+//!
+//! Scenarios call this after they have read every acknowledged object. `tests/health.rs` checks both directions of the
+//! property under faults that do not heal.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use quorate::admin::HealthLevel;
+use quorate::replication::Level;
+
+use crate::cluster::Cluster;
+
+/// The time in which gossip and the background scans must reflect the healed cluster.
+const SETTLE_TIME: Duration = Duration::from_secs(60);
+
+/// Waits until no member reports a critical status.
+///
+/// # Errors
+/// If a member still reports one after [`SETTLE_TIME`].
+pub async fn is_not_critical(cluster: &Cluster) -> anyhow::Result<()> {
+    let time = cluster.world().time();
+    let deadline = time.elapsed() + SETTLE_TIME;
+    for node in cluster.all_up(SETTLE_TIME).await? {
+        loop {
+            let health = node.status(Level::Strong).await.health;
+            if health.level != HealthLevel::Critical {
+                break;
+            }
+            if time.elapsed() >= deadline {
+                bail!(
+                    "I11: every object is readable, but status is critical: {:?}",
+                    health.findings
+                );
+            }
+            time.sleep(Duration::from_secs(1)).await;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,339 @@
+//! Health matches what clients experience (I11), under faults that do not heal.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt;
+use quorate::admin::{ClusterStatus, HealthLevel};
+use quorate::blob::Availability;
+use quorate::catalog::{CatalogError, CollectionSettings, NewObject, WriteCondition};
+use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::node::Node;
+use quorate::object_health::{Evidence, ListCursor, ListQuery};
+use quorate::replication::Level;
+use quorate::topology::{Dangers, StageRequest, Wish};
+use quorate::types::{Key, NodeId};
+use quorate_simulation::body::ReadyBody;
+use quorate_simulation::cluster::{Cluster, ClusterOptions};
+use quorate_simulation::entropy::Seed;
+use quorate_simulation::world::{World, WorldOptions, simulate};
+
+const BUCKET: &str = "health";
+
+/// Enough small objects that each of the 16 index shards has some.
+const SMALL_OBJECTS: usize = 160;
+const LARGE_OBJECTS: usize = 8;
+
+/// Findings about quorums. They are also critical when only writes, or keys that do not exist, would fail.
+const QUORUM_CODES: [&str; 2] = ["PARTITION_UNAVAILABLE", "NO_STRONG_QUORUM"];
+
+/// One cluster with one bucket.
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    nodes: u8,
+    n: u8,
+    level: Level,
+    code: Option<&'static str>,
+}
+
+/// The keys whose GET fails.
+#[derive(Debug, Default)]
+struct Failures {
+    not_found: BTreeSet<String>,
+    errors: BTreeSet<String>,
+}
+
+impl Failures {
+    fn is_empty(&self) -> bool {
+        self.not_found.is_empty() && self.errors.is_empty()
+    }
+}
+
+struct Lab {
+    cluster: Arc<Cluster>,
+    /// Each acknowledged object's key and size.
+    objects: Vec<(String, usize)>,
+}
+
+fn key(name: &str) -> Key {
+    Key::new(name.to_owned()).unwrap()
+}
+
+fn codes(status: &ClusterStatus) -> BTreeSet<&str> {
+    status.health.findings.iter().map(|finding| finding.code.as_str()).collect()
+}
+
+impl Lab {
+    async fn new(seed: u64, setup: Setup) -> Self {
+        let world = World::new(Seed(seed), WorldOptions::default());
+        let options = ClusterOptions {
+            nodes: setup.nodes,
+            spares: 1,
+            partitions: 16,
+            code: setup.code.map(|code| code.parse().unwrap()),
+            // Unreferenced bytes stay for the whole test, as they do for hours in production.
+            collection: CollectionSettings::default(),
+            ..ClusterOptions::default()
+        };
+        let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
+        cluster.founders().iter().for_each(|node| cluster.start(*node));
+        cluster.init().await.unwrap();
+        let mut lab = Self { cluster, objects: Vec::new() };
+        lab.sleep(5).await;
+        let request = CreateBucket::new(BUCKET.parse().unwrap(), OwnerId("o".into()), setup.level);
+        let request = CreateBucket { n: Some(setup.n), ..request };
+        lab.node(1).directory.create_bucket(request).await.unwrap();
+        let large = options.code.map_or(20_000, |code| code.data() << 18);
+        lab.objects.extend((0..SMALL_OBJECTS).map(|it| (format!("small/{it}"), 1 + it * 20)));
+        lab.objects.extend((0..LARGE_OBJECTS).map(|it| (format!("large/{it}"), large)));
+        for (name, size) in &lab.objects {
+            lab.put(name, *size).await;
+        }
+        lab.sleep(30).await;
+        assert_eq!(lab.status().await.health.findings, []);
+        lab
+    }
+
+    async fn sleep(&self, seconds: u64) {
+        self.cluster.world().time().sleep(Duration::from_secs(seconds)).await;
+    }
+
+    fn node(&self, number: u8) -> Arc<Node> {
+        self.cluster.node(World::node_id(number)).unwrap()
+    }
+
+    fn bucket(&self) -> Arc<BucketRecord> {
+        self.node(1).directory.bucket(BUCKET).unwrap()
+    }
+
+    async fn put(&self, name: &str, size: usize) {
+        let (catalog, mut body) = (self.node(1).catalog.clone(), ReadyBody::new(vec![7; size]));
+        let (bucket, object) = (self.bucket(), NewObject::default());
+        let put = catalog.put_object(&bucket, key(name), object, WriteCondition::Always, &mut body);
+        put.await.unwrap();
+    }
+
+    async fn get(&self, name: &str) -> Result<(), CatalogError> {
+        let reader = self.node(1).catalog.get_object(&self.bucket(), &key(name), None).await?;
+        reader.read(0..u64::MAX).try_for_each(|_| async { Ok(()) }).await
+    }
+
+    async fn failures(&self) -> Failures {
+        let mut failures = Failures::default();
+        for (name, _) in &self.objects {
+            match self.get(name).await {
+                Ok(()) => {}
+                Err(CatalogError::NoSuchKey) => drop(failures.not_found.insert(name.clone())),
+                Err(_) => drop(failures.errors.insert(name.clone())),
+            }
+        }
+        failures
+    }
+
+    async fn status(&self) -> ClusterStatus {
+        self.node(1).status(Level::Strong).await
+    }
+
+    /// The keys that `quorate object list` names, and whether it examined every shard.
+    async fn listed(&self, at_least: Availability) -> (BTreeSet<String>, bool) {
+        let (mut keys, mut is_complete) = (BTreeSet::new(), true);
+        let mut next = Some(ListCursor::default());
+        while let Some(cursor) = next {
+            let query = ListQuery { buckets: vec![self.bucket()], at_least, cursor };
+            let page = self.node(1).object_monitor.list(query).await;
+            keys.extend(page.objects.into_iter().map(|(_, object)| object.key));
+            is_complete &= page.skipped.is_empty();
+            next = page.next;
+        }
+        (keys, is_complete)
+    }
+
+    /// Empties these nodes at once, and lets them be rebuilt.
+    async fn wipe(&self, numbers: &[u8]) {
+        let nodes: Vec<NodeId> = numbers.iter().copied().map(World::node_id).collect();
+        nodes.iter().for_each(|node| self.cluster.wipe(*node).unwrap());
+        nodes.iter().for_each(|node| self.cluster.start(*node));
+        self.sleep(120).await;
+    }
+
+    async fn stop(&self, numbers: &[u8]) {
+        numbers.iter().for_each(|number| self.cluster.crash(World::node_id(*number)));
+        self.sleep(30).await;
+    }
+
+    /// Commits a membership change, and waits at most two minutes for its end.
+    async fn change_members(&self, wish: Wish) {
+        let topology = self.node(1).topology.clone();
+        topology.stage(&StageRequest { wishes: vec![wish] }).await.unwrap();
+        topology.commit(Dangers::Accepted).await.unwrap();
+        for _ in 0..120 {
+            if topology.layout().unwrap().course().goal.is_none() {
+                return;
+            }
+            self.sleep(1).await;
+        }
+        panic!(
+            "the plan did not end: {:#?}",
+            topology.transfers(&topology.layout().unwrap()).await
+        );
+    }
+
+    async fn acknowledge(&self) {
+        let monitor = Arc::clone(&self.node(1).object_monitor);
+        monitor.acknowledge(&monitor.gather(Evidence::None).await.unwrap()).await.unwrap();
+    }
+
+    /// Checks the property, and returns what clients and status showed.
+    async fn check(&self, context: &str) -> (Failures, ClusterStatus) {
+        // Status comes first, so that it cannot profit from the read repair of the GETs.
+        let status = self.status().await;
+        let failures = self.failures().await;
+        let context = format!("{context}: {failures:?} {:#?}", status.health);
+        let critical = status.health.findings.iter().filter(|it| it.level == HealthLevel::Critical);
+        let critical: Vec<&str> = critical.map(|finding| finding.code.as_str()).collect();
+        if failures.is_empty() {
+            assert!(
+                critical.iter().all(|code| QUORUM_CODES.contains(code)),
+                "false alarm: {context}"
+            );
+        } else {
+            assert_eq!(status.health.level, HealthLevel::Critical, "missed: {context}");
+        }
+        assert!(
+            failures.not_found.is_empty() || critical.contains(&"DATA_LOST"),
+            "unnamed: {context}"
+        );
+        let (listed, is_complete) = self.listed(Availability::Unreadable).await;
+        assert!(listed.is_subset(&failures.errors), "{listed:?} are listed: {context}");
+        assert!(!is_complete || listed == failures.errors, "only {listed:?} are listed: {context}");
+        (failures, status)
+    }
+
+    fn end(self) {
+        let world = Arc::clone(self.cluster.world());
+        world.shut_down();
+        assert_eq!(world.panics(), Vec::<String>::new());
+        self.cluster.clear();
+    }
+}
+
+const SETUPS: [Setup; 6] = [
+    Setup { nodes: 3, n: 1, level: Level::Strong, code: None },
+    Setup { nodes: 4, n: 2, level: Level::Strict, code: None },
+    Setup { nodes: 5, n: 3, level: Level::Strong, code: Some("2+2") },
+    Setup { nodes: 5, n: 3, level: Level::Quorum, code: None },
+    Setup { nodes: 4, n: 3, level: Level::All, code: None },
+    Setup { nodes: 6, n: 5, level: Level::Strict, code: Some("4+1") },
+];
+
+#[test]
+fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
+    let mut outcomes = BTreeSet::new();
+    for (seed, setup) in (0..12).zip(SETUPS.into_iter().cycle()) {
+        let run = async move {
+            let lab = Lab::new(seed, setup).await;
+            // Node 1 is the client's gateway, and is spared.
+            let pick = |purpose: &str, permille| {
+                let is_hit =
+                    |node: &u8| Seed(seed).of(purpose).with(u64::from(*node)).happens(permille);
+                (2..=setup.nodes).filter(is_hit).collect::<Vec<u8>>()
+            };
+            let (wiped, stopped) = (pick("wiped", 300), pick("stopped", 350));
+            lab.wipe(&wiped).await;
+            let (after_wipe, _) = lab.check(&format!("{setup:?}, wiped {wiped:?}")).await;
+            lab.stop(&stopped).await;
+            let context = format!("{setup:?}, wiped {wiped:?}, stopped {stopped:?}");
+            let (after_stop, _) = lab.check(&context).await;
+            lab.end();
+            (after_wipe.is_empty(), after_stop.is_empty())
+        };
+        outcomes.insert(simulate(Box::pin(run)).unwrap());
+    }
+    // The seeds must reach every outcome: no damage, an outage, and a loss.
+    assert!(
+        outcomes.is_superset(&[(true, true), (true, false), (false, false)].into()),
+        "{outcomes:?}"
+    );
+}
+
+#[test]
+fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
+    simulate(Box::pin(async {
+        let lab = Lab::new(1, SETUPS[0]).await;
+        lab.wipe(&[2]).await;
+        let (failures, _) = lab.check("wiped").await;
+        assert!(!failures.not_found.is_empty() && !failures.errors.is_empty(), "{failures:?}");
+        assert_eq!(lab.listed(Availability::Lost).await.0, failures.errors);
+
+        // The node that detected the loss is down, and the others were restarted.
+        lab.stop(&[1, 2, 3]).await;
+        [1, 3].into_iter().for_each(|number| lab.cluster.start(World::node_id(number)));
+        lab.sleep(30).await;
+        assert!(codes(&lab.status().await).contains("DATA_LOST"));
+        lab.cluster.start(World::node_id(2));
+        lab.sleep(30).await;
+
+        lab.acknowledge().await;
+        let status = lab.node(3).status(Level::Strong).await;
+        assert!(!codes(&status).contains("DATA_LOST"), "{:#?}", status.health);
+        assert!(codes(&status).contains("OBJECTS_LOST"), "{:#?}", status.health);
+
+        for (name, size) in lab.objects.iter().filter(|(name, _)| failures.errors.contains(name)) {
+            lab.put(name, *size).await;
+        }
+        lab.sleep(150).await;
+        assert_eq!(lab.status().await.health.findings, []);
+
+        lab.wipe(&[2]).await;
+        assert!(codes(&lab.status().await).contains("DATA_LOST"), "a second loss is hidden");
+        lab.end();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn removing_the_only_replica_while_it_is_down_is_reported_as_a_loss() {
+    simulate(Box::pin(async {
+        let lab = Lab::new(2, Setup { nodes: 4, ..SETUPS[0] }).await;
+        lab.stop(&[4]).await;
+        assert!(!codes(&lab.status().await).contains("DATA_LOST"));
+
+        lab.change_members(Wish::Remove { node: World::node_id(4).to_string() }).await;
+        lab.sleep(30).await;
+
+        let (failures, _) = lab.check("removed").await;
+        assert!(!failures.not_found.is_empty());
+        lab.end();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn fragments_that_no_object_refers_to_raise_no_alarm_and_delay_no_plan() {
+    simulate(Box::pin(async {
+        let mut lab =
+            Lab::new(3, Setup { nodes: 5, n: 3, level: Level::Strict, code: Some("4+1") }).await;
+        for (name, size) in lab.objects.iter_mut().skip(SMALL_OBJECTS) {
+            *size = 1;
+            assert!(name.starts_with("large/"));
+        }
+        for (name, size) in &lab.objects[SMALL_OBJECTS..] {
+            lab.put(name, *size).await;
+        }
+
+        // Three fragments of each overwritten object are left, as after a PUT that failed.
+        lab.wipe(&[2, 3]).await;
+
+        assert_eq!(lab.node(2).blobs.stranded_extents().len(), LARGE_OBJECTS);
+        assert_eq!(lab.status().await.health.findings, []);
+        lab.cluster.start(World::node_id(6));
+        lab.sleep(10).await;
+        lab.change_members(Wish::Add { node: World::node_id(6).to_string() }).await;
+        assert!(lab.check("grown").await.0.is_empty());
+        lab.end();
+    }))
+    .unwrap();
+}

@@ -1,0 +1,222 @@
+//! Stranded extents: those that this node could not fetch, or could not hand off to their replicas.
+//!
+//! A failed PUT can leave too few fragments to reconstruct. Such an extent is garbage, but it cannot be deleted before
+//! the purge watermark passes it, because its PUT may still be in flight. The catalog therefore checks whether an
+//! object refers to each stranded extent. An unreferenced extent does not count as missing and delays no layout change.
+//!
+//! # Invariants
+//! 1. An extent counts as missing until a quorum read showed that no object refers to it.
+//! 2. An unreferenced extent stays in the fetch queue and is checked again, so a PUT that commits late is repaired.
+//! 3. A fragment is dropped early only if its extent is unreferenced and cannot be reconstructed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::causality::HybridTime;
+use crate::env::Monotonic;
+use crate::replication::{Level, RowKey};
+use crate::ring::Partition;
+use crate::store::Family;
+use crate::types::ExtentId;
+
+use super::availability::Availability;
+use super::extent::{ExtentRef, ObjectName, extent_of};
+use super::extent_row::ExtentRow;
+use super::lane::STALL_MAX;
+use super::probe::RoutedExtent;
+use super::service::Blobs;
+
+/// The most extents that are tracked. Further ones count as missing.
+const TRACKED_MAX: usize = 100_000;
+
+/// How long an extent must be unreferenced before its fragment is dropped. Within this time a writer has sealed its
+/// remaining fragments or has given up.
+const DROP_DELAY: Duration = STALL_MAX.saturating_mul(2);
+
+/// An extent whose references must be checked.
+#[derive(Clone, Debug)]
+pub struct StrandedExtent {
+    /// The extent.
+    pub extent: ExtentRef,
+    /// The object that it was written for.
+    pub object: ObjectName,
+    /// The replication factor of that object's metadata.
+    pub n: usize,
+    /// When its PUT began.
+    pub begun: HybridTime,
+}
+
+/// The result of a reference check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reference {
+    /// An object, a version or a part of an upload refers to the extent.
+    Referenced,
+    /// Nothing refers to the extent.
+    Unreferenced,
+}
+
+/// The operation that failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blocked {
+    Fetch,
+    Handoff,
+}
+
+struct Entry {
+    stranded: StrandedExtent,
+    row: RowKey,
+    partition: Partition,
+    blocked: Blocked,
+    /// The last result, and when the checks first had that result.
+    checked: Option<(Reference, Monotonic)>,
+}
+
+impl Entry {
+    fn is_unfetchable(&self, reference: Reference) -> bool {
+        self.blocked == Blocked::Fetch && self.checked.is_some_and(|(found, _)| found == reference)
+    }
+}
+
+#[derive(Default)]
+struct Entries {
+    all: BTreeMap<ExtentId, Entry>,
+    /// For each partition, the number of entries that are unreferenced and in the fetch queue.
+    unreferenced: BTreeMap<Partition, u64>,
+}
+
+impl Entries {
+    fn remove(&mut self, extent: ExtentId) -> Option<Entry> {
+        let entry = self.all.remove(&extent)?;
+        if entry.is_unfetchable(Reference::Unreferenced) {
+            let count = self.unreferenced.entry(entry.partition).or_default();
+            *count = count.saturating_sub(1);
+        }
+        Some(entry)
+    }
+
+    fn insert(&mut self, entry: Entry) {
+        if entry.is_unfetchable(Reference::Unreferenced) {
+            *self.unreferenced.entry(entry.partition).or_default() += 1;
+        }
+        self.all.insert(entry.stranded.extent.id, entry);
+    }
+}
+
+/// This node's stranded extents. The set is in memory only: failed fetches rebuild it after a restart.
+#[derive(Default)]
+pub(super) struct Stranded {
+    entries: Mutex<Entries>,
+    added: Arc<Notify>,
+}
+
+impl Stranded {
+    /// Stops tracking an extent that was fetched or deleted.
+    pub(super) fn remove(&self, extent: ExtentId) {
+        self.entries.lock().remove(extent);
+    }
+
+    /// Whether a queued extent is known to be unreferenced.
+    pub(super) fn is_unreferenced(&self, extent: ExtentId) -> bool {
+        let entries = self.entries.lock();
+        entries.all.get(&extent).is_some_and(|entry| entry.is_unfetchable(Reference::Unreferenced))
+    }
+
+    /// The number of queued extents of a partition that are known to be unreferenced.
+    pub(super) fn unreferenced_in(&self, partition: Partition) -> u64 {
+        self.entries.lock().unreferenced.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// The same for all partitions.
+    pub(super) fn unreferenced(&self) -> u64 {
+        self.entries.lock().unreferenced.values().sum()
+    }
+}
+
+impl Blobs {
+    /// Tracks an extent for which an operation failed. Extents of the first release name no object and are skipped.
+    pub(super) fn track_stranded(
+        &self,
+        (row, partition): (&RowKey, Partition),
+        record: &ExtentRow,
+        blocked: Blocked,
+    ) {
+        let (Some(id), Some(object)) = (extent_of(row), record.object.clone()) else { return };
+        let stranded = &self.companion.stranded;
+        let mut entries = stranded.entries.lock();
+        let is_tracked = entries.all.get(&id).is_some_and(|entry| entry.blocked == blocked);
+        if is_tracked || entries.all.len() >= TRACKED_MAX {
+            return;
+        }
+        let checked = entries.remove(id).and_then(|entry| entry.checked);
+        let n = usize::from(record.n).max(1);
+        let extent = StrandedExtent { extent: record.named(id), object, n, begun: record.begun };
+        entries.insert(Entry { stranded: extent, row: row.clone(), partition, blocked, checked });
+        stranded.added.notify_one();
+    }
+
+    /// Whether this node may drop its fragment of an extent that the replicas have not taken over.
+    pub(super) async fn is_fragment_garbage(&self, row: &RowKey, record: &ExtentRow) -> bool {
+        let (Some(id), Ok(layout)) = (extent_of(row), self.coordinator.layout()) else {
+            return false;
+        };
+        let extents = [RoutedExtent { extent: record.named(id), routing: row.routing.clone() }];
+        let health = self.extent_health(&extents, usize::from(record.n), Level::Strict).await;
+        if !health.is_ok_and(|all| all.iter().all(|it| it.availability == Availability::Lost)) {
+            return false;
+        }
+        self.track_stranded((row, row.partition(&layout)), record, Blocked::Handoff);
+        let now = self.coordinator.site().clock.monotonic();
+        let entries = self.companion.stranded.entries.lock();
+        let checked = entries.all.get(&id).and_then(|entry| entry.checked);
+        checked.is_some_and(|(found, since)| {
+            found == Reference::Unreferenced && now.since(since) >= DROP_DELAY
+        })
+    }
+
+    /// Notified when an extent becomes stranded.
+    #[must_use]
+    pub fn on_stranded(&self) -> &Arc<Notify> {
+        &self.companion.stranded.added
+    }
+
+    /// All stranded extents, each with the result of its last reference check.
+    #[must_use]
+    pub fn stranded_extents(&self) -> Vec<(StrandedExtent, Option<Reference>)> {
+        let entries = self.companion.stranded.entries.lock();
+        let listed =
+            |entry: &Entry| (entry.stranded.clone(), entry.checked.map(|(found, _)| found));
+        entries.all.values().map(listed).collect()
+    }
+
+    /// The number of extents that objects refer to and that this node failed to fetch.
+    #[must_use]
+    pub fn unfetchable_extents(&self) -> usize {
+        let entries = self.companion.stranded.entries.lock();
+        entries.all.values().filter(|entry| entry.is_unfetchable(Reference::Referenced)).count()
+    }
+
+    /// Records the result of a reference check.
+    pub fn record_reference(&self, extent: ExtentId, reference: Reference) {
+        let now = self.coordinator.site().clock.monotonic();
+        let mut entries = self.companion.stranded.entries.lock();
+        let Some(mut entry) = entries.remove(extent) else { return };
+        // The extent may have been fetched or deleted between the failure and its tracking.
+        let is_still_stranded = match entry.blocked {
+            Blocked::Fetch => {
+                let key = entry.row.stored(entry.partition);
+                let rows = self.coordinator.replica().rows();
+                matches!(rows.newest(Family::Fetches, &key), Ok(Some(_)))
+            }
+            Blocked::Handoff => self.own_coded(extent).is_some(),
+        };
+        if is_still_stranded {
+            let unchanged = entry.checked.filter(|(found, _)| *found == reference);
+            entry.checked = unchanged.or(Some((reference, now)));
+            entries.insert(entry);
+        }
+    }
+}

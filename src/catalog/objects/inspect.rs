@@ -1,0 +1,324 @@
+//! Availability check of the objects in one index shard, a page at a time.
+//!
+//! The check starts from object metadata, so bytes that no object refers to are never reported. It lists one replica
+//! and writes nothing. That replica may be stale and refer to bytes that were freed, so an object is reported as
+//! unreadable only after a quorum read confirmed its metadata.
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use crate::blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
+use crate::catalog::error::CatalogError;
+use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow, VersionId, VersionRow, version_of};
+use crate::catalog::service::Catalog;
+use crate::causality::HybridTime;
+use crate::codec::decode_format;
+use crate::directory::BucketRecord;
+use crate::membership::Liveness;
+use crate::replication::{
+    Level, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, Shown, TableId, Want,
+};
+use crate::ring::Partition;
+use crate::types::NodeId;
+
+use super::get::load_manifest;
+
+/// Objects in one page.
+const PAGE_OBJECTS: usize = 256;
+
+/// Quorum reads in flight.
+const CONFIRM_CONCURRENCY: usize = 16;
+
+/// A PUT is acknowledged before its last replica has the bytes. For this long that replica does not count as missing.
+const WRITE_GRACE_MILLIS: u64 = 15_000;
+
+/// A position in an index shard. Current versions come first, then noncurrent ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardCursor {
+    /// Whether the position is among the noncurrent versions.
+    pub is_noncurrent: bool,
+    /// The first sort key that was not examined.
+    pub from: Bytes,
+}
+
+/// The part of an object that has the least redundancy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WeakestPart {
+    /// The replicas of its metadata, which also hold the bytes of a small object.
+    Metadata,
+    /// The replicas of one extent.
+    Replicas,
+    /// The fragments of one erasure-coded extent.
+    Fragments,
+}
+
+/// How well one part of an object can be served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartHealth {
+    /// The part.
+    pub part: WeakestPart,
+    /// Its availability.
+    pub availability: Availability,
+    /// Reachable replicas or fragments.
+    pub available: usize,
+    /// Replicas or fragments that should exist.
+    pub wanted: usize,
+}
+
+/// An object version that is not at full redundancy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectAtRisk {
+    /// Its key.
+    pub key: String,
+    /// Its version id, if the bucket has versions.
+    pub version: Option<VersionId>,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its weakest part.
+    pub health: PartHealth,
+}
+
+/// The result of one page.
+#[derive(Clone, Debug, Default)]
+pub struct InspectedPage {
+    /// Object versions that were examined.
+    pub examined: u64,
+    /// Those that are not at full redundancy.
+    pub at_risk: Vec<ObjectAtRisk>,
+    /// The partition of each extent that would lack bytes even with every node up.
+    pub incomplete_partitions: Vec<Partition>,
+    /// The next position; `None` at the end of the shard.
+    pub next: Option<ShardCursor>,
+}
+
+/// Why a page was not inspected.
+#[derive(Debug, thiserror::Error)]
+pub enum InspectError {
+    /// Every replica of the shard is down.
+    #[error("every replica of the index shard is down")]
+    NoReplica,
+    /// A read failed.
+    #[error(transparent)]
+    Read(#[from] CatalogError),
+}
+
+/// One stored version of an object.
+struct StoredVersion {
+    row: RowKey,
+    key: Bytes,
+    version: Option<VersionId>,
+    written: HybridTime,
+    object: LiveObject,
+}
+
+impl StoredVersion {
+    /// Decodes a row. Delete markers, and metadata that repeats a noncurrent version, have no bytes of their own.
+    fn decode(row: RowKey, record: &[u8]) -> Result<Option<Self>, CatalogError> {
+        if row.table == TableId::Objects {
+            let head = decode_format::<ObjectRow>(record)?;
+            let version = head.lineup.as_ref().map(|lineup| lineup.id());
+            let (written, key) = (head.written(), row.sort.clone());
+            let object = head.brings_bytes().then_some(head.object).flatten();
+            return Ok(object.map(|object| Self { row, key, version, written, object }));
+        }
+        let kept = decode_format::<VersionRow>(record)?.kept;
+        let (Some(kept), Some((key, name))) = (kept, version_of(&row.sort)) else {
+            return Ok(None);
+        };
+        let version = Some(if kept.is_null { VersionId::Null } else { VersionId::Named(name) });
+        Ok(kept.object.map(|object| Self { row, key, version, written: kept.written, object }))
+    }
+
+    /// The extents that the metadata refers to directly.
+    fn extents(&self) -> Vec<RoutedExtent> {
+        match &self.object.body {
+            BodyPlace::Inline { .. } => Vec::new(),
+            BodyPlace::Attached(extent) => {
+                vec![RoutedExtent { extent: *extent, routing: self.row.routing.clone() }]
+            }
+            BodyPlace::Extents(all) | BodyPlace::Manifest(all) => all.iter().map(by_id).collect(),
+        }
+    }
+}
+
+fn by_id(extent: &ExtentRef) -> RoutedExtent {
+    RoutedExtent { extent: *extent, routing: Bytes::copy_from_slice(extent.id.as_bytes()) }
+}
+
+/// An object version and the health of its extents.
+struct Inspected {
+    stored: StoredVersion,
+    extents: Vec<(RoutedExtent, ExtentHealth)>,
+}
+
+impl Inspected {
+    fn is_readable(&self) -> bool {
+        self.extents.iter().all(|(_, health)| health.availability < Availability::Unreadable)
+    }
+
+    /// The worst of the extents and the metadata. An extent wins a tie, because its counts say more.
+    fn weakest_part(&self, metadata: PartHealth) -> PartHealth {
+        let extents = self.extents.iter().map(|(routed, health)| PartHealth {
+            part: routed.extent.code.map_or(WeakestPart::Replicas, |_| WeakestPart::Fragments),
+            availability: health.availability,
+            available: health.available,
+            wanted: health.wanted,
+        });
+        let severity = |it: &PartHealth| (it.availability, it.wanted.saturating_sub(it.available));
+        std::iter::once(metadata).chain(extents).max_by_key(severity).unwrap_or(metadata)
+    }
+}
+
+impl Catalog {
+    /// Checks one page of the objects in the index shard with this `routing` key.
+    ///
+    /// # Errors
+    /// [`InspectError`] if no replica of the shard can be listed.
+    pub async fn inspect_shard(
+        &self,
+        bucket: &BucketRecord,
+        routing: &Bytes,
+        cursor: &ShardCursor,
+    ) -> Result<InspectedPage, InspectError> {
+        let metadata = self.metadata_health(bucket, routing)?;
+        if metadata.available == 0 {
+            return Err(InspectError::NoReplica);
+        }
+        let (stored, next) = self.list_one_replica(bucket, routing, cursor).await?;
+        let mut page = InspectedPage { examined: stored.len() as u64, next, ..<_>::default() };
+        let inspected = self.probe_versions(bucket, stored).await?;
+        let layout = self.coordinator.layout().map_err(CatalogError::from)?;
+        for version in self.without_stale(bucket, inspected).await {
+            let health = version.weakest_part(metadata);
+            if health.availability != Availability::Complete {
+                let incomplete = version.extents.iter().filter(|(_, it)| it.has_missing_bytes);
+                let partitions = incomplete.map(|(routed, _)| layout.partition_of(&routed.routing));
+                page.incomplete_partitions.extend(partitions);
+                let StoredVersion { key, version, object, .. } = version.stored;
+                let key = String::from_utf8_lossy(&key).into_owned();
+                page.at_risk.push(ObjectAtRisk { key, version, size: object.size, health });
+            }
+        }
+        Ok(page)
+    }
+
+    /// The availability of all metadata in one shard, at the bucket's consistency level.
+    fn metadata_health(
+        &self,
+        bucket: &BucketRecord,
+        routing: &Bytes,
+    ) -> Result<PartHealth, CatalogError> {
+        let layout = self.coordinator.layout()?;
+        let (partition, n) = (layout.partition_of(routing), usize::from(bucket.n));
+        let plan = ReplicaPlan::for_partition(&layout, partition, n, bucket.level)?;
+        let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
+        let count_up = |nodes: &[NodeId]| {
+            let is_up = |node: &&NodeId| **node == me || peers.liveness(**node) == Liveness::Up;
+            nodes.iter().filter(is_up).count()
+        };
+        let (available, wanted) = (count_up(&plan.owners), plan.owners.len());
+        let availability = if available == wanted {
+            Availability::Complete
+        } else if available + count_up(&plan.fallbacks) >= plan.reads() {
+            Availability::Degraded
+        } else {
+            Availability::Unreadable
+        };
+        Ok(PartHealth { part: WeakestPart::Metadata, availability, available, wanted })
+    }
+
+    async fn list_one_replica(
+        &self,
+        bucket: &BucketRecord,
+        routing: &Bytes,
+        cursor: &ShardCursor,
+    ) -> Result<(Vec<StoredVersion>, Option<ShardCursor>), CatalogError> {
+        let table = if cursor.is_noncurrent { TableId::Versions } else { TableId::Objects };
+        let query = ScanQuery {
+            table,
+            slices: vec![routing.clone()],
+            prefix: Bytes::new(),
+            delimiter: None,
+            from: cursor.from.clone(),
+            max: PAGE_OBJECTS,
+            n: usize::from(bucket.n),
+            level: Level::Eventual,
+            shown: Shown::Ordinary,
+        };
+        let page = self.coordinator.scan(&query).await?;
+        let mut stored = Vec::with_capacity(page.entries.len());
+        for entry in page.entries {
+            if let ScanEntry::Row { sort, record } = entry {
+                let row = RowKey { table, routing: routing.clone(), sort };
+                stored.extend(StoredVersion::decode(row, &record)?);
+            }
+        }
+        let has_versions_left = !cursor.is_noncurrent && !bucket.versioning.is_never();
+        let next = match page.next {
+            Some(from) => Some(ShardCursor { from, ..cursor.clone() }),
+            None => {
+                has_versions_left.then(|| ShardCursor { is_noncurrent: true, from: Bytes::new() })
+            }
+        };
+        Ok((stored, next))
+    }
+
+    /// Probes the extents of all versions together, then those that manifests list, one manifest at a time.
+    async fn probe_versions(
+        &self,
+        bucket: &BucketRecord,
+        stored: Vec<StoredVersion>,
+    ) -> Result<Vec<Inspected>, CatalogError> {
+        let (n, level) = (usize::from(bucket.n), bucket.level);
+        let routed: Vec<Vec<RoutedExtent>> = stored.iter().map(StoredVersion::extents).collect();
+        let mut health = self.blobs.extent_health(&routed.concat(), n, level).await?.into_iter();
+        let now = self.coordinator.site().time_of_day().0;
+        let mut all = Vec::with_capacity(stored.len());
+        for (stored, routed) in stored.into_iter().zip(routed) {
+            let extents = routed.into_iter().zip(health.by_ref()).collect();
+            let mut version = Inspected { stored, extents };
+            if let (BodyPlace::Manifest(list), true) =
+                (&version.stored.object.body, version.is_readable())
+            {
+                let listed = load_manifest(&self.blobs, list, n).await?;
+                let listed: Vec<RoutedExtent> = listed.iter().map(by_id).collect();
+                let health = self.blobs.extent_health(&listed, n, level).await?;
+                version.extents.extend(listed.into_iter().zip(health));
+            }
+            let is_new = now.abs_diff(version.stored.written.millis()) < WRITE_GRACE_MILLIS;
+            version.extents.retain(|(_, health)| match health.availability {
+                Availability::Complete => false,
+                Availability::Degraded => !(is_new && health.has_missing_bytes),
+                Availability::Unreadable | Availability::Lost => true,
+            });
+            all.push(version);
+        }
+        Ok(all)
+    }
+
+    /// Drops unreadable versions that a quorum shows to be overwritten or deleted.
+    async fn without_stale(&self, bucket: &BucketRecord, all: Vec<Inspected>) -> Vec<Inspected> {
+        let mut is_stale = Vec::with_capacity(all.len());
+        for batch in all.chunks(CONFIRM_CONCURRENCY) {
+            let reads = batch.iter().map(|version| async {
+                !version.is_readable() && self.is_superseded(bucket, &version.stored).await
+            });
+            is_stale.extend(join_all(reads).await);
+        }
+        all.into_iter().zip(is_stale).filter(|(_, is_stale)| !is_stale).map(|(it, _)| it).collect()
+    }
+
+    /// Whether a quorum has other metadata than `stored`. Without a quorum the listed replica is trusted.
+    async fn is_superseded(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
+        let n = usize::from(bucket.n);
+        let Ok(read) = self.coordinator.read(&stored.row, n, Level::Strict, Want::Record).await
+        else {
+            return false;
+        };
+        match read.record.map(|record| StoredVersion::decode(stored.row.clone(), &record)) {
+            Some(Ok(Some(current))) => current.object.body != stored.object.body,
+            Some(Ok(None)) | None => true,
+            Some(Err(_)) => false,
+        }
+    }
+}

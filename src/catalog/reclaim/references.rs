@@ -1,0 +1,98 @@
+//! Background check of whether any object refers to the extents that this node cannot fetch or hand off.
+//!
+//! The check separates lost data from the remains of failed PUTs. It deletes nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::blob::{ObjectName, Reference, StrandedExtent};
+use crate::catalog::error::CatalogError;
+use crate::catalog::service::Catalog;
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{Monotonic, Next, Step, Worker, probe};
+
+use super::collector::Candidate;
+use super::orphans::Suspect;
+use super::unref::Holding;
+
+/// The shortest time between two checks of the same extent.
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
+
+/// Repeated checks take at most one part in this many of the time.
+const RECHECK_TIME_SHARE: u32 = 20;
+
+/// The delay that collects extents which become stranded together into one step.
+const BATCH_DELAY: Duration = Duration::from_millis(200);
+
+/// A stranded extent and the result of its last check.
+type Tracked = (StrandedExtent, Option<Reference>);
+
+impl Catalog {
+    /// The worker that checks stranded extents.
+    #[must_use]
+    pub fn reference_checker(&self) -> Worker {
+        let step: Step<(Self, Option<Monotonic>)> =
+            |(catalog, recheck_at)| catalog.check_references(recheck_at).map(Some).boxed();
+        let first = Next::called(self.blobs.on_stranded()).gathering(BATCH_DELAY);
+        Worker::new("extent references", first, (self.clone(), None), step)
+    }
+
+    /// Checks new extents, and all others too once `recheck_at` has passed: objects are committed and deleted.
+    async fn check_references(&self, recheck_at: &mut Option<Monotonic>) -> Next {
+        let next = Next::called(self.blobs.on_stranded()).gathering(BATCH_DELAY);
+        let stranded = self.blobs.stranded_extents();
+        if stranded.is_empty() {
+            return next;
+        }
+        let clock = &self.coordinator.site().clock;
+        let started = clock.monotonic();
+        let is_recheck = recheck_at.is_none_or(|at| at <= started);
+        let mut by_object: BTreeMap<ObjectName, Vec<Tracked>> = BTreeMap::new();
+        for tracked in stranded.into_iter().filter(|(_, last)| is_recheck || last.is_none()) {
+            by_object.entry(tracked.0.object.clone()).or_default().push(tracked);
+        }
+        let mut result = Ok(());
+        for (object, extents) in by_object {
+            if let Err(error) = self.check_object(&object, &extents).await {
+                tracing::debug!(%error, "reference check of stranded extents failed");
+                result = Err(error);
+            }
+            self.rest(Duration::ZERO).await;
+        }
+        if is_recheck {
+            let now = clock.monotonic();
+            *recheck_at = Some(now + RECHECK_DELAY.max(now.since(started) * RECHECK_TIME_SHARE));
+        }
+        next.within(RECHECK_DELAY).telling(&result)
+    }
+
+    async fn check_object(
+        &self,
+        object: &ObjectName,
+        extents: &[Tracked],
+    ) -> Result<(), CatalogError> {
+        let suspects = extents.iter().map(|(stranded, _)| Suspect {
+            candidate: Candidate { extent: stranded.extent, holding: Holding::Own },
+            n: stranded.n,
+            begun: stranded.begun,
+        });
+        let suspects: Vec<Suspect> = suspects.collect();
+        let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
+        let referenced = self.named(object, n, &suspects).await?;
+        for (stranded, _) in extents {
+            let reference = match referenced.contains(&stranded.extent.id)
+                || is_planted(Mutation::GarbageCounts)
+            {
+                true => Reference::Referenced,
+                false => {
+                    probe::sometimes("a stranded extent is unreferenced");
+                    Reference::Unreferenced
+                }
+            };
+            self.blobs.record_reference(stranded.extent.id, reference);
+        }
+        Ok(())
+    }
+}

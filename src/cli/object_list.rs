@@ -1,0 +1,150 @@
+//! `quorate object list`: the objects that are degraded, unreadable or lost.
+
+use clap::Args;
+
+use crate::admin::{ListedObject, ObjectList, ObjectPart};
+use crate::blob::Availability;
+use crate::client::encoded;
+use crate::types::counted;
+
+use super::Output;
+use super::client::AdminClient;
+use super::report::{Exit, Report};
+use super::table::{Table, or_dash};
+
+#[derive(Args, Debug)]
+#[group(id = "state", required = true, multiple = false)]
+struct StateArgs {
+    /// List objects that lack a replica or fragment, including unreadable and lost ones
+    #[arg(long)]
+    degraded: bool,
+    /// List objects that cannot be read now, including lost ones
+    #[arg(long)]
+    unreadable: bool,
+    /// List objects that cannot be read even if every node that is down returns
+    #[arg(long)]
+    lost: bool,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    state: StateArgs,
+    /// Examine only this bucket [default: all buckets]
+    #[arg(long, value_name = "NAME")]
+    bucket: Option<String>,
+    /// Stop after this many objects [default: no limit]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+}
+
+impl StateArgs {
+    const fn name(&self) -> &'static str {
+        match (self.degraded, self.unreadable, self.lost) {
+            (_, _, true) => "lost",
+            (_, true, _) => "unreadable",
+            _ => "degraded",
+        }
+    }
+}
+
+/// Runs `quorate object list`. The exit code is 3 if some shards could not be examined.
+pub(super) async fn run(
+    admin: &AdminClient,
+    args: ListArgs,
+    output: Output,
+) -> anyhow::Result<Report> {
+    let mut first_page = format!("/v1/objects?state={}", args.state.name());
+    if let Some(bucket) = &args.bucket {
+        first_page.push_str(&format!("&bucket={}", encoded(bucket)));
+    }
+    let limit = args.limit.map_or(usize::MAX, |limit| limit as usize);
+    let mut all: ObjectList = admin.get(&first_page).await?;
+    while let Some(cursor) = all.next.as_ref().filter(|_| all.objects.len() < limit) {
+        let page: ObjectList =
+            admin.get(&format!("{first_page}&cursor={}", encoded(cursor))).await?;
+        all.objects.extend(page.objects);
+        all.examined += page.examined;
+        all.unreadable_omitted += page.unreadable_omitted;
+        all.skipped.extend(page.skipped);
+        all.next = page.next;
+    }
+    let is_truncated = all.next.take().is_some() || all.objects.len() > limit;
+    all.objects.truncate(limit);
+    let exit = if all.skipped.is_empty() { Exit::Ok } else { Exit::Warn };
+    let footer = if is_truncated { "The listing stopped at --limit.\n" } else { "" };
+    Ok(Report::of(output, &all, |all| render(all, args.state.name()) + footer)?.exit(exit))
+}
+
+fn render(list: &ObjectList, state: &str) -> String {
+    let examined = counted(list.examined, "object");
+    let mut text = if list.objects.is_empty() {
+        format!("No {state} objects were found among {examined}.\n")
+    } else {
+        let mut table = Table::new(&["State", "Available", ">Bytes", "Version", "Bucket", "Key"]);
+        list.objects.iter().for_each(|object| table.row(row(object)));
+        format!("{}\nListed {} of {examined}.\n", table.render(), list.objects.len())
+    };
+    if list.unreadable_omitted > 0 {
+        text.push_str(&format!(
+            "Nodes or disks that are down may still hold {}: quorate object list --unreadable\n",
+            counted(list.unreadable_omitted, "unreadable object")
+        ));
+    }
+    for skipped in &list.skipped {
+        let (shard, bucket, reason) = (skipped.shard, &skipped.bucket, &skipped.reason);
+        text.push_str(&format!("Index shard {shard} of {bucket} was not examined: {reason}\n"));
+    }
+    text
+}
+
+fn row(object: &ListedObject) -> [String; 6] {
+    let state = match object.state {
+        Availability::Complete => "complete",
+        Availability::Degraded => "degraded",
+        Availability::Unreadable => "unreadable",
+        Availability::Lost => "lost",
+    };
+    let part = match object.part {
+        ObjectPart::Metadata => "metadata replicas",
+        ObjectPart::Replicas => "replicas",
+        ObjectPart::Fragments => "fragments",
+    };
+    // A key may contain line breaks and terminal escape sequences.
+    let printable =
+        |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
+    [
+        state.to_owned(),
+        format!("{} of {} {part}", object.available, object.wanted),
+        object.size.to_string(),
+        or_dash(object.version_id.clone()),
+        object.bucket.clone(),
+        object.key.chars().map(printable).collect(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Availability, ListedObject, ObjectList, ObjectPart, render};
+
+    #[test]
+    fn a_key_cannot_add_lines_or_escape_sequences_to_the_table() {
+        let object = ListedObject {
+            bucket: "photos".to_owned(),
+            key: "größe\n\u{1b}[2J".to_owned(),
+            version_id: None,
+            size: 7,
+            state: Availability::Lost,
+            part: ObjectPart::Fragments,
+            available: 3,
+            wanted: 6,
+        };
+        let list = ObjectList { objects: vec![object], examined: 1, ..ObjectList::default() };
+
+        let screen = render(&list, "lost");
+
+        let lines: Vec<&str> = screen.lines().collect();
+        assert_eq!(lines[1], r"lost   3 of 6 fragments      7  -        photos  größe\n\u{1b}[2J");
+        assert_eq!(lines[3], "Listed 1 of 1 object.");
+    }
+}

@@ -1,0 +1,347 @@
+//! The background scan of this node's index shards, its schedule, and the forwarding of loss records.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use prometheus::{IntGauge, IntGaugeVec};
+
+use crate::catalog::{InspectError, ShardCursor};
+use crate::directory::{BucketRecord, LossRecords, ShardId};
+use crate::env::{Monotonic, Next, Step, Worker, metrics};
+use crate::membership::facts;
+use crate::replication::{Keepers, ReplicationError};
+use crate::ring::{Layout, LayoutVersion};
+use crate::types::NodeId;
+
+use super::monitor::{Evidence, ObjectMonitor, SCAN_WAIT};
+use super::tally::Tally;
+
+static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "quorate_objects_at_risk",
+        "Object versions that are not at full redundancy, in the index shards that this node scans. The state is \
+         degraded, unreadable or lost. Sum over all nodes.",
+        &["state"],
+    )
+});
+
+static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_lost_shards",
+        "Index shards that lost all their replicas and whose loss is not acknowledged.",
+    )
+});
+
+/// The gossip fact with the number of referenced extents that a node failed to fetch.
+const UNFETCHABLE_FACT: &str = "unfetchable";
+
+/// How often the scanner checks whether a scan is due. It is also the shortest pause between unrequested scans.
+const TICK: Duration = Duration::from_secs(5);
+
+/// After a scan that found problems, the scanner pauses for this many times the scan's duration.
+const PAUSE_FACTOR: u32 = 4;
+
+/// The pause after a clean scan of a stable cluster: at least this long, and this many times the scan's duration.
+const ROUTINE_PAUSE: Duration = Duration::from_secs(600);
+const ROUTINE_PAUSE_FACTOR: u32 = 100;
+
+/// A scan runs at full speed for this long. After that it sleeps as long as it works.
+const UNTHROTTLED_TIME: Duration = SCAN_WAIT;
+
+/// How often unchanged loss records are forwarded again, in case the receiver was rebuilt.
+const FORWARD_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Signs that bytes may have been lost or restored. A change makes a clean result out of date.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Conditions {
+    layout: Option<LayoutVersion>,
+    /// For each node: its boot count, and what it gossips about serving, rebuilding, its disk and failed fetches.
+    nodes: Vec<(NodeId, u32, [Option<String>; 4])>,
+}
+
+struct FinishedScan {
+    conditions: Conditions,
+    ended: Monotonic,
+    duration: Duration,
+}
+
+/// The results of this node's scans, which are valid while exactly the members in `down` are down.
+pub(super) struct ScanState {
+    down: BTreeSet<NodeId>,
+    /// Incremented whenever `down` changes, which aborts the running scan.
+    generation: u64,
+    result: Tally,
+    finished: Option<FinishedScan>,
+    /// The start and the counts of the scan in progress.
+    running: Option<(Monotonic, Tally)>,
+    requests: u64,
+    evidence: Evidence,
+}
+
+impl Default for ScanState {
+    fn default() -> Self {
+        Self {
+            down: BTreeSet::new(),
+            generation: 0,
+            result: Tally::unknown(),
+            finished: None,
+            running: None,
+            requests: 0,
+            evidence: Evidence::None,
+        }
+    }
+}
+
+impl ScanState {
+    fn set_down(&mut self, down: &BTreeSet<NodeId>) {
+        if self.down != *down {
+            self.result = self.tally().only_lost();
+            (self.finished, self.running) = (None, None);
+            self.down.clone_from(down);
+            self.generation += 1;
+        }
+    }
+
+    /// Registers a request. Returns its number, and whether scans take too long for it to wait.
+    pub(super) fn request(
+        &mut self,
+        down: &BTreeSet<NodeId>,
+        evidence: Evidence,
+        now: Monotonic,
+    ) -> (u64, bool) {
+        self.set_down(down);
+        self.requests += 1;
+        if evidence == Evidence::BytesMissing {
+            self.evidence = evidence;
+        }
+        let running = self.running.as_ref().map(|(started, _)| now.since(*started));
+        let finished = self.finished.as_ref().map(|scan| scan.duration);
+        (self.requests, running.max(finished).is_some_and(|duration| duration > SCAN_WAIT))
+    }
+
+    /// The best counts so far.
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = self.result.clone();
+        if let Some((_, running)) = &self.running {
+            tally.raise_to(running);
+        }
+        tally
+    }
+
+    /// Whether a scan should start. After a scan with problems the pause is at least `least_pause`.
+    fn is_due(&self, conditions: &Conditions, least_pause: Duration, now: Monotonic) -> bool {
+        let Some(last) = &self.finished else { return true };
+        let is_stable = self.down.is_empty()
+            && self.result.is_clean()
+            && self.evidence == Evidence::None
+            && last.conditions == *conditions;
+        let pause = match is_stable {
+            true => ROUTINE_PAUSE.max(last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR)),
+            false => least_pause.max(last.duration.saturating_mul(PAUSE_FACTOR)),
+        };
+        now.since(last.ended) >= pause
+    }
+}
+
+/// The state of the worker.
+struct Scanner {
+    monitor: Arc<ObjectMonitor>,
+    /// The value of [`UNFETCHABLE_FACT`] that was last published.
+    published: usize,
+    /// The loss records that were last forwarded, their receiver and the time.
+    forwarded: Option<(LossRecords, NodeId, Monotonic)>,
+}
+
+impl Scanner {
+    async fn step(&mut self) -> Next {
+        let next = Next::called(&self.monitor.wake).within(TICK);
+        let request = self.monitor.state.lock().requests;
+        let Ok(layout) = self.monitor.catalog.coordinator().layout() else { return next };
+        self.publish_unfetchable();
+        let least_pause =
+            if request > *self.monitor.served.borrow() { Duration::ZERO } else { TICK };
+        if !self.monitor.scan_if_due(&layout, least_pause).await {
+            return Next::now();
+        }
+        self.monitor.served.send_replace(request);
+        next.telling(&self.forward_losses(&layout).await)
+    }
+
+    fn publish_unfetchable(&mut self) {
+        let count = self.monitor.catalog.blobs().unfetchable_extents();
+        if count != self.published {
+            self.monitor.gossip.publish(UNFETCHABLE_FACT, count.to_string());
+            self.published = count;
+        }
+    }
+
+    /// Forwards the loss records to the next member that is up, so that they travel around all members.
+    async fn forward_losses(&mut self, layout: &Layout) -> Result<(), ReplicationError> {
+        let monitor = &self.monitor;
+        let directory = monitor.catalog.directory();
+        let losses = directory.losses()?;
+        let pending = losses.unacknowledged().filter(|(it, _)| !directory.is_deleted(it.bucket));
+        LOST_SHARDS.set(i64::try_from(pending.count()).unwrap_or(i64::MAX));
+        if losses.is_empty() {
+            return Ok(());
+        }
+        let peers = monitor.live_peers(layout);
+        let following = peers.iter().filter(|peer| **peer > monitor.me()).min();
+        let Some(&receiver) = following.or(peers.iter().min()) else { return Ok(()) };
+        let now = monitor.clock().monotonic();
+        let is_current = self.forwarded.as_ref().is_some_and(|(sent, to, at)| {
+            *sent == losses && *to == receiver && now.since(*at) < FORWARD_INTERVAL
+        });
+        if !is_current && monitor.send_losses(receiver, losses.clone()).await {
+            self.forwarded = Some((losses, receiver, now));
+        }
+        Ok(())
+    }
+}
+
+impl ObjectMonitor {
+    /// The worker that scans this node's shards.
+    #[must_use]
+    pub fn worker(self: &Arc<Self>) -> Worker {
+        let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
+        let scanner = Scanner { monitor: Arc::clone(self), published: 0, forwarded: None };
+        Worker::new("object health", Next::called(&self.wake).within(TICK), scanner, step)
+    }
+
+    fn conditions(&self, layout: &Layout) -> Conditions {
+        let nodes = self.gossip.peers().into_iter().map(|mut peer| {
+            let names = [facts::ZONE, facts::REBUILDING, facts::DISK, UNFETCHABLE_FACT];
+            (peer.node, peer.boot, names.map(|name| peer.facts.remove(name)))
+        });
+        Conditions { layout: Some(layout.version()), nodes: nodes.collect() }
+    }
+
+    /// Runs a scan if one is due. Returns false if it was aborted because a node went down or returned.
+    async fn scan_if_due(&self, layout: &Layout, least_pause: Duration) -> bool {
+        if self.catalog.directory().unready().is_some() {
+            return true;
+        }
+        let (down, conditions) = (self.down_members(layout), self.conditions(layout));
+        let started = self.clock().monotonic();
+        let generation = {
+            let mut state = self.state.lock();
+            state.set_down(&down);
+            if !state.is_due(&conditions, least_pause, started) {
+                return true;
+            }
+            (state.running, state.evidence) = (Some((started, Tally::default())), Evidence::None);
+            state.generation
+        };
+        for bucket in self.catalog.directory().buckets() {
+            for (shard, routing) in ShardId::all_of(&bucket) {
+                let nodes = Keepers::of(layout, layout.partition_of(&routing));
+                let members = layout.members().iter().map(|member| &member.node);
+                let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
+                if scanner == Some(&self.me())
+                    && !self.scan_shard(&bucket, (shard, &routing), generation).await
+                {
+                    return false;
+                }
+            }
+        }
+        let ended = self.clock().monotonic();
+        let finished = FinishedScan { conditions, ended, duration: ended.since(started) };
+        self.finish_scan(finished, generation)
+    }
+
+    fn finish_scan(&self, finished: FinishedScan, generation: u64) -> bool {
+        let mut state = self.state.lock();
+        let running = state.running.take().filter(|_| state.generation == generation);
+        let Some((_, tally)) = running else { return false };
+        if tally.lost() > state.result.lost() {
+            tracing::error!(
+                objects = tally.lost(),
+                "objects with lost bytes were found; run quorate object list --lost"
+            );
+        }
+        (state.result, state.finished) = (tally, Some(finished));
+        export(&state.result);
+        true
+    }
+
+    /// Adds one shard to the running scan. Returns false if the scan was aborted.
+    async fn scan_shard(
+        &self,
+        bucket: &BucketRecord,
+        (shard, routing): (ShardId, &Bytes),
+        generation: u64,
+    ) -> bool {
+        let mut cursor = Some(ShardCursor::default());
+        let (mut unreadable, mut is_counted) = (0, true);
+        while let Some(position) = cursor.take() {
+            let page_started = self.clock().monotonic();
+            let page = self.catalog.inspect_shard(bucket, routing, &position).await;
+            let layout = self.catalog.coordinator().layout();
+            let down = layout.map(|layout| self.down_members(&layout)).unwrap_or_default();
+            let scan_started = {
+                let mut state = self.state.lock();
+                state.set_down(&down);
+                let is_current = state.generation == generation;
+                let Some((started, tally)) = state.running.as_mut().filter(|_| is_current) else {
+                    return false;
+                };
+                is_counted &= page.is_ok();
+                match page {
+                    Ok(page) => {
+                        tally.add_page(shard, &page);
+                        cursor = page.next;
+                    }
+                    Err(InspectError::NoReplica) => {
+                        tally.shards.entry(shard).or_default().is_offline = true;
+                        tally.is_partial = true;
+                    }
+                    Err(InspectError::Read(error)) => {
+                        tracing::debug!(bucket = %bucket.name, %error, "shard scan failed");
+                        tally.is_partial = true;
+                    }
+                }
+                unreadable = tally.shards.get(&shard).map_or(0, |it| it.unreadable + it.lost);
+                *started
+            };
+            self.throttle(scan_started, page_started).await;
+        }
+        if is_counted {
+            self.lower_acknowledged(shard, unreadable).await;
+        }
+        true
+    }
+
+    /// Slows a long scan down, further while clients wait, and exports its counts so far.
+    async fn throttle(&self, scan_started: Monotonic, page_started: Monotonic) {
+        let now = self.clock().monotonic();
+        if now.since(scan_started) > UNTHROTTLED_TIME {
+            let tally = self.state.lock().tally();
+            export(&tally);
+            let busy = u64::from(self.catalog.coordinator().replica().pause_millis());
+            self.clock().sleep(now.since(page_started) + Duration::from_millis(busy)).await;
+        }
+    }
+
+    /// Forgets the acknowledgement of lost objects that were restored or deleted, so that a later loss is reported.
+    async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
+        let directory = self.catalog.directory();
+        if directory.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
+            let lower =
+                |losses: &mut LossRecords| losses.set_acknowledged_objects(shard, unreadable);
+            if let Err(error) = directory.update_losses(lower).await {
+                tracing::warn!(%error, "loss records could not be updated");
+            }
+        }
+    }
+}
+
+fn export(tally: &Tally) {
+    let counts =
+        [("degraded", tally.degraded), ("unreadable", tally.unreadable()), ("lost", tally.lost())];
+    for (state, count) in counts {
+        OBJECTS.with_label_values(&[state]).set(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+}

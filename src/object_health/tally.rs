@@ -1,0 +1,142 @@
+//! Counts of objects by availability, and how partial counts combine (pure).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::blob::Availability;
+use crate::catalog::InspectedPage;
+use crate::directory::ShardId;
+use crate::ring::Partition;
+
+/// The objects of one index shard that clients cannot read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardTally {
+    /// Object versions that nodes or disks which are down may still hold.
+    pub unreadable: u64,
+    /// Object versions whose bytes are lost.
+    pub lost: u64,
+    /// Whether every replica of the shard is down, so that its objects cannot be counted.
+    pub is_offline: bool,
+}
+
+/// Counts over a set of index shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tally {
+    /// Object versions that were examined.
+    pub examined: u64,
+    /// Object versions that are readable with reduced redundancy.
+    pub degraded: u64,
+    /// The shards that have objects which clients cannot read.
+    pub shards: BTreeMap<ShardId, ShardTally>,
+    /// Partitions in which referenced bytes would be missing even with every node up.
+    pub incomplete_partitions: BTreeSet<Partition>,
+    /// Whether some shards were not scanned to their end.
+    pub is_partial: bool,
+}
+
+impl Tally {
+    /// A tally of shards that were not scanned.
+    #[must_use]
+    pub fn unknown() -> Self {
+        Self { is_partial: true, ..Self::default() }
+    }
+
+    /// Object versions that are unreadable and not known to be lost.
+    #[must_use]
+    pub fn unreadable(&self) -> u64 {
+        self.shards.values().map(|shard| shard.unreadable).fold(0, u64::saturating_add)
+    }
+
+    /// Object versions whose bytes are lost.
+    #[must_use]
+    pub fn lost(&self) -> u64 {
+        self.shards.values().map(|shard| shard.lost).fold(0, u64::saturating_add)
+    }
+
+    /// Whether every object was examined and is at full redundancy.
+    pub(super) fn is_clean(&self) -> bool {
+        self.degraded == 0 && self.shards.is_empty() && !self.is_partial
+    }
+
+    pub(super) fn add_page(&mut self, shard: ShardId, page: &InspectedPage) {
+        self.examined += page.examined;
+        self.incomplete_partitions.extend(&page.incomplete_partitions);
+        for object in &page.at_risk {
+            match object.health.availability {
+                Availability::Complete => {}
+                Availability::Degraded => self.degraded += 1,
+                Availability::Unreadable => self.shards.entry(shard).or_default().unreadable += 1,
+                Availability::Lost => self.shards.entry(shard).or_default().lost += 1,
+            }
+        }
+    }
+
+    /// Adds another node's tally. Two nodes that disagree on who is down may both have scanned a shard.
+    pub(super) fn add_node(&mut self, other: &Self) {
+        self.examined = self.examined.saturating_add(other.examined);
+        self.degraded = self.degraded.saturating_add(other.degraded);
+        self.is_partial |= other.is_partial;
+        self.merge_details(other);
+    }
+
+    /// Raises this tally to what an unfinished scan of the same shards has found so far.
+    pub(super) fn raise_to(&mut self, running: &Self) {
+        self.examined = self.examined.max(running.examined);
+        self.degraded = self.degraded.max(running.degraded);
+        self.merge_details(running);
+    }
+
+    fn merge_details(&mut self, other: &Self) {
+        self.incomplete_partitions.extend(&other.incomplete_partitions);
+        for (shard, theirs) in &other.shards {
+            let mine = self.shards.entry(*shard).or_default();
+            // An object that one scan found unreadable and the other lost is one object.
+            let total = |it: &ShardTally| it.unreadable.saturating_add(it.lost);
+            let affected = total(mine).max(total(theirs));
+            mine.lost = mine.lost.max(theirs.lost);
+            mine.unreadable = affected - mine.lost;
+            mine.is_offline |= theirs.is_offline;
+        }
+    }
+
+    /// The part that still holds after nodes went down or returned: lost objects stay lost.
+    pub(super) fn only_lost(&self) -> Self {
+        let lost = self.shards.iter().filter(|(_, shard)| shard.lost > 0);
+        let shards = lost.map(|(id, it)| (*id, ShardTally { lost: it.lost, ..<_>::default() }));
+        Self { shards: shards.collect(), ..Self::unknown() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ShardTally, Tally};
+    use crate::directory::ShardId;
+    use crate::types::BucketId;
+
+    fn tally(index: u16, unreadable: u64, lost: u64) -> Tally {
+        let shard = ShardId { bucket: BucketId::from_bytes([1; 16]), index };
+        let counts = ShardTally { unreadable, lost, is_offline: false };
+        Tally { degraded: 2, shards: [(shard, counts)].into(), ..Tally::default() }
+    }
+
+    #[test]
+    fn a_shard_that_two_nodes_scanned_counts_once() {
+        let mut total = tally(0, 5, 0);
+
+        total.add_node(&tally(0, 1, 4));
+        total.add_node(&tally(1, 3, 0));
+
+        assert_eq!((total.unreadable(), total.lost()), (4, 4));
+    }
+
+    #[test]
+    fn only_lost_objects_outlive_a_change_of_the_nodes_that_are_down() {
+        let kept = tally(0, 5, 3).only_lost();
+
+        assert_eq!((kept.degraded, kept.unreadable(), kept.lost()), (0, 0, 3));
+        assert!(kept.is_partial);
+    }
+}
