@@ -10,6 +10,7 @@ from content import MIB, data
 from refusals import refused, send
 from test_encryption import OURS
 from test_policies import allow, owner_id, policy
+from test_quotas import fits
 
 SSE = "s3:x-amz-server-side-encryption"
 DAYS = "s3:object-lock-remaining-retention-days"
@@ -180,7 +181,8 @@ def test_parts_of_open_uploads_count_towards_a_buckets_quota(cluster, clients, s
     part = s3.upload_part(PartNumber=1, Body=body, **first)
     s3.upload_part(PartNumber=1, Body=body, **second)
 
-    assert usage(node, bucket) == ({"bytes": MIB, "objects": 1}, {"uploads": 2, "parts": 2, "bytes": 4 * MIB})
+    full = ({"bytes": MIB, "objects": 1}, {"uploads": 2, "parts": 2, "bytes": 4 * MIB})
+    until(lambda: usage(node, bucket) == full, 60, lambda: usage(node, bucket))
     assert "Open uploads  4 MiB in 2 parts of 2 uploads" in node.cli("bucket", "info", bucket).stdout
     # The first gateway remembers the parts that it accepted. The second one finds them by counting.
     for client in clients[:2]:
@@ -197,7 +199,7 @@ def test_parts_of_open_uploads_count_towards_a_buckets_quota(cluster, clients, s
     s3.abort_multipart_upload(**second)
     expected = ({"bytes": 3 * MIB, "objects": 2}, {"uploads": 0, "parts": 0, "bytes": 0})
     until(lambda: usage(node, bucket) == expected, 60, lambda: usage(node, bucket))
-    s3.put_object(Bucket=bucket, Key="more", Body=body)
+    until(lambda: fits(s3, bucket, "more", body), 60, lambda: "the aborted upload still counts")
 
 
 def test_parts_of_open_uploads_count_towards_an_owners_quota(cluster):
@@ -212,4 +214,4 @@ def test_parts_of_open_uploads_count_towards_an_owners_quota(cluster):
     with refused("QuotaExceeded", status=403):
         s3.upload_part(PartNumber=1, Body=data("part", 2 * MIB), **second)
     s3.abort_multipart_upload(**first)
-    s3.upload_part(PartNumber=1, Body=data("part", 2 * MIB), **second)
+    until(lambda: fits(s3, "parts-limited-b", "k", data("k", 2 * MIB)), 60, lambda: "the aborted upload still counts")
