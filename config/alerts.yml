@@ -118,6 +118,13 @@ groups:
         for: 5m
         annotations:
           summary: "'{{ $labels.listener }}' refuses {{ $value }} requests a second: raise limits.requests, or add nodes."
+      - alert: QuorateVaultFault
+        expr: quorate_vault_fault > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "This node cannot use Vault ({{ $labels.kind }}). quorate status shows the remedy."
       - alert: QuorateNoVote
         expr: quorate_strong_vote < 1
         for: 1h

@@ -45,7 +45,10 @@ const FLOORS: &[(&str, u32)] = &[
 /// folder's `mod.rs` shows what they offer.
 const LAYERS: &[(&str, &[&str])] = &[
     ("replication", &["copy", "stamps", "ballots", "repair"]),
-    ("catalog", &["versions", "objects", "uploads", "values", "reclaim", "start", "companion"]),
+    (
+        "catalog",
+        &["versions", "objects", "uploads", "values", "rotation", "reclaim", "start", "companion"],
+    ),
 ];
 
 /// Folders that compute and do nothing else: they run alike in every simulation.

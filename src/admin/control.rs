@@ -10,7 +10,10 @@ use super::api::{
     SetKeyRequest,
 };
 use super::disks::{DiskChange, DisksReport};
-use super::encryption::{EncryptionChange, EncryptionReport, RewrapReport, RewrapRequest};
+use super::encryption::{
+    EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
+    RewrapReport, RewrapRequest,
+};
 use super::error::{AdminError, ErrorKind};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
@@ -132,6 +135,16 @@ pub trait ClusterControl: Send + Sync + 'static {
     fn approve_rebuild(&self, name: &str) -> Result<RebuildApproval, AdminError> {
         let message = format!("cannot rebuild {name}: this node does not support the operation");
         Err(AdminError::new(ErrorKind::NotFound, message))
+    }
+
+    /// Counts the records that depend on each key generation.
+    async fn key_usage(&self, _query: KeyUsageQuery) -> Result<KeyUsageReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this server does not count key usage"))
+    }
+
+    /// Deletes a key generation, unless records depend on it.
+    async fn retire(&self, _request: RetireRequest) -> Result<RetireReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this server does not retire key generations"))
     }
 
     /// Creates a credential.

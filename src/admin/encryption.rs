@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::{Dependents, KeyGeneration};
 use crate::directory::KeyName;
 
 /// A change: `POST /v1/encryption`.
@@ -20,7 +21,7 @@ pub enum EncryptionChange {
         /// Its name.
         name: KeyName,
     },
-    /// Forget a generation of a key for ever, and with it all that only it can open.
+    /// Delete a generation that nothing depends on. `POST /v1/encryption/retire` can also force it.
     Retire {
         /// Its name.
         name: KeyName,
@@ -51,7 +52,7 @@ pub struct EncryptionKeyInfo {
     pub is_newest: bool,
 }
 
-/// Wraps keys of objects anew under the newest generation of theirs: `POST /v1/encryption/rewrap`.
+/// Rewraps a page of a bucket's objects, versions, open uploads and values: `POST /v1/encryption/rewrap`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapRequest {
     /// The bucket.
@@ -64,12 +65,81 @@ pub struct RewrapRequest {
 /// What became of a page of a bucket's objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapReport {
-    /// Versions that were looked at.
+    /// Records that were checked.
     pub seen: u64,
-    /// Those whose keys were wrapped anew.
+    /// Records that were rewrapped. A client may have changed one meanwhile, so repeat until a pass rewraps none.
     pub rewrapped: u64,
-    /// Those that keep an old generation, and why.
+    /// Records that keep an old generation and nodes that were not checked, each with the reason.
     pub left: Vec<String>,
     /// Where to go on; absent at the end.
     pub next: Option<(String, Option<String>)>,
+}
+
+/// The query of `GET /v1/encryption/usage`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyUsageQuery {
+    /// Stop counting after this many seconds. By default the count runs to its end.
+    #[serde(default)]
+    pub seconds: Option<u32>,
+}
+
+/// The records that depend on key generations.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyUsageReport {
+    /// One entry for each generation and bucket that has such records.
+    pub in_use: Vec<KeyUsage>,
+    /// Why the count is incomplete; empty if every member was counted.
+    pub gaps: Vec<String>,
+}
+
+/// The records of one bucket that depend on one key generation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyUsage {
+    /// The generation.
+    #[serde(flatten)]
+    pub key: KeyGeneration,
+    /// The bucket's name.
+    pub bucket: String,
+    /// The counts.
+    #[serde(flatten)]
+    pub dependents: Dependents,
+}
+
+impl KeyUsage {
+    /// The bucket and its counts for a message, such as `photos: 3 objects, 1 open upload`.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Dependents { objects, versions, uploads, values } = self.dependents;
+        let kinds = [
+            (objects, "object"),
+            (versions, "noncurrent version"),
+            (uploads, "open upload"),
+            (values, "value"),
+        ];
+        let counted = kinds.into_iter().filter(|(count, _)| *count > 0);
+        let phrase = |(count, kind)| format!("{count} {kind}{}", if count == 1 { "" } else { "s" });
+        format!("{}: {}", self.bucket, counted.map(phrase).collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Deletes a generation of a key permanently: `POST /v1/encryption/retire`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireRequest {
+    /// The key's name.
+    pub name: KeyName,
+    /// The generation. It must not be the current one.
+    pub generation: u32,
+    /// Retire it even if records depend on it or cannot all be counted. Those records are lost.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// The result of a retirement.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireReport {
+    /// The remaining keys.
+    #[serde(flatten)]
+    pub encryption: EncryptionReport,
+    /// The records that became unreadable; empty unless the retirement was forced.
+    pub lost: KeyUsageReport,
 }

@@ -34,7 +34,8 @@ pub use api::{
 pub use control::ClusterControl;
 pub use disks::{DiskChange, DiskInfo, DisksReport};
 pub use encryption::{
-    EncryptionChange, EncryptionKeyInfo, EncryptionReport, RewrapReport, RewrapRequest,
+    EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
 pub use error::{AdminError, ErrorKind};
 pub use layout::{CommitRequest, LayoutChange};

@@ -82,6 +82,8 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .route("/v1/object/history", get(history))
         .route("/v1/encryption", get(encryption).post(change_encryption))
         .route("/v1/encryption/rewrap", post(rewrap))
+        .route("/v1/encryption/retire", post(retire))
+        .route("/v1/encryption/usage", get(key_usage))
         .route("/v1/keys", get(keys).post(create_key))
         .route("/v1/keys/{id}", get(key).patch(set_key).delete(delete_key))
         .route("/v1/keys/{id}/rotate", post(rotate_key))
@@ -293,6 +295,21 @@ async fn rewrap(
     request: Result<Json<RewrapRequest>, JsonRejection>,
 ) -> Answer<RewrapReport> {
     control.rewrap(body(request)?).await.map(Json)
+}
+
+async fn retire(
+    State(control): Control,
+    request: Result<Json<super::RetireRequest>, JsonRejection>,
+) -> Answer<super::RetireReport> {
+    control.retire(body(request)?).await.map(Json)
+}
+
+async fn key_usage(
+    State(control): Control,
+    query: Result<Query<super::KeyUsageQuery>, QueryRejection>,
+) -> Answer<super::KeyUsageReport> {
+    let Query(query) = query.map_err(|fault| invalid(&fault.body_text()))?;
+    control.key_usage(query).await.map(Json)
 }
 
 async fn keys(State(control): Control) -> Answer<Vec<super::KeyInfo>> {

@@ -7,13 +7,17 @@ use crate::directory::LocalCopy;
 use crate::replication::{BytesHere, Change, Companion, ReplicationError, Site, TableId};
 use crate::store::{Batch, Rows};
 
+use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
 use super::reclaim::note_unrefs;
+use super::rotation::check_key_fences;
 
-/// Notes which bytes lose their names by a change, and which write.
+/// Notes which bytes lose their names by a change, and which write. Rejects new references to a key generation
+/// that is being retired.
 pub struct HeadCompanion {
     site: Arc<Site>,
     pub(super) lost_writes: Arc<LostWrites>,
+    pub(super) key_fences: Arc<KeyFences>,
 }
 
 impl HeadCompanion {
@@ -21,14 +25,14 @@ impl HeadCompanion {
     #[must_use]
     pub fn new(rows: Rows, site: Arc<Site>, local: Arc<LocalCopy>) -> Arc<Self> {
         let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
-        Arc::new(Self { site, lost_writes })
+        Arc::new(Self { site, lost_writes, key_fences: Arc::default() })
     }
 
     /// This, for each table whose changes it accompanies.
     #[must_use]
     pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn Companion>> {
         let companion = || Arc::clone(self) as Arc<dyn Companion>;
-        [TableId::Objects, TableId::Uploads, TableId::Versions]
+        [TableId::Objects, TableId::Uploads, TableId::Versions, TableId::Kv, TableId::Registers]
             .into_iter()
             .map(|table| (table, companion()))
             .collect()
@@ -41,10 +45,60 @@ impl Companion for HeadCompanion {
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<BytesHere, ReplicationError> {
+        check_key_fences(&self.key_fences.fenced_keys(|| self.site.clock.monotonic()), change)?;
+        if matches!(change.row.table, TableId::Kv | TableId::Registers) {
+            return Ok(BytesHere::All);
+        }
         note_unrefs(change, self.site.date(), batch)?;
         if change.row.table == TableId::Objects {
             self.lost_writes.note_conflict(change, batch)?;
         }
         Ok(BytesHere::All)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+
+    use super::HeadCompanion;
+    use crate::catalog::key_generation::KeyGeneration;
+    use crate::catalog::values::{KvValue, RegisterRow};
+    use crate::causality::HybridTime;
+    use crate::codec::encode_format;
+    use crate::directory::{KeyName, LocalCopy, SecretBox};
+    use crate::env::{OsClock, OsEntropy, TokioTasks};
+    use crate::replication::{Change, RowKey, Site, TableId};
+    use crate::ring::Partition;
+    use crate::store::{Batch, CommitLimits, MetaOptions, RocksMeta, Rows};
+    use crate::types::{BucketId, NodeId, OperationId};
+
+    #[tokio::test]
+    async fn a_value_under_a_generation_is_rejected_while_that_generation_is_fenced() {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = RocksMeta::open(directory.path(), MetaOptions::default()).unwrap();
+        let tasks = Arc::new(TokioTasks::current());
+        let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
+        let seams = (Arc::new(OsClock::new()) as _, Arc::new(OsEntropy::new()) as _, tasks as _);
+        let site = Site::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), seams);
+        let local = LocalCopy::new(SecretBox::new(b"secret").unwrap());
+        let heads = HeadCompanion::new(rows, Arc::clone(&site), local);
+        let value = KvValue::encrypted(Bytes::from_static(b"ciphertext"), 1);
+        let record = RegisterRow::asked((BucketId::from_bytes([1; 16]), 1), Some(value));
+        let after = &encode_format(&record).unwrap()[..];
+        let row = &RowKey { table: TableId::Registers, routing: Bytes::new(), sort: Bytes::new() };
+        let change =
+            Change { row, partition: Partition(0), n: 3, before: None, incoming: after, after };
+        let is_accepted =
+            || heads.by_table()[&row.table].accompany(&change, &mut Batch::new()).is_ok();
+        let (id, key) =
+            (OperationId::from_bytes([1; 16]), KeyGeneration::of_cluster(KeyName::usual(), 1));
+
+        heads.key_fences.set_fence(id, key, site.clock.monotonic());
+        assert!(!is_accepted());
+        heads.key_fences.lift_fence(id);
+        assert!(is_accepted());
     }
 }

@@ -22,7 +22,9 @@ use crate::replication::Outcome;
 use crate::types::Key;
 
 use super::error::CatalogError;
+use super::key_generation::{KeyGeneration, KeySource};
 use super::kms_attributes::{BoundAttributes, KmsAttributes};
+use super::outer_keys::{KeeperError, vault_key_version};
 use super::records::PartFacts;
 use super::service::Catalog;
 
@@ -61,12 +63,33 @@ pub enum KeptBy {
     Client,
 }
 
+impl KeptBy {
+    /// The master key generation; `None` for a client's own key.
+    pub(super) fn key_generation(&self) -> Option<KeyGeneration> {
+        match self {
+            Self::Cluster { generation } => {
+                Some(KeyGeneration::of_cluster(KeyName::usual(), *generation))
+            }
+            Self::Named { name, generation } => {
+                Some(KeyGeneration::of_cluster(name.clone(), *generation))
+            }
+            Self::Outer { name, encrypted } => {
+                let generation = vault_key_version(encrypted);
+                Some(KeyGeneration { source: KeySource::Vault, name: name.clone(), generation })
+            }
+            Self::Client => None,
+        }
+    }
+}
+
 impl fmt::Display for KeptBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cluster { generation } => write!(f, "the cluster's key, generation {generation}"),
             Self::Named { name, generation } => write!(f, "key {name}, generation {generation}"),
-            Self::Outer { name, .. } => write!(f, "key {name} of the outer keeper"),
+            Self::Outer { name, encrypted } => {
+                write!(f, "Vault key {name}, version {}", vault_key_version(encrypted))
+            }
             Self::Client => f.write_str("its client's own key"),
         }
     }
@@ -103,6 +126,34 @@ pub enum EncryptionError {
         /// What was asked for.
         name: String,
     },
+    /// The generation that the data is encrypted under was retired.
+    #[error(
+        "the data is encrypted under {0}, which was retired: restore it from a backup, or delete it"
+    )]
+    Retired(KeyGeneration),
+    /// This node does not have the generation, although it was not retired.
+    #[error("this node cannot use {0}: retry, and see 'quorate status' if the error persists")]
+    NotLoaded(KeyGeneration),
+    /// Vault did not encrypt or decrypt.
+    #[error("cannot use Vault key '{name}': {error}; 'quorate status' shows the remedy")]
+    Vault {
+        /// The key's name.
+        name: String,
+        /// The cause.
+        error: KeeperError,
+    },
+}
+
+impl EncryptionError {
+    /// Whether the same request may succeed later without a change to keys, tokens or policies.
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        match self {
+            Self::NotLoaded(_) => true,
+            Self::Vault { error, .. } => error.is_outage(),
+            _ => false,
+        }
+    }
 }
 
 /// How the bytes of an object are encrypted.
@@ -150,9 +201,9 @@ impl Encryption {
         self.kms.as_ref().map(|bound| &bound.attributes)
     }
 
-    /// Whether it is the same key of the same object, wrapped alike.
-    pub(super) fn is_wrapped_as(&self, other: &Self) -> bool {
-        self.wrapped == other.wrapped
+    /// The [revision](crate::replication::Record::revision) of a record with this encryption: each rewrap raises it.
+    pub(super) fn revision_of(encryption: Option<&Self>) -> u32 {
+        encryption.and_then(|it| it.kept_by.key_generation()).map_or(0, |key| key.generation)
     }
 
     /// The salt of its only body.
@@ -251,10 +302,9 @@ impl Catalog {
                     }
                     (None, name) => {
                         let name = name.clone().unwrap_or_else(KeyName::usual);
-                        let site = self.coordinator.site();
-                        let seams = (&*site.clock, &*site.entropy);
-                        let outer = self.outer_keys.newest(&name, seams).await?;
-                        (KeptBy::Outer { name, encrypted: outer.encrypted }, outer.secret)
+                        let outer = self.newest_outer_key(&name).await?;
+                        let secret = outer.wrapping_key();
+                        (KeptBy::Outer { name, encrypted: outer.encrypted }, secret)
                     }
                 }
             }
@@ -285,34 +335,90 @@ impl Catalog {
         Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: None })
     }
 
-    /// The same with its key under the newest generation of the one that it is wrapped under; `None` if it is, or if
-    /// that is its client's.
-    pub(super) async fn under_newest(
+    /// Wraps an object's key under the current generation of its master key. Returns whether it was under an earlier
+    /// one. Everything but the wrapping stays as it is.
+    pub(super) async fn rewrap_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        old: &Encryption,
-    ) -> Result<Option<Box<Encryption>>, CatalogError> {
-        let (name, generation) = match &old.kept_by {
-            // Their keepers look after them.
-            KeptBy::Client | KeptBy::Outer { .. } => return Ok(None),
-            KeptBy::Cluster { generation } => (KeyName::usual(), *generation),
-            KeptBy::Named { name, generation } => (name.clone(), *generation),
+        encryption: &mut Encryption,
+    ) -> Result<bool, CatalogError> {
+        let Some((kept_by, secret)) = self.successor_key(&encryption.kept_by).await? else {
+            return Ok(false);
         };
-        let Some(newest) = self.directory.newest_key(&name) else { return Ok(None) };
-        if newest.generation == generation {
-            return Ok(None);
+        let mut opened = Some(Box::new(encryption.clone()));
+        if encryption.own.is_none() {
+            self.open_key(bucket, key, &mut opened, None).await?;
         }
-        let mut opened = Some(Box::new(old.clone()));
-        self.open_key(bucket, key, &mut opened, None).await?;
-        let Some(own) = opened.and_then(|opened| opened.own) else { return Ok(None) };
-        let salt = Salt::new(self.coordinator.site().entropy.next_id());
-        let wrapped = newest.secret.wrap_key(&own, &subject(bucket, key), salt)?.into();
-        let kept_by = match old.kept_by {
-            KeptBy::Named { .. } => KeptBy::Named { name, generation: newest.generation },
-            _ => KeptBy::Cluster { generation: newest.generation },
+        let own = opened.and_then(|opened| opened.own).ok_or(EncryptionError::OtherKey)?;
+        let salt = Salt::of_wrapped(&encryption.wrapped)?;
+        encryption.wrapped = secret.wrap_key(&own, &subject(bucket, key), salt)?.into();
+        encryption.kept_by = kept_by;
+        Ok(true)
+    }
+
+    /// The current generation of the same master key; `None` if that is `old`, or if `old` is a client's own key.
+    async fn successor_key(
+        &self,
+        old: &KeptBy,
+    ) -> Result<Option<(KeptBy, WrappingKey)>, CatalogError> {
+        let Some(used) = old.key_generation() else { return Ok(None) };
+        let mut new = old.clone();
+        let secret = match &mut new {
+            KeptBy::Client => return Ok(None),
+            KeptBy::Outer { encrypted, .. } => {
+                let outer = self.newest_outer_key(&used.name).await?;
+                encrypted.clone_from(&outer.encrypted);
+                outer.wrapping_key()
+            }
+            KeptBy::Cluster { generation } | KeptBy::Named { generation, .. } => {
+                let Some(newest) = self.directory.newest_key(&used.name) else {
+                    return Err(self.missing_key(used).into());
+                };
+                *generation = newest.generation;
+                newest.secret
+            }
         };
-        Ok(Some(Box::new(Encryption { kept_by, wrapped, own: None, ..old.clone() })))
+        let is_later = new.key_generation().is_some_and(|new| new.generation > used.generation);
+        Ok(is_later.then_some((new, secret)))
+    }
+
+    /// Moves a new object to the current generation if its master key was rotated while the body was uploaded.
+    /// `drawn` still holds the object's own key, so the earlier generation may already be retired.
+    pub(super) async fn follow_rotation(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        stored: &mut Encryption,
+        drawn: Encryption,
+    ) {
+        stored.own = drawn.own;
+        if let Err(error) = self.rewrap_key(bucket, key, stored).await {
+            // The earlier wrapping is still valid, and the next rewrap finds it.
+            tracing::debug!(%error, "could not check a new object's key for a rotation");
+        }
+        stored.own = None;
+    }
+
+    /// The secret of one generation of a cluster key.
+    pub(super) fn cluster_key(
+        &self,
+        name: &KeyName,
+        generation: u32,
+    ) -> Result<WrappingKey, CatalogError> {
+        match self.directory.named_key(name, generation) {
+            Some(key) => Ok(key.secret),
+            None => {
+                Err(self.missing_key(KeyGeneration::of_cluster(name.clone(), generation)).into())
+            }
+        }
+    }
+
+    fn missing_key(&self, key: KeyGeneration) -> EncryptionError {
+        match self.directory.is_key_retired(&key.name, key.generation) {
+            true => EncryptionError::Retired(key),
+            false => EncryptionError::NotLoaded(key),
+        }
     }
 
     /// Opens the key of an object, or of an upload, for the request at hand. `clients` is the key that came with the
@@ -330,13 +436,9 @@ impl Catalog {
         let Some(encryption) = encryption else {
             return clients.map_or(Ok(()), |_| Err(EncryptionError::NoClientsKey.into()));
         };
-        let named = |name: &KeyName, generation| {
-            if clients.is_some() {
-                return Err(EncryptionError::NoClientsKey);
-            }
-            let found = self.directory.named_key(name, generation).map(|key| key.secret);
-            let name = format!("{name}, generation {generation}");
-            found.ok_or(EncryptionError::NoSuchKey { name })
+        let named = |name: &KeyName, generation| match clients {
+            Some(_) => Err(EncryptionError::NoClientsKey.into()),
+            None => self.cluster_key(name, generation),
         };
         let secret = match &encryption.kept_by {
             KeptBy::Client => clients.cloned().ok_or(EncryptionError::NeedsClientsKey)?,
@@ -345,10 +447,7 @@ impl Catalog {
             KeptBy::Outer { .. } if clients.is_some() => {
                 return Err(EncryptionError::NoClientsKey.into());
             }
-            KeptBy::Outer { name, encrypted } => {
-                let clock = &*self.coordinator.site().clock;
-                self.outer_keys.open(name, encrypted, clock).await?
-            }
+            KeptBy::Outer { name, encrypted } => self.open_outer_key(name, encrypted).await?,
         };
         let own = secret.unwrap_key(&encryption.wrapped, &subject(bucket, key));
         let own = own.map_err(|CannotDecrypt| EncryptionError::OtherKey)?;
@@ -366,11 +465,7 @@ impl Catalog {
             Some(KeptBy::Named { name, generation }) => (name.clone(), *generation),
             _ => return Ok(()),
         };
-        if self.directory.named_key(&name, generation).is_some() {
-            return Ok(());
-        }
-        let reason = format!("generation {generation} of key '{name}' was retired meanwhile");
-        Err(CatalogError::Unavailable { outcome: Outcome::None, reason })
+        self.cluster_key(&name, generation).map(drop)
     }
 
     /// Refuses to encrypt while a member does not know how.

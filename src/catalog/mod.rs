@@ -19,6 +19,8 @@ mod counting;
 mod encryption;
 mod error;
 mod head;
+mod key_generation;
+mod key_messages;
 mod keys;
 mod kms_attributes;
 mod locks;
@@ -30,6 +32,7 @@ mod quotas;
 mod reclaim;
 mod records;
 mod remote;
+mod rotation;
 mod rows;
 mod service;
 mod start;
@@ -46,6 +49,8 @@ pub use contents::BucketContents;
 pub use encryption::{Encryption, EncryptionError, KeptBy, NewEncryption};
 pub use error::CatalogError;
 pub use head::PutReceipt;
+pub use key_generation::{KeyGeneration, KeySource};
+pub use key_messages::Dependents;
 pub use kms_attributes::KmsAttributes;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
@@ -54,13 +59,14 @@ pub use objects::{
 };
 pub use objects::{
     KeptBody, KeptExtent, KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory,
-    ObjectReader, ObjectSettingsChange, OwnerHolds, Rewrapped, StandingWrite,
+    ObjectReader, ObjectSettingsChange, OwnerHolds, StandingWrite,
 };
 pub use outer_keys::{KeeperError, OuterKeeper};
 pub use reclaim::CollectionSettings;
 pub use records::{
     LateKey, NewObject, ObjectHead, ObjectSettings, PartFacts, PartSummary, UploadSummary,
 };
+pub use rotation::{KeyCensus, RetireError, Rewrapped, WhenInUse};
 pub use rows::{InvalidVersionId, VersionId, VersionName};
 pub use service::{Catalog, CatalogLimits};
 pub use start::CatalogParts;
@@ -74,6 +80,9 @@ pub use values::{
 pub use versions::{
     ChangeLock, Deletion, ListVersions, ListedVersion, Removal, VersionEntry, VersionsPage,
 };
+
+pub(crate) use outer_keys::vault_key_version;
+pub(crate) use values::PartialRead;
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/catalog.rs"]

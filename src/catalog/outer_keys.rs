@@ -1,141 +1,333 @@
-//! Keys of a keeper outside the cluster. They never leave it, so it is asked to encrypt others, under which those of
-//! objects are wrapped.
+//! The cache of keys that an external key manager (Vault) protects. Its master keys never leave it, so each node
+//! generates an intermediate key, has Vault encrypt that, and wraps object keys under it.
 //!
-//! One such key serves a node for some minutes, and a keeper's answer is remembered for as long: it is asked seldom, and
-//! what it takes back opens nothing once that time is over.
+//! # Invariants
+//! 1. While Vault responds, a cached key is used for at most [`FRESH`] after Vault confirmed it.
+//! 2. While Vault is sealed or unreachable, a cached key opens objects for another [`FRESH`], on every node: a node
+//!    that lacks the key requests it from its peers. An object therefore stays readable for at least [`FRESH`] after
+//!    its key was generated. A rejection by Vault is never overridden in this way.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
 use crate::cipher::WrappingKey;
 use crate::directory::KeyName;
-use crate::env::{Clock, Entropy, Monotonic};
-use crate::replication::Outcome;
+use crate::env::Monotonic;
 
 use super::encryption::EncryptionError;
 use super::error::CatalogError;
+use super::key_messages::{KeyReply, KeyRequest, SharedKey};
+use super::service::Catalog;
 
-/// How long a key is remembered.
-const REMEMBERED: Duration = Duration::from_secs(300);
-/// Keys that are remembered at once.
-const REMEMBERED_MAX: usize = 4_096;
+/// How long a key is used before Vault must confirm it again.
+const FRESH: Duration = Duration::from_secs(300);
+/// How long a key opens objects while Vault is sealed or unreachable.
+const USABLE: Duration = FRESH.saturating_mul(2);
+/// The most entries of each cache.
+const ENTRIES_MAX: usize = 4_096;
+/// How long peers may take to share a key, and how long they are not asked again for a key that none of them had.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a keeper did not do what it was asked.
+/// Why the key manager did not encrypt or decrypt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeeperError {
-    /// It has no key of that name, or no more.
-    #[error("the keeper of keys has none of that name")]
+    /// It has no key of that name.
+    #[error("Vault has no key of that name")]
     NoSuchKey,
-    /// It did not answer, or would not.
-    #[error("the keeper of keys cannot be asked: {0}")]
+    /// It did not respond, or responded with a server error.
+    #[error("Vault is unreachable: {0}")]
     Unavailable(String),
+    /// It is sealed.
+    #[error("Vault is sealed")]
+    Sealed,
+    /// The node's token has expired, was revoked, or is not a token.
+    #[error("Vault rejects the token as expired, revoked or invalid")]
+    TokenRejected,
+    /// The token's policy does not allow the request.
+    #[error("Vault denies the token access to {path}")]
+    PermissionDenied {
+        /// The path as a Vault policy names it.
+        path: String,
+    },
+    /// The key exists but cannot serve the request, for example because the version is disabled.
+    #[error("Vault cannot use the key: {0}")]
+    KeyUnusable(String),
 }
 
-/// A keeper of keys outside the cluster.
-#[async_trait]
-pub trait OuterKeeper: Send + Sync + 'static {
-    /// Encrypts a short text under the key of that name, and gives it as the keeper writes it.
-    async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError>;
+impl KeeperError {
+    /// Whether the key manager gave no verdict, so that a retry may succeed.
+    #[must_use]
+    pub const fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Sealed)
+    }
 
-    /// Decrypts what [`OuterKeeper::encrypt`] gave.
-    async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError>;
-}
-
-/// A key as it is used, and as the keeper encrypted it.
-#[derive(Clone)]
-pub(super) struct OuterKey {
-    pub(super) secret: WrappingKey,
-    pub(super) encrypted: String,
-    until: Monotonic,
-}
-
-/// What this node knows of the keeper's keys.
-#[derive(Default)]
-pub(super) struct OuterKeys {
-    keeper: OnceLock<Arc<dyn OuterKeeper>>,
-    /// Those for new objects, by the name of the keeper's own.
-    newest: Mutex<BTreeMap<KeyName, OuterKey>>,
-    /// Those that were opened, by how the keeper encrypted them.
-    opened: Mutex<BTreeMap<String, OuterKey>>,
-}
-
-fn untold(name: &KeyName, error: KeeperError) -> CatalogError {
-    match error {
-        KeeperError::NoSuchKey => {
-            EncryptionError::NoSuchKey { name: name.as_str().to_owned() }.into()
-        }
-        KeeperError::Unavailable(_) => {
-            CatalogError::Unavailable { outcome: Outcome::None, reason: error.to_string() }
+    fn for_key(self, name: &KeyName) -> CatalogError {
+        let name = name.as_str().to_owned();
+        match self {
+            Self::NoSuchKey => EncryptionError::NoSuchKey { name }.into(),
+            error => EncryptionError::Vault { name, error }.into(),
         }
     }
 }
 
+/// An external key manager.
+#[async_trait]
+pub trait OuterKeeper: Send + Sync + 'static {
+    /// Encrypts a short plaintext under the latest version of the named key.
+    async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError>;
+
+    /// Decrypts the result of [`OuterKeeper::encrypt`].
+    async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError>;
+}
+
+/// The key version in a transit ciphertext (`vault:v3:...`); 0 if it has none.
+pub(crate) fn vault_key_version(encrypted: &str) -> u32 {
+    let version = encrypted.split(':').nth(1).and_then(|field| field.strip_prefix('v'));
+    version.and_then(|number| number.parse().ok()).unwrap_or(0)
+}
+
+/// An intermediate key.
+#[derive(Clone)]
+pub(super) struct OuterKey {
+    secret: [u8; 32],
+    /// The key as Vault encrypted it.
+    pub(super) encrypted: String,
+    /// When the key stops being usable: [`USABLE`] after Vault last confirmed it.
+    expires: Monotonic,
+}
+
+impl OuterKey {
+    pub(super) const fn wrapping_key(&self) -> WrappingKey {
+        WrappingKey::new(self.secret)
+    }
+
+    fn is_fresh(&self, now: Monotonic) -> bool {
+        now + (USABLE - FRESH) < self.expires
+    }
+}
+
+/// The name of a Vault key, and an intermediate key that it encrypted.
+type Ciphertext = (KeyName, String);
+
+/// This node's intermediate keys.
+#[derive(Default)]
+pub(super) struct OuterKeys {
+    keeper: OnceLock<Arc<dyn OuterKeeper>>,
+    /// The keys for new objects.
+    newest: Mutex<BTreeMap<KeyName, OuterKey>>,
+    /// The keys for reading, including those in `newest`.
+    opened: Mutex<BTreeMap<Ciphertext, OuterKey>>,
+    /// Keys that no peer had, and when to ask again.
+    unshared: Mutex<BTreeMap<Ciphertext, Monotonic>>,
+}
+
+/// Inserts into a bounded cache, and evicts the entry that expires first.
+fn insert_bounded<K: Ord + Clone, V>(
+    cache: &Mutex<BTreeMap<K, V>>,
+    (key, value): (K, V),
+    expires: fn(&V) -> Monotonic,
+) {
+    let mut cache = cache.lock();
+    if cache.len() >= ENTRIES_MAX
+        && let Some(oldest) = cache.iter().min_by_key(|entry| expires(entry.1))
+    {
+        let oldest = oldest.0.clone();
+        cache.remove(&oldest);
+    }
+    cache.insert(key, value);
+}
+
 impl OuterKeys {
-    /// Asks that keeper from now on. The first call counts.
+    /// Sets the key manager. Only the first call has an effect.
     pub(super) fn rely_on(&self, keeper: Arc<dyn OuterKeeper>) {
         drop(self.keeper.set(keeper));
     }
 
-    /// The key for new objects under the keeper's of that name.
+    fn key_manager(&self) -> Result<&Arc<dyn OuterKeeper>, KeeperError> {
+        self.keeper.get().ok_or(KeeperError::NoSuchKey)
+    }
+
+    fn cache_for_reading(&self, name: &KeyName, key: &OuterKey) {
+        let entry = ((name.clone(), key.encrypted.clone()), key.clone());
+        insert_bounded(&self.opened, entry, |key| key.expires);
+    }
+
+    /// Writes new objects under `key`, unless a concurrent request has obtained a later version.
+    fn cache_for_writing(&self, name: &KeyName, key: &OuterKey, now: Monotonic) {
+        self.cache_for_reading(name, key);
+        let is_later = |cached: &OuterKey| {
+            cached.is_fresh(now)
+                && vault_key_version(&cached.encrypted) > vault_key_version(&key.encrypted)
+        };
+        if !self.newest.lock().get(name).is_some_and(is_later) {
+            insert_bounded(&self.newest, (name.clone(), key.clone()), |key| key.expires);
+        }
+    }
+
+    /// A usable key, for a peer that cannot reach Vault.
+    pub(super) fn share_key(&self, wanted: &Ciphertext, now: Monotonic) -> Option<SharedKey> {
+        let key = self.opened.lock().get(wanted).filter(|key| now < key.expires).cloned()?;
+        let age = USABLE.saturating_sub(key.expires.since(now)).as_millis();
+        Some(SharedKey { secret: key.secret, age_millis: u64::try_from(age).ok()? })
+    }
+}
+
+impl Catalog {
+    fn monotonic_now(&self) -> Monotonic {
+        self.coordinator.site().clock.monotonic()
+    }
+
+    /// The intermediate key for new objects under the named Vault key.
     ///
     /// # Errors
-    /// [`EncryptionError::NoSuchKey`], also if there is no keeper; unavailable if it does not answer.
-    pub(super) async fn newest(
-        &self,
-        name: &KeyName,
-        (clock, entropy): (&dyn Clock, &dyn Entropy),
-    ) -> Result<OuterKey, CatalogError> {
-        let known = self.newest.lock().get(name).cloned();
-        if let Some(known) = known.filter(|known| clock.monotonic() < known.until) {
-            return Ok(known);
+    /// [`EncryptionError::NoSuchKey`], also if no Vault is configured; [`EncryptionError::Vault`].
+    pub(super) async fn newest_outer_key(&self, name: &KeyName) -> Result<OuterKey, CatalogError> {
+        let cached = self.outer_keys.newest.lock().get(name).cloned();
+        if let Some(cached) = cached.filter(|cached| cached.is_fresh(self.monotonic_now())) {
+            return Ok(cached);
         }
-        let keeper = self.keeper.get().ok_or(KeeperError::NoSuchKey);
-        let keeper = keeper.map_err(|error| untold(name, error))?;
-        let mut random = [0; 32];
-        random[..16].copy_from_slice(&entropy.next_id());
-        random[16..].copy_from_slice(&entropy.next_id());
-        let encrypted = keeper.encrypt(name, &random).await;
-        let encrypted = encrypted.map_err(|error| untold(name, error))?;
-        let until = clock.monotonic() + REMEMBERED;
-        let key = OuterKey { secret: WrappingKey::new(random), encrypted, until };
-        let mut newest = self.newest.lock();
-        if newest.len() >= REMEMBERED_MAX {
-            newest.clear();
-        }
-        newest.insert(name.clone(), key.clone());
+        let key = self.generate_outer_key(name).await.map_err(|error| error.for_key(name))?;
+        self.outer_keys.cache_for_writing(name, &key, self.monotonic_now());
         Ok(key)
     }
 
-    /// Opens a key that the keeper encrypted.
+    async fn generate_outer_key(&self, name: &KeyName) -> Result<OuterKey, KeeperError> {
+        let entropy = &self.coordinator.site().entropy;
+        let mut secret = [0; 32];
+        secret[..16].copy_from_slice(&entropy.next_id());
+        secret[16..].copy_from_slice(&entropy.next_id());
+        let encrypted = self.outer_keys.key_manager()?.encrypt(name, &secret).await?;
+        Ok(OuterKey { secret, encrypted, expires: self.monotonic_now() + USABLE })
+    }
+
+    /// Replaces each cached key for new objects whose Vault key has been rotated.
     ///
     /// # Errors
-    /// As [`OuterKeys::newest`].
-    pub(super) async fn open(
+    /// [`EncryptionError::Vault`] if the latest version of a key in use cannot be determined.
+    pub(super) async fn refresh_outer_keys(&self) -> Result<(), CatalogError> {
+        let mut in_use = self.outer_keys.newest.lock().clone();
+        in_use.retain(|_, key| key.is_fresh(self.monotonic_now()));
+        for (name, old) in in_use {
+            match self.generate_outer_key(&name).await {
+                Ok(new)
+                    if vault_key_version(&new.encrypted) > vault_key_version(&old.encrypted) =>
+                {
+                    self.outer_keys.cache_for_writing(&name, &new, self.monotonic_now());
+                }
+                Ok(_) => {}
+                Err(KeeperError::NoSuchKey) => drop(self.outer_keys.newest.lock().remove(&name)),
+                Err(error) => return Err(error.for_key(&name)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Decrypts an intermediate key.
+    ///
+    /// # Errors
+    /// As [`Catalog::newest_outer_key`].
+    pub(super) async fn open_outer_key(
         &self,
         name: &KeyName,
         encrypted: &str,
-        clock: &dyn Clock,
     ) -> Result<WrappingKey, CatalogError> {
-        let known = self.opened.lock().get(encrypted).cloned();
-        if let Some(known) = known.filter(|known| clock.monotonic() < known.until) {
-            return Ok(known.secret);
+        let wanted = (name.clone(), encrypted.to_owned());
+        let cached = self.outer_keys.opened.lock().get(&wanted).cloned();
+        if let Some(cached) = cached.as_ref().filter(|key| key.is_fresh(self.monotonic_now())) {
+            return Ok(cached.wrapping_key());
         }
-        let keeper = self.keeper.get().ok_or(KeeperError::NoSuchKey);
-        let keeper = keeper.map_err(|error| untold(name, error))?;
-        let secret = keeper.decrypt(name, encrypted).await.map_err(|error| untold(name, error))?;
-        let secret = secret.try_into().map(WrappingKey::new);
-        let secret = secret.map_err(|_| EncryptionError::OtherKey)?;
-        let (until, encrypted) = (clock.monotonic() + REMEMBERED, encrypted.to_owned());
-        let key = OuterKey { secret: secret.clone(), encrypted: encrypted.clone(), until };
-        let mut opened = self.opened.lock();
-        if opened.len() >= REMEMBERED_MAX {
-            opened.clear();
+        let keeper = self.outer_keys.key_manager().map_err(|error| error.for_key(name))?;
+        let key = match keeper.decrypt(name, encrypted).await {
+            Ok(secret) => OuterKey {
+                secret: secret.try_into().map_err(|_| EncryptionError::OtherKey)?,
+                encrypted: encrypted.to_owned(),
+                expires: self.monotonic_now() + USABLE,
+            },
+            Err(error) if error.is_outage() => {
+                match cached.filter(|key| self.monotonic_now() < key.expires) {
+                    Some(key) => key,
+                    None => self.key_from_peers(wanted).await.ok_or_else(|| error.for_key(name))?,
+                }
+            }
+            Err(error) => {
+                self.outer_keys.opened.lock().remove(&wanted);
+                return Err(error.for_key(name));
+            }
+        };
+        self.outer_keys.cache_for_reading(name, &key);
+        Ok(key.wrapping_key())
+    }
+
+    /// Requests a cached key from all other members, and returns the first one that arrives.
+    async fn key_from_peers(&self, wanted: Ciphertext) -> Option<OuterKey> {
+        let asked = self.monotonic_now();
+        if self.outer_keys.unshared.lock().get(&wanted).is_some_and(|again| asked < *again) {
+            return None;
         }
-        opened.insert(encrypted, key);
-        Ok(secret)
+        let (name, encrypted) = wanted.clone();
+        let request = KeyRequest::ShareVaultKey { name, encrypted };
+        let me = self.coordinator.site().node;
+        let peers = self.storage_members().ok()?.into_iter().filter(|node| *node != me);
+        let mut replies: FuturesUnordered<_> =
+            peers.map(|peer| self.send_key_request(peer, &request, SHARE_TIMEOUT)).collect();
+        while let Some(reply) = replies.next().await {
+            if let Ok(KeyReply::Shared(Some(SharedKey { secret, age_millis }))) = reply {
+                let expires = asked + USABLE.saturating_sub(Duration::from_millis(age_millis));
+                return Some(OuterKey { secret, encrypted: wanted.1, expires });
+            }
+        }
+        let again = self.monotonic_now() + SHARE_TIMEOUT;
+        insert_bounded(&self.outer_keys.unshared, (wanted, again), |again| *again);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{FRESH, OuterKey, OuterKeys, USABLE, vault_key_version};
+    use crate::directory::KeyName;
+    use crate::env::Monotonic;
+
+    const START: Monotonic = Monotonic(Duration::ZERO);
+
+    fn key(encrypted: &str) -> OuterKey {
+        OuterKey { secret: [1; 32], encrypted: encrypted.to_owned(), expires: START + USABLE }
+    }
+
+    #[test]
+    fn the_key_version_is_read_from_the_ciphertext() {
+        assert_eq!(vault_key_version("vault:v12:GKkNUd1W"), 12);
+        assert_eq!(vault_key_version("something else"), 0);
+    }
+
+    #[test]
+    fn a_key_is_shared_with_its_age_until_it_expires() {
+        let (keys, key) = (OuterKeys::default(), key("vault:v1:a"));
+        keys.cache_for_writing(&KeyName::usual(), &key, START);
+        let wanted = (KeyName::usual(), key.encrypted.clone());
+
+        let shared = keys.share_key(&wanted, START + FRESH).unwrap();
+
+        assert!(key.is_fresh(START) && !key.is_fresh(START + FRESH));
+        assert_eq!(Duration::from_millis(shared.age_millis), FRESH);
+        assert!(keys.share_key(&wanted, START + USABLE).is_none());
+    }
+
+    #[test]
+    fn a_late_response_does_not_move_writes_back_to_an_earlier_version() {
+        let (keys, name) = (OuterKeys::default(), KeyName::usual());
+
+        keys.cache_for_writing(&name, &key("vault:v2:a"), START);
+        keys.cache_for_writing(&name, &key("vault:v1:b"), START);
+
+        assert_eq!(keys.newest.lock()[&name].encrypted, "vault:v2:a");
     }
 }

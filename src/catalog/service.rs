@@ -21,6 +21,7 @@ use crate::types::{ByteCount, NodeId, with_names};
 use super::classes::Classes;
 use super::counting::Counts;
 use super::error::CatalogError;
+use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
 use super::outer_keys::{OuterKeeper, OuterKeys};
 use super::quotas::Quotas;
@@ -59,6 +60,7 @@ pub struct Catalog {
     pub(super) counts: Arc<Counts>,
     pub(super) quotas: Arc<Quotas>,
     pub(super) outer_keys: Arc<OuterKeys>,
+    pub(super) key_fences: Arc<KeyFences>,
 }
 
 /// How many copies a row has, and what is asked of its owners.

@@ -14,6 +14,7 @@ use crate::replication::{Coordinator, Tables};
 
 use super::classes::Classes;
 use super::companion::HeadCompanion;
+use super::key_messages::KeyRequest;
 use super::reclaim::CollectionSettings;
 use super::remote::{CatalogReply, CatalogRequest};
 use super::rows::{ObjectRow, UploadRow, VersionRow};
@@ -65,6 +66,7 @@ impl Catalog {
             counts: Arc::default(),
             quotas: Arc::default(),
             outer_keys: Arc::default(),
+            key_fences: Arc::clone(&heads.key_fences),
         }
     }
 
@@ -84,6 +86,12 @@ impl Catalog {
     /// # Errors
     /// [`HandlerError`] for messages that cannot be read.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
+        if let Ok(about_keys) = decode_message::<KeyRequest>(&request.body) {
+            let reply = encode_message(&self.serve_key_request(about_keys).await);
+            return reply
+                .map(Message::from)
+                .map_err(|error| HandlerError::Failed(error.to_string()));
+        }
         let Ok(about_objects) = decode_message::<CatalogRequest>(&request.body) else {
             return self.directory.serve(request).await;
         };

@@ -37,6 +37,15 @@ impl Salt {
     pub const fn new(random: [u8; SALT_BYTES]) -> Self {
         Self(random)
     }
+
+    /// The salt with which [`WrappingKey::wrap`] produced `wrapped`. Wrapping the same plaintext under another key may
+    /// reuse it: no derived key then encrypts two plaintexts, and all replicas compute the same bytes.
+    ///
+    /// # Errors
+    /// [`CannotDecrypt`] if `wrapped` is too short.
+    pub fn of_wrapped(wrapped: &[u8]) -> Result<Self, CannotDecrypt> {
+        wrapped.first_chunk().copied().map(Self).ok_or(CannotDecrypt)
+    }
 }
 
 impl fmt::Debug for Salt {

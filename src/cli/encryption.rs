@@ -1,21 +1,40 @@
 //! `quorate encryption`: whether everything is encrypted, and under which keys.
 
-use anyhow::bail;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
 use clap::Subcommand;
 use serde::Serialize;
 
-use crate::admin::{BucketInfo, EncryptionChange, EncryptionReport, RewrapReport, RewrapRequest};
+use crate::admin::{
+    AdminError, BucketInfo, EncryptionChange, EncryptionReport, ErrorKind, KeyUsage,
+    KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
+};
+use crate::catalog::{Dependents, KeyGeneration, KeySource};
 use crate::directory::KeyName;
 
 use super::Output;
 use super::client::AdminClient;
-use super::report::Report;
+use super::report::{Exit, Report};
 use super::table::{Table, moment};
+
+/// How long a complete count may take. It reads every record on every node, and `retire` counts twice.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
+/// How long `list` counts without `--full`, in seconds.
+const QUICK_COUNT_SECONDS: u32 = 5;
+/// The most passes over one bucket. Each pass verifies the one before.
+const PASSES_MAX: usize = 5;
+/// The most failures that the table output lists.
+const FAILURES_SHOWN: usize = 20;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum EncryptionCommand {
-    /// Show the keys, and whether everything new is encrypted
-    List,
+    /// List the key generations and count the records that depend on each
+    List {
+        /// Count to the end instead of stopping after 5 seconds, and list the buckets
+        #[arg(long)]
+        full: bool,
+    },
     /// Encrypt all new objects and values, whatever their writers say
     On,
     /// Encrypt only what writers and buckets ask for
@@ -31,65 +50,98 @@ pub(super) enum EncryptionCommand {
         #[arg(default_value = "default")]
         name: KeyName,
     },
-    /// Wrap the keys of objects anew under the newest generation; no object is written anew
+    /// Move objects, versions, open uploads and values to the current generation of their key
     Rewrap {
         /// Only those of this bucket
         #[arg(long)]
         bucket: Option<String>,
     },
-    /// Forget a generation for ever: what only it can open is lost
+    /// Delete a generation permanently; fails while records depend on it
     Retire {
         /// The key's name
         name: KeyName,
         /// The generation
         generation: u32,
-        /// Say that you know it
+        /// Retire it even if records depend on it or cannot all be counted; those records are lost
         #[arg(long)]
         lose_what_it_opens: bool,
     },
 }
 
-/// What became of all pages.
+/// The result of a rewrap.
 #[derive(Debug, Default, Serialize)]
 struct Total {
     seen: u64,
     rewrapped: u64,
-    left: Vec<String>,
+    left: BTreeSet<String>,
+}
+
+/// The output of `list`.
+#[derive(Serialize)]
+struct Listing {
+    #[serde(flatten)]
+    encryption: EncryptionReport,
+    usage: KeyUsageReport,
 }
 
 /// Runs `quorate encryption`.
 pub(super) async fn run(
-    admin: &AdminClient,
+    admin: AdminClient,
     command: EncryptionCommand,
     output: Output,
 ) -> anyhow::Result<Report> {
     let change = match command {
-        EncryptionCommand::List => {
-            let report: EncryptionReport = admin.get("/v1/encryption").await?;
-            return Report::of(output, &report, render);
-        }
+        EncryptionCommand::List { full } => return list(admin, full.then_some(Full), output).await,
         EncryptionCommand::Rewrap { bucket } => {
-            return Report::of(output, &rewrap(admin, bucket).await?, render_total);
+            let total = rewrap(&admin, bucket).await?;
+            let exit = if total.left.is_empty() { Exit::Ok } else { Exit::Failed };
+            return Ok(Report::of(output, &total, render_total)?.exit(exit));
+        }
+        EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
+            // Nodes of earlier releases lack this route, so they cannot retire a generation without the count.
+            let request = RetireRequest { name, generation, force: lose_what_it_opens };
+            let admin = admin.patient(COUNT_TIMEOUT);
+            let report: RetireReport = admin.post("/v1/encryption/retire", &request).await?;
+            return Report::of(output, &report, |report| render_retired(&request, &report.lost));
         }
         EncryptionCommand::On => EncryptionChange::EncryptAll(true),
         EncryptionCommand::Off => EncryptionChange::EncryptAll(false),
         EncryptionCommand::Create { name } => EncryptionChange::Create { name },
         EncryptionCommand::Rotate { name } => EncryptionChange::Rotate { name },
-        EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
-            if !lose_what_it_opens {
-                bail!(
-                    "objects and values that are still under generation {generation} of '{name}' would be lost for \
-                     ever: run 'quorate encryption rewrap' first, then add --lose-what-it-opens"
-                );
-            }
-            EncryptionChange::Retire { name, generation }
-        }
     };
     let report: EncryptionReport = admin.post("/v1/encryption", &change).await?;
     Report::of(output, &report, render)
 }
 
+/// The `--full` flag of `list`.
+#[derive(Clone, Copy)]
+struct Full;
+
+async fn list(admin: AdminClient, full: Option<Full>, output: Output) -> anyhow::Result<Report> {
+    let encryption: EncryptionReport = admin.get("/v1/encryption").await?;
+    let usage = match full {
+        Some(Full) => admin.patient(COUNT_TIMEOUT).get("/v1/encryption/usage").await?,
+        // The keys are worth showing even if they cannot be counted, as on a node of an earlier release.
+        None => {
+            match admin.get(&format!("/v1/encryption/usage?seconds={QUICK_COUNT_SECONDS}")).await {
+                Ok(usage) => usage,
+                Err(error) => KeyUsageReport { in_use: Vec::new(), gaps: vec![error.to_string()] },
+            }
+        }
+    };
+    // A script that relies on a full count must notice an incomplete one.
+    let exit = if full.is_some() && !usage.gaps.is_empty() { Exit::Warn } else { Exit::Ok };
+    let report = Report::of(output, &Listing { encryption, usage }, |listing| {
+        render_listing(listing, full)
+    })?;
+    Ok(report.exit(exit))
+}
+
 async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<Total> {
+    let is_for_all = bucket.is_none();
+    let is_deleted = |error: &anyhow::Error| {
+        error.downcast_ref::<AdminError>().is_some_and(|error| error.code == ErrorKind::NotFound)
+    };
     let buckets = match bucket {
         Some(bucket) => vec![bucket],
         None => {
@@ -99,41 +151,95 @@ async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<T
     };
     let mut total = Total::default();
     for bucket in buckets {
-        let mut request = RewrapRequest { bucket, after: None };
-        loop {
-            let page: RewrapReport = admin.post("/v1/encryption/rewrap", &request).await?;
-            total.seen += page.seen;
-            total.rewrapped += page.rewrapped;
-            let left = page.left.into_iter();
-            total.left.extend(left.map(|left| format!("{}/{left}", request.bucket)));
-            if page.next.is_none() {
+        let mut pass = Total::default();
+        for _ in 0..PASSES_MAX {
+            pass = match rewrap_pass(admin, &bucket).await {
+                Err(error) if is_for_all && is_deleted(&error) => Total::default(),
+                pass => pass?,
+            };
+            total.rewrapped += pass.rewrapped;
+            if pass.rewrapped == 0 {
                 break;
             }
-            request.after = page.next;
         }
+        if pass.rewrapped > 0 {
+            pass.left
+                .insert(format!("{bucket}/*: clients kept changing records during the rewrap"));
+        }
+        total.seen += pass.seen;
+        total.left.append(&mut pass.left);
     }
     Ok(total)
 }
 
-fn render_total(total: &Total) -> String {
-    let mut text = format!(
-        "{} versions looked at, the keys of {} wrapped anew.\n",
-        total.seen, total.rewrapped
-    );
-    if !total.left.is_empty() {
-        text.push_str(&format!("{} keep an older generation:\n", total.left.len()));
-        total.left.iter().for_each(|left| text.push_str(&format!("  {left}\n")));
+async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<Total> {
+    let (mut pass, mut after) = (Total::default(), None);
+    loop {
+        let request = RewrapRequest { bucket: bucket.to_owned(), after };
+        let page: RewrapReport = admin.post("/v1/encryption/rewrap", &request).await?;
+        pass.seen += page.seen;
+        pass.rewrapped += page.rewrapped;
+        pass.left.extend(page.left.into_iter().map(|left| format!("{bucket}/{left}")));
+        if page.next.is_none() {
+            return Ok(pass);
+        }
+        after = page.next;
     }
-    text
 }
 
-fn render(report: &EncryptionReport) -> String {
+fn indented(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
+    lines.map(|line| format!("  {}\n", line.as_ref())).collect()
+}
+
+fn render_total(total: &Total) -> String {
+    let Total { seen, rewrapped, left } = total;
+    let mut text = format!("{seen} records checked, the keys of {rewrapped} wrapped anew.\n");
+    if left.is_empty() {
+        return text + "Every record that was checked uses the current generation of its key.\n";
+    }
+    text.push_str("The rewrap is incomplete:\n");
+    text.push_str(&indented(left.iter().take(FAILURES_SHOWN)));
+    if left.len() > FAILURES_SHOWN {
+        text.push_str(&format!("  and {} more (-o json lists all)\n", left.len() - FAILURES_SHOWN));
+    }
+    text + "Next: remove these causes, and run 'quorate encryption rewrap' again\n"
+}
+
+fn render_retired(request: &RetireRequest, lost: &KeyUsageReport) -> String {
+    let mut text =
+        format!("Retired generation {} of key '{}'.\n", request.generation, request.name);
+    if !lost.in_use.is_empty() {
+        text.push_str("These records can no longer be decrypted:\n");
+        text.push_str(&indented(lost.in_use.iter().map(KeyUsage::summary)));
+    } else if lost.gaps.is_empty() {
+        text.push_str("No record depended on it.\n");
+    }
+    text + &render_gaps(lost)
+}
+
+fn render_gaps(usage: &KeyUsageReport) -> String {
+    match usage.gaps.is_empty() {
+        true => String::new(),
+        false => format!("The count is incomplete:\n{}", indented(usage.gaps.iter())),
+    }
+}
+
+fn render_mode(report: &EncryptionReport) -> String {
     let mut text = match report.encrypts_all {
         true => "All new objects and values are encrypted.\n".to_owned(),
         false => "Objects are encrypted if their writers or buckets ask for it.\n".to_owned(),
     };
     if report.keys.is_empty() {
-        text.push_str("There is no key yet: the first object that needs one makes it.\n");
+        text.push_str(
+            "The cluster has no key of its own yet: the first object that needs one creates it.\n",
+        );
+    }
+    text
+}
+
+fn render(report: &EncryptionReport) -> String {
+    let mut text = render_mode(report);
+    if report.keys.is_empty() {
         return text;
     }
     let mut table = Table::new(&["Key", ">Generation", "Created", "For new objects"]);
@@ -147,5 +253,77 @@ fn render(report: &EncryptionReport) -> String {
         ]);
     }
     text.push_str(&format!("\n{}", table.render()));
+    text
+}
+
+/// One line of the listing.
+struct Line {
+    created: String,
+    state: &'static str,
+    dependents: Dependents,
+}
+
+/// The cluster's generations, and every other generation that records depend on.
+fn lines_of(Listing { encryption, usage }: &Listing) -> BTreeMap<KeyGeneration, Line> {
+    let mut lines = BTreeMap::new();
+    for key in &encryption.keys {
+        let state = if key.is_newest { "current" } else { "old" };
+        let line = Line { created: moment(key.created_unix_ms), state, dependents: <_>::default() };
+        lines.insert(KeyGeneration::of_cluster(key.name.clone(), key.generation), line);
+    }
+    for used in &usage.in_use {
+        let state = match used.key.source {
+            KeySource::Cluster => "UNREADABLE",
+            KeySource::Vault => "in Vault",
+        };
+        let unlisted = Line { created: "-".to_owned(), state, dependents: <_>::default() };
+        let line = lines.entry(used.key.clone()).or_insert(unlisted);
+        line.dependents = line.dependents.summed_with(used.dependents);
+    }
+    lines
+}
+
+fn render_listing(listing: &Listing, full: Option<Full>) -> String {
+    let (lines, usage) = (lines_of(listing), &listing.usage);
+    let mut text = render_mode(&listing.encryption);
+    let mut table = Table::new(&[
+        "Key",
+        ">Generation",
+        "Created",
+        "State",
+        ">Objects",
+        ">Versions",
+        ">Uploads",
+        ">Values",
+    ]);
+    let at_least = if usage.gaps.is_empty() { "" } else { "+" };
+    for (key, Line { created, state, dependents }) in &lines {
+        let Dependents { objects, versions, uploads, values } = dependents;
+        let counts = [objects, versions, uploads, values].map(|count| format!("{count}{at_least}"));
+        let cells = [
+            key.name.to_string(),
+            key.generation.to_string(),
+            created.clone(),
+            (*state).to_owned(),
+        ];
+        table.row(cells.into_iter().chain(counts));
+    }
+    if !lines.is_empty() {
+        text.push_str(&format!("\n{}", table.render()));
+    }
+    if full.is_some() && !usage.in_use.is_empty() {
+        let buckets = usage.in_use.iter().map(|used| format!("{} in {}", used.key, used.summary()));
+        text.push_str(&format!("\nBy bucket:\n{}", indented(buckets)));
+    }
+    text.push_str(&render_gaps(usage));
+    let old = || lines.iter().filter(|(_, line)| line.state == "old");
+    if old().any(|(_, line)| line.dependents != Dependents::default()) {
+        text.push_str("Next: quorate encryption rewrap\n");
+    } else if let Some((key, _)) = old().next().filter(|_| usage.gaps.is_empty()) {
+        text.push_str(&format!(
+            "Next: quorate encryption retire {} {}\n",
+            key.name, key.generation
+        ));
+    }
     text
 }

@@ -243,7 +243,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Object(command) => object::run(&admin()?, command, output).await,
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
-        Command::Encryption(command) => encryption::run(&admin()?, command, output).await,
+        Command::Encryption(command) => encryption::run(admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
         Command::Kv(command) => Box::pin(kv::run(command, output)).await,
         Command::Config(command) => config::run(command).await,

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::cipher::WrappingKey;
 use crate::env::UnixMillis;
 use crate::replication::Outcome;
+use crate::types::NodeId;
 
 use super::changes::DirectoryRequest;
 use super::error::DirectoryError;
@@ -246,11 +247,45 @@ impl Directory {
         self.named_key(name, generation).ok_or(DirectoryError::NoSuchCredential)
     }
 
-    /// Retires a generation of a key for ever: nothing that is wrapped under it can be read again.
+    /// Whether this node knows that the generation was retired. A generation that it has never seen is not retired.
+    #[must_use]
+    pub fn is_key_retired(&self, name: &KeyName, generation: u32) -> bool {
+        self.copy.credential_row(&id_of(name, generation)).is_some_and(|row| row.deleted)
+    }
+
+    /// Merges the keys, credentials and buckets that `peer` knows.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], or unavailable without a majority of the members.
+    /// Unavailable if the peer does not respond.
+    pub(crate) async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), DirectoryError> {
+        if peer != self.coordinator.site().node {
+            self.exchange_all(peer).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a generation exists and that new writes use a later one.
+    ///
+    /// # Errors
+    /// [`DirectoryError::NoSuchCredential`], or [`DirectoryError::Refused`] for the current generation.
+    pub fn check_retirable(&self, name: &KeyName, generation: u32) -> Result<(), DirectoryError> {
+        self.named_key(name, generation).ok_or(DirectoryError::NoSuchCredential)?;
+        if self.newest_key(name).is_some_and(|newest| newest.generation > generation) {
+            return Ok(());
+        }
+        let reason = format!(
+            "cannot retire generation {generation} of key '{name}': it is the current generation, which new writes use"
+        );
+        Err(DirectoryError::Refused { reason })
+    }
+
+    /// Deletes a generation permanently, without checking whether data depends on it.
+    /// `Catalog::retire_generation` checks first.
+    ///
+    /// # Errors
+    /// Those of [`Directory::check_retirable`], or unavailable without a majority of the members.
     pub async fn retire_key(&self, name: &KeyName, generation: u32) -> Result<(), DirectoryError> {
+        self.check_retirable(name, generation)?;
         self.forget_secret(&id_of(name, generation)).await
     }
 }

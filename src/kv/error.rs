@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use http::StatusCode;
 
 use crate::auth::{AuthCode, AuthError};
-use crate::catalog::CatalogError;
+use crate::catalog::{CatalogError, EncryptionError, KvValueRead};
 use crate::replication::Outcome;
+use crate::types::Key;
 
 macro_rules! kinds {
     ($($name:ident $text:literal $status:literal $doc:literal;)*) => {
@@ -52,6 +53,7 @@ kinds! {
     ConditionFailed "condition_failed" 412 "The key's value is not what the write builds on.";
     ValueTooLarge "value_too_large" 413 "The value is larger than the API takes.";
     InternalError "internal_error" 500 "A defect of the server.";
+    Undecryptable "undecryptable" 500 "The key has a value that cannot be decrypted.";
     NotImplemented "not_implemented" 501 "Something was asked for that is not served.";
     Unavailable "unavailable" 503 "Too few replicas answered.";
     SlowDown "slow_down" 503 "Too much is under way.";
@@ -67,14 +69,24 @@ pub(crate) struct KvError {
     pub(crate) message: Cow<'static, str>,
     /// Whether the operation may have happened, where that is in question (I9).
     pub(crate) outcome: Option<Outcome>,
-    /// The context of the deletions that stand where a key is not.
+    /// The context of the deletions of an absent key, or of a key that has undecryptable values.
     pub(crate) context: Option<String>,
+    /// The readable values of a key that also has undecryptable ones.
+    pub(crate) readable: Vec<KvValueRead>,
 }
 
 impl KvError {
     /// An error of that kind.
     pub(crate) fn new(kind: Kind, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { kind, message: message.into(), outcome: None, context: None }
+        Self { kind, message: message.into(), outcome: None, context: None, readable: Vec::new() }
+    }
+
+    /// The error for a read of a key that has a value that can never be decrypted.
+    pub(crate) fn undecryptable(key: &Key, cause: &EncryptionError) -> Self {
+        Self::new(
+            Kind::Undecryptable,
+            format!("cannot decrypt a value of '{}': {cause}", key.as_str()),
+        )
     }
 
     /// The same, with what is known of the outcome.
@@ -131,6 +143,9 @@ impl From<CatalogError> for KvError {
                 Self::new(Kind::TooManySiblings, message).outcome(Outcome::None)
             }
             CatalogError::BytesUnavailable { .. } => Self::new(Kind::Unavailable, message),
+            CatalogError::Encryption(cause) if cause.is_transient() => {
+                Self::new(Kind::Unavailable, message).outcome(Outcome::None)
+            }
             other => {
                 tracing::error!(error = %other, "the catalogue failed");
                 Self::new(Kind::InternalError, message)

@@ -10,6 +10,7 @@ use crate::causality::{Dot, Stamp};
 use crate::replication::{Outcome, Served};
 
 use super::error::{Kind, KvError};
+use super::value::SiblingDocument;
 
 /// What every operation yields.
 pub(super) type Reply = Response<Body>;
@@ -79,12 +80,16 @@ struct ErrorDocument<'a> {
     code: &'static str,
     message: &'a str,
     request_id: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    siblings: Vec<SiblingDocument>,
 }
 
 /// The answer that an error becomes; without body for HEAD.
 pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> Reply {
     let status = error.kind.status();
-    let document = ErrorDocument { code: error.kind.text(), message: &error.message, request_id };
+    let siblings = error.readable.iter().map(SiblingDocument::of).collect();
+    let document =
+        ErrorDocument { code: error.kind.text(), message: &error.message, request_id, siblings };
     let mut reply = match *method {
         Method::HEAD => empty(status),
         _ => json(status, &document),

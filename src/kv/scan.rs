@@ -203,7 +203,13 @@ async fn with_values(
     let mut reads = stream::iter(entries)
         .map(|entry| async move {
             let read = match &entry {
-                KvEntry::Key { key, .. } => Some(catalog.kv_get(bucket, key, level).await?),
+                KvEntry::Key { key, .. } => {
+                    let found = catalog.kv_get_partial(bucket, key, level).await?;
+                    if let Some(cause) = &found.undecryptable {
+                        return Err(KvError::undecryptable(key, cause));
+                    }
+                    Some(found.read)
+                }
                 KvEntry::Prefix(_) => None,
             };
             Ok::<_, KvError>((entry, read))

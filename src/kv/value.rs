@@ -5,7 +5,9 @@ use http::{HeaderMap, StatusCode, header};
 use ring::digest::{Context, SHA256};
 use serde::Serialize;
 
-use crate::catalog::{Catalog, KvBase, KvRead, KvValueRead, KvWritten, kv_context_scope};
+use crate::catalog::{
+    Catalog, KvBase, KvRead, KvValueRead, KvWritten, PartialRead, kv_context_scope,
+};
 use crate::causality::CausalContext;
 use crate::directory::BucketRecord;
 use crate::replication::Level;
@@ -96,10 +98,16 @@ impl SiblingDocument {
 /// Reads a key.
 ///
 /// # Errors
-/// 404 with the context of the deletions that stand there, if any do.
+/// 404 with the context of the deletions that stand there, if any do. 500 with the context and the readable
+/// values if a value cannot be decrypted.
 pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Reply, KvError> {
-    let read = target.catalog.kv_get(target.bucket, &target.key, target.level).await?;
+    let PartialRead { read, undecryptable } =
+        target.catalog.kv_get_partial(target.bucket, &target.key, target.level).await?;
     let context = target.text(read.context.as_ref());
+    if let Some(cause) = undecryptable {
+        let error = KvError::undecryptable(&target.key, &cause);
+        return Err(KvError { context, readable: read.values, ..error });
+    }
     if read.values.is_empty() {
         let absent = KvError::new(Kind::NoSuchKey, "there is no such key");
         return Err(KvError { context, ..absent });

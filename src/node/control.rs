@@ -11,9 +11,10 @@ use crate::admin::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
     GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, Holding, InitReport,
-    InitRequest, KeyCreated, KeyInfo, LayoutChange, LocateQuery, Location, NOBODY,
-    PartitionsReport, RepairReport, RepairRequest, Replica, RewrapReport, RewrapRequest,
-    RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
+    InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport, LayoutChange, LocateQuery,
+    Location, NOBODY, PartitionsReport, RepairReport, RepairRequest, Replica, RetireReport,
+    RetireRequest, RewrapReport, RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest,
+    TrafficReport, WorkersReport,
 };
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use crate::catalog::{CatalogError, OwnerHolds};
@@ -492,6 +493,14 @@ impl ClusterControl for Control {
 
     async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError> {
         self.rewrap_keys(request).await
+    }
+
+    async fn key_usage(&self, query: KeyUsageQuery) -> Result<KeyUsageReport, AdminError> {
+        self.count_key_usage(query).await
+    }
+
+    async fn retire(&self, request: RetireRequest) -> Result<RetireReport, AdminError> {
+        self.retire_generation(request).await
     }
 
     async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError> {

@@ -1,12 +1,14 @@
 //! What operators do with encryption at rest.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::admin::{
-    AdminError, EncryptionChange, EncryptionKeyInfo, EncryptionReport, ErrorKind, RewrapReport,
-    RewrapRequest,
+    AdminError, EncryptionChange, EncryptionKeyInfo, EncryptionReport, ErrorKind, KeyUsage,
+    KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
-use crate::catalog::VersionId;
+use crate::catalog::{KeyCensus, RetireError, WhenInUse};
 use crate::directory::{Directory, DirectoryError, NamedKey};
 
 use super::control::Control;
@@ -25,7 +27,88 @@ fn report(directory: &Directory) -> EncryptionReport {
     EncryptionReport { encrypts_all: directory.encrypts_all(), keys }
 }
 
+/// The most buckets and nodes that a refusal lists.
+const LINES_SHOWN: usize = 20;
+
+/// The refusal to retire a generation that is, or may be, in use.
+fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
+    let RetireRequest { name, generation, .. } = request;
+    let (kind, cause, remedy) = match usage.in_use.is_empty() {
+        true => (
+            ErrorKind::Unavailable,
+            "the records that depend on it could not all be counted",
+            "make sure that all nodes are up and upgraded (quorate status), and retry",
+        ),
+        false => (
+            ErrorKind::Dangerous,
+            "these records still depend on it",
+            "run 'quorate encryption rewrap', and retry",
+        ),
+    };
+    let gaps = usage.gaps.iter().map(|gap| format!("not counted: {gap}"));
+    let mut lines: Vec<String> = usage.in_use.iter().map(KeyUsage::summary).chain(gaps).collect();
+    if lines.len() > LINES_SHOWN {
+        let more = lines.split_off(LINES_SHOWN).len();
+        lines.push(format!("and {more} more: quorate encryption list --full"));
+    }
+    let lines = lines.join("\n  ");
+    let message =
+        format!("cannot retire generation {generation} of key '{name}': {cause}\n  {lines}");
+    let next = format!("{remedy}; --lose-what-it-opens retires it anyway and loses those records");
+    AdminError::new(kind, message).next(next)
+}
+
 impl Control {
+    fn usage_report(&self, census: KeyCensus) -> KeyUsageReport {
+        let mut in_use = Vec::with_capacity(census.dependents.len());
+        for ((key, id), dependents) in census.dependents {
+            let bucket = self.node.directory.bucket_by_id(id);
+            let bucket = bucket.map_or_else(|| id.to_string(), |bucket| bucket.name.to_string());
+            in_use.push(KeyUsage { key, bucket, dependents });
+        }
+        in_use.sort_by(|a, b| (&a.key, &a.bucket).cmp(&(&b.key, &b.bucket)));
+        KeyUsageReport { in_use, gaps: census.gaps }
+    }
+
+    pub(super) async fn count_key_usage(
+        &self,
+        query: KeyUsageQuery,
+    ) -> Result<KeyUsageReport, AdminError> {
+        let limit = query.seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
+        let census = self.node.catalog.key_census(limit).await;
+        Ok(self.usage_report(census.map_err(|error| self.untold(error))?))
+    }
+
+    pub(super) async fn retire_generation(
+        &self,
+        request: RetireRequest,
+    ) -> Result<RetireReport, AdminError> {
+        let (name, generation) = (&request.name, request.generation);
+        let when_in_use = if request.force { WhenInUse::LoseData } else { WhenInUse::Refuse };
+        let error = match self.node.catalog.retire_generation(name, generation, when_in_use).await {
+            Ok(lost) => {
+                let encryption = report(&self.node.directory);
+                return Ok(RetireReport { encryption, lost: self.usage_report(lost) });
+            }
+            Err(error) => error,
+        };
+        Err(match error {
+            RetireError::InUse(census) => still_in_use(&request, &self.usage_report(census)),
+            RetireError::Directory(DirectoryError::NoSuchCredential) => {
+                let message = format!(
+                    "the cluster has no generation {generation} of a key '{name}' (versions of Vault keys are \
+                     retired in Vault, with min_decryption_version)"
+                );
+                AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list --full")
+            }
+            RetireError::Directory(error @ DirectoryError::Refused { .. }) => {
+                self.refusal(error).next(format!("quorate encryption rotate {name}"))
+            }
+            RetireError::Directory(error) => self.refusal(error),
+            RetireError::Count(error) => self.untold(error),
+        })
+    }
+
     pub(super) async fn change_encryption(
         &self,
         change: Option<EncryptionChange>,
@@ -46,7 +129,8 @@ impl Control {
             Some(EncryptionChange::Create { name }) => directory.create_key(&name).await.map(drop),
             Some(EncryptionChange::Rotate { name }) => directory.rotate_key(&name).await.map(drop),
             Some(EncryptionChange::Retire { name, generation }) => {
-                directory.retire_key(&name, generation).await
+                let request = RetireRequest { name, generation, force: false };
+                return Ok(self.retire_generation(request).await?.encryption);
             }
         };
         match changed {
@@ -69,12 +153,7 @@ impl Control {
         request: RewrapRequest,
     ) -> Result<RewrapReport, AdminError> {
         let bucket = self.bucket_record(&request.bucket)?;
-        let (key, version) = request.after.unwrap_or_default();
-        let version =
-            version.map(|version| version.parse::<VersionId>()).transpose().map_err(|_| {
-                AdminError::new(ErrorKind::Invalid, "'after' is not what an answer said")
-            })?;
-        let after = (Bytes::from(key), version);
+        let after = (Bytes::from(request.after.unwrap_or_default().0), None);
         let done = self.node.catalog.rewrap_keys(&bucket, after).await;
         let done = done.map_err(|error| self.untold(error))?;
         let text = |key: Bytes| String::from_utf8_lossy(&key).into_owned();

@@ -39,6 +39,7 @@ impl Node {
         findings.extend(alike_finding(peers));
         findings.extend(self.sealed_finding());
         findings.extend(self.certificate_finding());
+        findings.extend(super::vault_health::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         for peer in self.membership.strangers_among(peers) {
             findings.push(Finding {

@@ -43,6 +43,8 @@ mod start;
 mod status;
 mod traffic;
 mod vault;
+mod vault_health;
+mod vault_token;
 mod workers;
 
 pub use preflight::preflight;

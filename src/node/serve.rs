@@ -139,7 +139,8 @@ impl Running {
         )
         .await
         .context("the node cannot start")?;
-        if let Some(keeper) = VaultKeeper::of(&config.vault, Arc::clone(&seams.clock))? {
+        if let Some(keeper) = VaultKeeper::of(&config.vault, &node)? {
+            node.workers.start([keeper.watcher()]);
             node.catalog.rely_on_keeper(keeper);
         }
         let control = control(&config, &node)?;

@@ -1,54 +1,96 @@
-//! Keys of HashiCorp Vault, or OpenBao, by the API of its transit engine (developer.hashicorp.com/vault/api-docs,
-//! "Transit secrets engine").
+//! The client of HashiCorp Vault or OpenBao: the transit engine's encrypt and decrypt calls, the classification of
+//! their failures, and the worker that keeps the token alive and detects recovery.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::FutureExt as _;
 use http::{Method, StatusCode, Uri};
-use serde::Deserialize;
-use serde_json::json;
+use prometheus::{IntCounterVec, IntGauge};
+use serde_json::{Value, json};
 
 use crate::catalog::{KeeperError, OuterKeeper};
-use crate::client::{Authorization, Call, Client, Endpoint, Trust, encoded};
+use crate::client::{Answer, Authorization, Call, Client, Endpoint, Silence, Trust, encoded};
 use crate::directory::KeyName;
-use crate::env::Clock;
+use crate::env::{Next, Step, Worker, metrics};
 
 use super::config::Vault;
+use super::start::Node;
+use super::vault_health::{Operation, VaultHealth, outcome_label};
+use super::vault_token::{Lease, VaultToken};
 
-/// How long an answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long one request may take.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest time between two checks of the token.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two checks while there is a fault.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Asks Vault.
+const LOOKUP_SELF: &str = "auth/token/lookup-self";
+const RENEW_SELF: &str = "auth/token/renew-self";
+
+static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_vault_requests_total",
+        "Vault operations by kind (encrypt, decrypt, token) and outcome (ok, or the kind of failure).",
+        &["operation", "outcome"],
+    )
+});
+
+static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_vault_token_ttl_seconds",
+        "Remaining lifetime of the Vault token at its last check, in seconds; 0 if it never expires.",
+    )
+});
+
+/// This node's connection to Vault.
 pub(super) struct VaultKeeper {
     client: Client,
     endpoint: Endpoint,
     mount: String,
-    token: String,
+    token: VaultToken,
+    health: VaultHealth,
 }
 
-#[derive(Deserialize)]
-struct Answered {
-    data: Texts,
+/// The error that a response other than 200 stands for.
+fn classify(path: &str, status: StatusCode, body: &[u8]) -> KeeperError {
+    let document: Value = serde_json::from_slice(body).unwrap_or_default();
+    let Some(errors) = document["errors"].as_array() else {
+        // A proxy or some other server responded, so this is not a verdict on the token or the key.
+        return KeeperError::Unavailable(format!("the response ({status}) is not Vault's"));
+    };
+    let words = errors.iter().filter_map(Value::as_str).flat_map(str::split_whitespace);
+    let message = words.collect::<Vec<_>>().join(" ");
+    match status {
+        StatusCode::SERVICE_UNAVAILABLE if message.contains("sealed") => KeeperError::Sealed,
+        StatusCode::FORBIDDEN if message.contains("invalid token") => KeeperError::TokenRejected,
+        StatusCode::FORBIDDEN => KeeperError::PermissionDenied { path: path.to_owned() },
+        StatusCode::NOT_FOUND if message.is_empty() => KeeperError::NoSuchKey,
+        StatusCode::BAD_REQUEST if message.contains("key not found") => KeeperError::NoSuchKey,
+        StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
+            KeeperError::KeyUnusable(message)
+        }
+        status => KeeperError::Unavailable(format!("{status} {message}")),
+    }
 }
 
-#[derive(Deserialize)]
-struct Texts {
-    #[serde(default)]
-    ciphertext: String,
-    #[serde(default)]
-    plaintext: String,
+/// A string field of a transit response.
+fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KeeperError> {
+    let field = response["data"][name].as_str().filter(|field| !field.is_empty());
+    field.ok_or_else(|| KeeperError::Unavailable(format!("the response has no {name}")))
 }
 
 impl VaultKeeper {
-    /// The keeper that is configured, if one is.
+    /// The configured client; `None` without `vault.url`.
     ///
     /// # Errors
-    /// If what is configured is none.
-    pub(super) fn of(vault: &Vault, clock: Arc<dyn Clock>) -> anyhow::Result<Option<Arc<Self>>> {
+    /// If the configuration is invalid.
+    pub(super) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(url) = &vault.url else { return Ok(None) };
         let uri: Uri = url.parse().with_context(|| format!("vault.url '{url}' is no URL"))?;
         let Some(endpoint) = Endpoint::of(&uri) else {
@@ -62,52 +104,180 @@ impl VaultKeeper {
             (None, true) => Trust::System,
             (None, false) => Trust::Nobody,
         };
-        let client = Client::new(Authorization::Nobody, &trust, clock, PATIENCE)?;
-        let (mount, token) = (vault.mount.trim_matches('/').to_owned(), token.reveal().to_owned());
-        Ok(Some(Arc::new(Self { client, endpoint, mount, token })))
+        let (clock, tasks) = (&node.seams.clock, Arc::clone(&node.seams.tasks));
+        Ok(Some(Arc::new(Self {
+            client: Client::new(Authorization::Nobody, &trust, Arc::clone(clock), TIMEOUT)?,
+            endpoint,
+            mount: vault.mount.trim_matches('/').to_owned(),
+            token: VaultToken::new(token.clone(), vault.token_file.clone(), tasks),
+            health: VaultHealth::new(Arc::clone(node.membership.gossip()), Arc::clone(clock)),
+        })))
     }
 
-    async fn ask(
+    /// Sends one request: a POST if there is a body, otherwise a GET.
+    async fn send(
         &self,
-        method: Method,
-        (action, name): (&str, &KeyName),
-        body: Vec<u8>,
-    ) -> Result<Texts, KeeperError> {
-        let target = format!("/v1/{}/{action}/{}", self.mount, encoded(name.as_str()));
-        let headers = vec![("x-vault-token", self.token.clone())];
-        let call = Call { method, target, headers, body: bytes::Bytes::from(body).into() };
-        let answer = self.client.ask(&self.endpoint, call).await;
-        let answer = answer.map_err(|error| KeeperError::Unavailable(error.to_string()))?;
-        let text = String::from_utf8_lossy(&answer.body);
-        match answer.status {
-            StatusCode::OK => match serde_json::from_slice::<Answered>(&answer.body) {
-                Ok(answered) => Ok(answered.data),
-                Err(error) => Err(KeeperError::Unavailable(error.to_string())),
-            },
-            StatusCode::NOT_FOUND => Err(KeeperError::NoSuchKey),
-            StatusCode::BAD_REQUEST if text.contains("not found") => Err(KeeperError::NoSuchKey),
-            status => Err(KeeperError::Unavailable(format!("{status} to '{action}'"))),
+        token: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, KeeperError> {
+        let call = Call {
+            method: if body.is_some() { Method::POST } else { Method::GET },
+            target: format!("/v1/{path}"),
+            headers: vec![("x-vault-token", token.to_owned())],
+            body: bytes::Bytes::from(body.map(Value::to_string).unwrap_or_default()).into(),
+        };
+        match self.client.ask(&self.endpoint, call).await {
+            Ok(Answer { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
+                .map_err(|_| KeeperError::Unavailable("the response is not JSON".to_owned())),
+            Ok(answer) => Err(classify(path, answer.status, &answer.body)),
+            Err(Silence::Odd(_)) if token.chars().any(char::is_control) => {
+                Err(KeeperError::TokenRejected)
+            }
+            Err(silence) => Err(KeeperError::Unavailable(silence.to_string())),
         }
+    }
+
+    /// Sends a request. If Vault rejects it and the token file has changed, sends it again with the new token.
+    async fn request(&self, path: &str, body: Option<&Value>) -> Result<Value, KeeperError> {
+        let mut token = self.token.current();
+        let mut result = self.send(token.reveal(), path, body).await;
+        if let Err(KeeperError::TokenRejected | KeeperError::PermissionDenied { .. }) = result {
+            let reloaded = self.token.reload().await;
+            if reloaded != token {
+                token = reloaded;
+                result = self.send(token.reveal(), path, body).await;
+            }
+        }
+        if path == LOOKUP_SELF && result.is_ok() {
+            self.token.note_lookup(&token);
+        }
+        // Some servers respond to an expired token exactly as to a missing permission. A token that could look itself
+        // up earlier and no longer can has expired.
+        let is_denied =
+            |result: &Result<_, _>| matches!(result, Err(KeeperError::PermissionDenied { .. }));
+        if is_denied(&result)
+            && self.token.was_looked_up(&token)
+            && (path == LOOKUP_SELF
+                || is_denied(&self.send(token.reveal(), LOOKUP_SELF, None).await))
+        {
+            return Err(KeeperError::TokenRejected);
+        }
+        result
+    }
+
+    fn transit_path(&self, action: &str, name: &KeyName) -> String {
+        format!("{}/{action}/{}", self.mount, encoded(name.as_str()))
+    }
+
+    async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
+        // With the `create` capability, encrypting would create a key of any name that a client sends.
+        self.request(&self.transit_path("keys", name), None).await?;
+        let body = json!({ "plaintext": STANDARD.encode(text) });
+        let response = self.request(&self.transit_path("encrypt", name), Some(&body)).await?;
+        data_field(&response, "ciphertext").map(str::to_owned)
+    }
+
+    async fn try_decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError> {
+        let body = json!({ "ciphertext": encrypted });
+        let response = self.request(&self.transit_path("decrypt", name), Some(&body)).await?;
+        let text = STANDARD.decode(data_field(&response, "plaintext")?);
+        text.map_err(|_| KeeperError::Unavailable("the plaintext is not base64".to_owned()))
+    }
+
+    /// Looks the token up, and renews it if that is due.
+    async fn keep_token_alive(&self) -> Result<Lease, KeeperError> {
+        self.token.reload().await;
+        let mut lease = Lease::of_lookup(&self.request(LOOKUP_SELF, None).await?);
+        if lease.is_renewal_due() {
+            // Without an increment, Vault repeats that of the last renewal, which may have been shorter.
+            let body = json!({ "increment": lease.full.as_secs() });
+            match self.request(RENEW_SELF, Some(&body)).await {
+                Ok(response) => lease = lease.after_renewal(&response),
+                // The token is at its maximum lifetime, and works until then.
+                Err(KeeperError::KeyUnusable(reason)) => {
+                    tracing::warn!(reason, "Vault did not renew the token");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        TOKEN_TTL.set(i64::try_from(lease.remaining.as_secs()).unwrap_or(i64::MAX));
+        Ok(lease)
+    }
+
+    fn record<T>(&self, operation: Operation, result: &Result<T, KeeperError>) {
+        let error = result.as_ref().err();
+        REQUESTS.with_label_values(&[operation.label(), error.map_or("ok", outcome_label)]).inc();
+        self.health.record(operation, error);
+    }
+
+    /// One step of the worker: maintains the token, and repeats an operation that failed to see whether it works now.
+    async fn check(&self) -> Next {
+        let lease = self.keep_token_alive().await;
+        self.record(Operation::Token, &lease);
+        if let Some(operation) = self.health.next_to_retry() {
+            let result = match &operation {
+                Operation::Encrypt(name) => self.try_encrypt(name, &[0]).await.map(drop),
+                Operation::Decrypt(name, encrypted) => {
+                    self.try_decrypt(name, encrypted).await.map(drop)
+                }
+                Operation::Token => Ok(()),
+            };
+            // Vault's verdict on the operation has changed only if it succeeded, or if the key is gone.
+            if result.is_ok() || result == Err(KeeperError::NoSuchKey) && !operation.is_read() {
+                self.health.record(operation, None);
+            }
+        }
+        let interval = if self.health.has_fault() { RETRY_INTERVAL } else { CHECK_INTERVAL };
+        let pause = lease.as_ref().map_or(interval, |lease| lease.next_check(interval));
+        Next::called(&self.health.fault_began).within(pause).telling(&lease)
+    }
+
+    /// The worker that re-reads and renews the token, and keeps the health finding current.
+    pub(super) fn watcher(self: &Arc<Self>) -> Worker {
+        let step: Step<Weak<Self>> =
+            |keeper| async move { Some(keeper.upgrade()?.check().await) }.boxed();
+        Worker::new("vault", Next::now(), Arc::downgrade(self), step)
     }
 }
 
 #[async_trait]
 impl OuterKeeper for VaultKeeper {
     async fn encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
-        // A token that may do much would make a key of any name that it is asked for.
-        self.ask(Method::GET, ("keys", name), Vec::new()).await?;
-        let body = json!({ "plaintext": STANDARD.encode(text) }).to_string();
-        let found = self.ask(Method::POST, ("encrypt", name), body.into_bytes()).await?;
-        match found.ciphertext.is_empty() {
-            true => Err(KeeperError::Unavailable("it encrypted nothing".to_owned())),
-            false => Ok(found.ciphertext),
-        }
+        let result = self.try_encrypt(name, text).await;
+        self.record(Operation::Encrypt(name.clone()), &result);
+        result
     }
 
     async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError> {
-        let body = json!({ "ciphertext": encrypted }).to_string();
-        let found = self.ask(Method::POST, ("decrypt", name), body.into_bytes()).await?;
-        let text = STANDARD.decode(found.plaintext);
-        text.map_err(|error| KeeperError::Unavailable(error.to_string()))
+        let result = self.try_decrypt(name, encrypted).await;
+        self.record(Operation::Decrypt(name.clone(), encrypted.to_owned()), &result);
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use super::{KeeperError, classify};
+
+    #[test]
+    fn a_response_from_a_proxy_is_not_a_verdict_on_the_key() {
+        for status in [StatusCode::NOT_FOUND, StatusCode::FORBIDDEN, StatusCode::BAD_GATEWAY] {
+            assert!(classify("transit/keys/k", status, b"<html>").is_outage(), "{status}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_mount_is_not_reported_as_a_missing_key() {
+        let body =
+            br#"{"errors":["no handler for route \"other/keys/k\". route entry not found."]}"#;
+
+        let error = classify("other/keys/k", StatusCode::NOT_FOUND, body);
+
+        assert!(
+            matches!(error, KeeperError::KeyUnusable(message) if message.contains("no handler"))
+        );
     }
 }

@@ -46,6 +46,7 @@ pub use copy::message::{REPLICA_SERVICE, ReplicaStanding, Shown, Want};
 pub use copy::rebuilt::Progress;
 pub use copy::regime::{Regime, era_of};
 pub use copy::replica::{HYBRID_TIME_KEY, Replica, ReplicaParts, Watcher};
+pub(crate) use copy::revision::{LocalRow, Revision};
 pub use copy::site::{CLOCK_DRIFT_MAX, Site};
 pub use copy::standing::{OwnStanding, OwnStandings};
 pub use copy::stored::leaf_key;

@@ -4,11 +4,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::catalog::{Encryption, EncryptionError, KeptBy, KmsAttributes, NewEncryption};
+use crate::catalog::{
+    Encryption, EncryptionError, KeeperError, KeptBy, KmsAttributes, NewEncryption,
+};
 use crate::cipher::WrappingKey;
 use crate::codec::Md5;
 use crate::directory::KeyName;
 use crate::directory::settings::{DefaultEncryption, DefaultKey};
+use crate::replication::Outcome;
 use crate::types::Key;
 
 use super::authorize::Permit;
@@ -372,11 +375,33 @@ pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<()
     }
 }
 
+/// Only an outage of Vault is a 503: SDKs retry those, and a retry cannot cure a token or a policy.
+const fn vault_code(error: &KeeperError) -> Code {
+    match error {
+        KeeperError::NoSuchKey => Code::KmsNotFound,
+        KeeperError::Unavailable(_) => Code::KmsUnreachable,
+        KeeperError::Sealed => Code::KmsSealed,
+        KeeperError::TokenRejected => Code::KmsTokenRejected,
+        KeeperError::PermissionDenied { .. } => Code::KmsAccessDenied,
+        KeeperError::KeyUnusable(_) => Code::KmsDisabled,
+    }
+}
+
+/// Keys are obtained before anything is committed, so a request that may be retried had no effect.
+fn key_error(code: Code, error: &EncryptionError) -> S3Error {
+    let outcome = error.is_transient().then_some(Outcome::None);
+    S3Error { outcome, ..S3Error::with(code, error.to_string()) }
+}
+
 impl From<EncryptionError> for S3Error {
     fn from(error: EncryptionError) -> Self {
         let message = match &error {
-            EncryptionError::NoSuchKey { .. } => {
-                return Self::with(Code::KmsNotFound, error.to_string());
+            EncryptionError::NoSuchKey { .. } | EncryptionError::Retired(_) => {
+                return key_error(Code::KmsNotFound, &error);
+            }
+            EncryptionError::NotLoaded(_) => return key_error(Code::ServiceUnavailable, &error),
+            EncryptionError::Vault { error: cause, .. } => {
+                return key_error(vault_code(cause), &error);
             }
             EncryptionError::NeedsClientsKey => {
                 "The object was stored using a form of Server Side Encryption. The correct \

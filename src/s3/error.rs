@@ -97,6 +97,11 @@ codes! {
     InvalidPolicyDocument "InvalidPolicyDocument" 400
         "The content of the form does not meet the conditions specified in the policy document.";
     KeyTooLong "KeyTooLongError" 400 "Your key is too long.";
+    KmsAccessDenied "KMS.AccessDeniedException" 403 "The key manager denies access to the key.";
+    KmsDisabled "KMS.DisabledException" 400 "The key manager cannot use the key.";
+    KmsSealed "KMS.KeyUnavailableException" 503 "The key manager is sealed.";
+    KmsTokenRejected "KMS.UnrecognizedClientException" 403 "The key manager rejects the token.";
+    KmsUnreachable "KMS.DependencyTimeoutException" 503 "The key manager is unreachable.";
     KmsNotFound "KMS.NotFoundException" 400 "There is no such key.";
     MalformedPolicy "MalformedPolicy" 400 "Invalid policy syntax.";
     MalformedPost "MalformedPOSTRequest" 400

@@ -3,7 +3,7 @@
 # from Debian's packages; boto3, minio-py, the AWS CLI, s5cmd and pytest into a folder of their own; AWS's
 # SDKs for JavaScript, Go and Java where node, Go and Maven are there, else their tests are skipped.
 # What only some files need is installed if they are to run: MinIO's client, nginx, Caddy, HAProxy,
-# restic, s3fs, libraries for tables, and for the console Chromium, Playwright and axe.
+# Vault, restic, s3fs, libraries for tables, and for the console Chromium, Playwright and axe.
 #
 #   QUORATE_BIN=target/release/quorate tests/e2e/run.sh [pytest's arguments]      # -n 3: in three processes
 #   E2E_HEAVY=1 tests/e2e/run.sh -m heavy      # the 5 GiB object
@@ -129,6 +129,16 @@ install_minio_client() {
         echo "e2e: it cannot be installed (see $folder.log); its tests are skipped"
 }
 
+install_vault() {
+    local folder=$E2E_SDKS/vault
+    [[ -x "$folder/bin/vault" ]] && return 0
+    command -v vault >/dev/null && return 0
+    echo "e2e: installing Vault into $folder"
+    mkdir -p "$E2E_SDKS"
+    micromamba create -y -p "$folder" -c conda-forge vault=2 >"$folder.log" 2>&1 ||
+        echo "e2e: micromamba cannot install Vault (see $folder.log); its tests are skipped"
+}
+
 # Debian's packages of the proxies are unpacked and not installed, so that nothing is started.
 install_proxies() {
     local folder=$E2E_SDKS/proxies package
@@ -183,6 +193,7 @@ if wanted test_console.py; then install_browser; fi
 if wanted test_mc.py test_image.py test_client_requests.py; then install_minio_client; fi
 if wanted test_cpu.py && ! command -v qemu-x86_64 >/dev/null; then install_packages qemu-user; fi
 if wanted test_helm.py; then install_helm; fi
+if wanted test_vault.py; then install_vault; fi
 if wanted test_proxies.py; then install_proxies; fi
 if wanted test_sdks.py test_balanced.py; then install_java; fi
 if wanted test_tables.py test_libraries.py test_balanced.py; then install_tables; fi

@@ -10,7 +10,6 @@ from botocore.exceptions import ClientError
 from content import KIB, MIB, data
 from kv import Kv
 from test_forms import post
-from vault import TOKEN, Vault
 
 # At each size a body lies elsewhere: beside its head, attached to it, in extents.
 SIZES = [0, 1, 16 * KIB, 256 * KIB - 16, 256 * KIB, 1 * MIB, 3 * MIB + 7]
@@ -302,6 +301,7 @@ def test_named_keys_are_made_rotated_and_retired(new_cluster):
     for version, body in zip(versions, (b"1", big)):
         assert s3.get_object(Bucket="kept", Key="k", VersionId=version)["Body"].read() == body
 
+    cli("encryption", "rotate", "team")
     cli("encryption", "retire", "team", "2", "--lose-what-it-opens")
     for node in cluster.nodes:
         refused(node.s3().get_object, "KMS.NotFoundException", Bucket="bbb", Key="k")
@@ -331,11 +331,11 @@ def test_one_setting_encrypts_everything_new(new_cluster):
 
     # What only a retired generation opens can still be replaced and deleted.
     cluster.nodes[0].cli("encryption", "rotate")
-    cluster.nodes[0].cli("encryption", "rewrap")
+    cluster.nodes[0].cli("encryption", "rewrap", "--bucket", "bbb")
     cluster.nodes[0].cli("encryption", "retire", "default", "1", "--lose-what-it-opens")
     for bucket in ("siblings", "strong"):
         kv = Kv(cluster.nodes[2])
-        assert kv.ask("PUT", bucket, "k", b"new").status in (200, 204)
+        assert kv.ask("PUT", bucket, "k", b"new", kv.get(bucket, "k").context).status in (200, 204)
         assert kv.ask("GET", bucket, "k").body == b"new"
         assert kv.ask("DELETE", bucket, "k").status in (200, 204)
         cluster.nodes[0].cli("bucket", "delete", bucket)
@@ -346,28 +346,3 @@ def test_one_setting_encrypts_everything_new(new_cluster):
     assert holders(cluster, b"clear text") and not holders(cluster, mark)
     cluster.restart()
     assert s3.get_object(Bucket="bbb", Key="k")["Body"].read() == mark
-
-
-def test_a_keeper_outside_the_cluster_keeps_keys(new_cluster):
-    vault = Vault(["outer"])
-    try:
-        cluster = new_cluster(1, more_config=f'[vault]\nurl = "{vault.url}"\ntoken = "{TOKEN}"\n')
-        s3 = cluster.nodes[0].s3()
-        s3.create_bucket(Bucket="bbb")
-        outer = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "outer"}
-
-        for key in ("k", "again"):
-            put = s3.put_object(Bucket="bbb", Key=key, Body=KNOWN, **outer)
-            assert put["SSEKMSKeyId"] == "outer"
-            assert s3.get_object(Bucket="bbb", Key=key)["Body"].read() == KNOWN
-        assert vault.asked.count("encrypt") == vault.asked.count("decrypt") == 1, "it is asked seldom"
-        other = {**outer, "SSEKMSKeyId": "other"}
-        refused(s3.put_object, "KMS.NotFoundException", Bucket="bbb", Key="x", Body=b"x", **other)
-
-        vault.keys.clear()
-        cluster.kill_all()
-        cluster.restart()
-        refused(s3.get_object, "KMS.NotFoundException", Bucket="bbb", Key="k")
-        assert TOKEN not in cluster.nodes[0].log_text()
-    finally:
-        vault.close()

@@ -56,6 +56,39 @@ def test_the_fixture_opens_completely_and_survives_the_loss_of_a_node(unpacked):
     stored.check(fourth, names)
 
 
+def test_the_fixture_survives_the_rotation_of_all_its_keys(unpacked):
+    cluster, names = unpacked
+    first = cluster.nodes[0]
+    until(lambda: first.cli("encryption", "list", "--full").returncode == 0, 60, first.tail)
+
+    for key in ("default", "team"):
+        first.cli("encryption", "rotate", key)
+    first.cli("encryption", "rewrap")
+    for key in ("default", "team"):
+        for generation in ("1", "2"):
+            first.cli("encryption", "retire", key, generation)
+
+    stored.check(first, names)
+    stored.complete_uploads(first, names)
+
+
+@needs_old_binary
+def test_no_generation_is_retired_while_a_peer_runs_the_old_release(new_cluster):
+    cluster = new_cluster(3, binary=OLD_BINARY)
+    upgraded = cluster.nodes[0]
+    upgraded.s3().create_bucket(Bucket="kept")
+    upgraded.s3().put_object(Bucket="kept", Key="k", Body=b"kept", ServerSideEncryption="AES256")
+    upgraded.cli("encryption", "rotate")
+    upgrade(upgraded)
+
+    for command in (["rewrap"], ["retire", "default", "1"]):
+        refused = upgraded.cli("encryption", *command, check=False)
+        assert refused.returncode == 1 and "earlier release" in refused.stderr, refused
+
+    assert "default" in upgraded.cli("encryption", "list").stdout
+    assert upgraded.s3().get_object(Bucket="kept", Key="k")["Body"].read() == b"kept"
+
+
 @needs_old_binary
 def test_nodes_are_upgraded_one_at_a_time_under_load(new_cluster):
     cluster = new_cluster(stored.NODES, more_config=stored.CONFIG, binary=OLD_BINARY)

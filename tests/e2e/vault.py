@@ -1,61 +1,96 @@
-"""A double of Vault's transit engine on loopback: it encrypts by remembering."""
+"""A real Vault server on loopback, set up with the policy from the manual."""
 
-import http.server
+import contextlib
+import http.client
 import json
-import secrets
-import threading
+import os
+import pathlib
+import re
+import shutil
+import subprocess
 
-TOKEN = "the token of the cluster"
+from cluster import PATIENCE_SECONDS, clean_environment, free_port, until
+
+INSTALLED = pathlib.Path(os.environ.get("E2E_SDKS", "/nonexistent")) / "vault" / "bin" / "vault"
+BINARY = str(INSTALLED) if INSTALLED.exists() else shutil.which("vault")
+MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "encryption.md"
+POLICY = re.search(r"```hcl\n(.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL).group(1)
 
 
 class Vault:
-    """Has the keys in `keys`; what was encrypted under others can be decrypted no more."""
+    """One server with file storage, so that it can be sealed, stopped and started again."""
 
-    def __init__(self, keys):
-        self.keys = set(keys)
-        self.texts = {}
-        self.asked = []
-        vault = self
+    def __init__(self, folder):
+        self.folder, self.port = folder, free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.token_file = folder / "token"
+        self.process = self.root = self.unseal_key = None
+        config = {
+            "storage": {"file": {"path": str(folder / "storage")}},
+            "listener": {"tcp": {"address": f"127.0.0.1:{self.port}", "tls_disable": True}},
+            "disable_mlock": True,
+            "disable_clustering": True,
+        }
+        (folder / "vault.json").write_text(json.dumps(config))
 
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_GET(self):
-                self.answer({})
+    @property
+    def node_config(self):
+        return f'[vault]\nurl = "{self.url}"\ntoken_file = "{self.token_file}"\n'
 
-            def do_POST(self):
-                self.answer(json.loads(self.rfile.read(int(self.headers["content-length"]))))
+    def start(self):
+        """Starts the server, which is sealed at first."""
+        with open(self.folder / "log", "ab") as log:
+            self.process = subprocess.Popen(
+                [BINARY, "server", "-config", str(self.folder / "vault.json")],
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                stdin=subprocess.DEVNULL,
+                env=clean_environment(HOME=str(self.folder)),
+            )
+        until(self._responds, 2 * PATIENCE_SECONDS, (self.folder / "log").read_text)
 
-            def answer(self, asked):
-                status, data = vault.answer(self.path, self.headers.get("x-vault-token"), asked)
-                body = json.dumps({"data": data}).encode()
-                self.send_response(status)
-                self.send_header("content-length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
+    def _responds(self):
+        try:
+            return bool(self.call("GET", "sys/seal-status"))
+        except OSError:
+            return False
 
-            def log_message(self, *_):
-                pass
+    def stop(self):
+        if self.process:
+            self.process.kill()
+            self.process.wait(timeout=40)
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+    def initialize(self):
+        created = self.call("PUT", "sys/init", secret_shares=1, secret_threshold=1)
+        self.root, self.unseal_key = created["root_token"], created["keys"][0]
+        self.unseal()
+        self.call("POST", "sys/mounts/transit", type="transit")
+        self.set_policy(POLICY)
+        self.issue_token()
 
-    def answer(self, path, token, asked):
-        _, version, mount, action, name = path.split("/")
-        assert (version, mount) == ("v1", "transit")
-        self.asked.append(action)
-        if token != TOKEN:
-            return 403, {}
-        if name not in self.keys:
-            return 404, {}
-        if action == "encrypt":
-            made = f"vault:v1:{secrets.token_hex(20)}"
-            self.texts[made] = (name, asked["plaintext"])
-            return 200, {"ciphertext": made}
-        if action == "decrypt":
-            of, text = self.texts[asked["ciphertext"]]
-            return (200, {"plaintext": text}) if of == name else (400, {})
-        return 200, {"name": name}
+    def seal(self):
+        self.call("PUT", "sys/seal")
 
-    def close(self):
-        self.server.shutdown()
-        self.server.server_close()
+    def unseal(self):
+        self.call("PUT", "sys/unseal", key=self.unseal_key)
+
+    def set_policy(self, policy):
+        self.call("PUT", "sys/policies/acl/quorate", policy=policy)
+
+    def issue_token(self, **options):
+        """Creates a token as the manual does, unless options say otherwise, and writes it to the nodes' file."""
+        options = options or {"period": "24h"}
+        created = self.call("POST", "auth/token/create-orphan", policies=["quorate"], no_default_policy=True, **options)
+        token = created["auth"]["client_token"]
+        self.token_file.write_text(token + "\r\n")
+        return token
+
+    def call(self, method, path, **body):
+        """Sends a request with the root token, and returns the JSON response."""
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+            headers = {"x-vault-token": self.root} if self.root else {}
+            connection.request(method, f"/v1/{path}", None if method == "GET" else json.dumps(body), headers)
+            response = connection.getresponse()
+            text = response.read()
+        assert response.status in (200, 204), (path, response.status, text)
+        return json.loads(text) if text else None

@@ -12,7 +12,6 @@ mod list;
 mod location;
 mod put;
 mod reclassing;
-mod rewrap;
 mod settings;
 
 pub use get::ObjectReader;
@@ -23,7 +22,6 @@ pub use inspect::{
 pub use keeping::{KeptBody, KeptExtent};
 pub use list::{ListEntry, ListObjects, ListPage};
 pub use location::{KeyLocation, OwnerHolds};
-pub use rewrap::Rewrapped;
 pub use settings::ObjectSettingsChange;
 
 pub(super) use bodies::{StoredBody, new_bytes};

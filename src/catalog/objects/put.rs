@@ -47,7 +47,11 @@ impl Catalog {
         let begun = self.coordinator.site().now();
         let class = object.class.unwrap_or(bucket.settings.class);
         let bytes = self.new_bytes_of(class, bucket, &key, begun)?;
-        let stored = self.store_body(bytes, body, object.encryption).await?;
+        let drawn = object.encryption.clone();
+        let mut stored = self.store_body(bytes, body, object.encryption).await?;
+        if let (Some(encryption), Some(drawn)) = (&mut stored.encryption, drawn) {
+            Box::pin(self.follow_rotation(bucket, &key, encryption, *drawn)).await;
+        }
         let rest = match announced {
             Some(_) => None,
             None => Some(self.let_in(bucket, Amount { bytes: stored.size, objects: 0 }).await?),

@@ -157,6 +157,12 @@ impl Record for ObjectRow {
         self.version = version;
     }
 
+    fn revision(&self) -> u32 {
+        Encryption::revision_of(
+            self.object.as_ref().and_then(|object| object.encryption.as_deref()),
+        )
+    }
+
     fn inline(&self) -> Option<InlineFacts> {
         match self.object.as_ref()?.body {
             BodyPlace::Inline { crc, length } => Some(InlineFacts { length, crc }),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::checksum::Checksum;
+use crate::catalog::encryption::Encryption;
 use crate::catalog::records::{NewObject, PartSummary, UploadSummary};
 use crate::cipher::Salt;
 use crate::codec::Format;
@@ -187,6 +188,16 @@ impl Record for UploadRow {
 
     fn set_version(&mut self, version: Version) {
         self.version = version;
+    }
+
+    fn revision(&self) -> u32 {
+        Encryption::revision_of(match &self.kind {
+            UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
+                head.encryption.as_deref()
+            }
+            UploadKind::Upload { object, .. } => object.encryption.as_deref(),
+            UploadKind::Part { .. } | UploadKind::Gone => None,
+        })
     }
 
     fn merge(self, other: Self) -> Self {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::encryption::Encryption;
 use crate::causality::HybridTime;
 use crate::codec::Format;
 use crate::replication::{Order, Record, TableId, Version};
@@ -81,6 +82,11 @@ impl Record for VersionRow {
 
     fn set_version(&mut self, version: Version) {
         self.version = version;
+    }
+
+    fn revision(&self) -> u32 {
+        let object = self.kept.as_ref().and_then(|kept| kept.object.as_ref());
+        Encryption::revision_of(object.and_then(|object| object.encryption.as_deref()))
     }
 
     const LISTED_ABRIDGED: bool = true;

@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 
+use crate::catalog::encryption::EncryptionError;
 use crate::catalog::error::CatalogError;
 use crate::catalog::service::Catalog;
-use crate::cipher::Salt;
+use crate::cipher::{CannotDecrypt, Salt};
 use crate::codec::Crc32c;
 use crate::directory::{BucketRecord, KeyName, NamedKey};
 use crate::types::Key;
@@ -35,19 +36,41 @@ impl Catalog {
         Ok(KvValue::encrypted(wrapped.into(), generation))
     }
 
-    /// A stored value, and the checksum of what it says; `None` if its key was retired. Then it is as good as deleted,
-    /// and whoever reads the key gets the context to replace it.
+    /// The plaintext of a stored value, and its checksum.
+    ///
+    /// # Errors
+    /// [`CatalogError::Encryption`] if the value cannot be decrypted. Such a value is never reported as absent.
     pub(super) fn uncovered_value(
         &self,
         bucket: &BucketRecord,
         key: &Key,
-        value: KvValue,
-    ) -> Result<Option<(Crc32c, Bytes)>, CatalogError> {
-        let Some(bytes) = value.bytes else { return Ok(None) };
-        let Some(generation) = value.generation else { return Ok(Some((value.crc, bytes))) };
-        let kept = self.directory.named_key(&KeyName::usual(), generation);
-        let Some(NamedKey { secret, .. }) = kept else { return Ok(None) };
-        let text = Bytes::from(secret.unwrap(&bytes, &subject(bucket, key))?);
-        Ok(Some((Crc32c::of(&text), text)))
+        value: &KvValue,
+    ) -> Result<(Crc32c, Bytes), CatalogError> {
+        let abridged =
+            || CatalogError::Internal { reason: "a value was read without its bytes".into() };
+        let bytes = value.bytes.as_ref().ok_or_else(abridged)?;
+        let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
+        let secret = self.cluster_key(&KeyName::usual(), generation)?;
+        let text = secret.unwrap(bytes, &subject(bucket, key));
+        let text = Bytes::from(text.map_err(|CannotDecrypt| EncryptionError::OtherKey)?);
+        Ok((Crc32c::of(&text), text))
+    }
+
+    /// Encrypts a stored value under the current generation. Returns whether it was under an earlier one.
+    pub(in crate::catalog) fn rewrap_value(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        value: &mut KvValue,
+    ) -> Result<bool, CatalogError> {
+        let (Some(old), Some(bytes)) = (value.generation, &value.bytes) else { return Ok(false) };
+        let newest = self.directory.newest_key(&KeyName::usual());
+        let Some(newest) = newest.filter(|newest| newest.generation > old) else {
+            return self.cluster_key(&KeyName::usual(), old).map(|_| false);
+        };
+        let (_, text) = self.uncovered_value(bucket, key, value)?;
+        let wrapped = newest.secret.wrap(&text, &subject(bucket, key), Salt::of_wrapped(bytes)?)?;
+        *value = KvValue::encrypted(wrapped.into(), newest.generation);
+        Ok(true)
     }
 }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
+use crate::catalog::encryption::EncryptionError;
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::kv_row;
 use crate::catalog::service::{Catalog, Copies};
@@ -67,6 +68,38 @@ pub struct KvRead {
     pub context: Option<CausalContext>,
     /// How it was served.
     pub served: Served,
+}
+
+/// A read of a key that may have values that can never be decrypted.
+#[derive(Clone, Debug)]
+pub(crate) struct PartialRead {
+    /// The readable values. The context also covers the others.
+    pub(crate) read: KvRead,
+    /// Why at least one value is missing from `read`.
+    pub(crate) undecryptable: Option<EncryptionError>,
+}
+
+impl PartialRead {
+    pub(super) const fn empty(context: Option<CausalContext>, served: Served) -> Self {
+        let read = KvRead { values: Vec::new(), deletions: 0, context, served };
+        Self { read, undecryptable: None }
+    }
+
+    /// Adds the result of decrypting a value. A failure that a retry may cure fails the whole read.
+    pub(super) fn add_value(
+        &mut self,
+        (dot, stamp): (Dot, Stamp),
+        decrypted: Result<(Crc32c, Bytes), CatalogError>,
+    ) -> Result<(), CatalogError> {
+        match decrypted {
+            Ok((crc, value)) => self.read.values.push(KvValueRead { dot, stamp, crc, value }),
+            Err(CatalogError::Encryption(error)) if !error.is_transient() => {
+                self.undecryptable = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
 }
 
 /// A write that was acknowledged.
@@ -145,32 +178,41 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] if too few replicas answer: never "absent" for "unknown".
+    /// [`CatalogError::Encryption`] if any value of the key cannot be decrypted.
     pub async fn kv_get(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         level: Level,
     ) -> Result<KvRead, CatalogError> {
+        let PartialRead { read, undecryptable } = self.kv_get_partial(bucket, key, level).await?;
+        undecryptable.map_or(Ok(read), |error| Err(error.into()))
+    }
+
+    /// As [`Catalog::kv_get`], but also returns the readable values and the context of a key that has undecryptable
+    /// values, so that a client can recover the key.
+    pub(crate) async fn kv_get_partial(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        level: Level,
+    ) -> Result<PartialRead, CatalogError> {
         if bucket.settings.kv == KvMode::Strong {
             return self.read_register(bucket, key).await;
         }
         let row = kv_row(bucket, key);
         let copies = Copies { n: usize::from(bucket.n), level };
         let read = self.read::<KvRow>(&row, copies, Want::Record).await?;
-        let served = read.served;
-        let Some(row) = read.row else {
-            return Ok(KvRead { values: Vec::new(), deletions: 0, context: None, served });
-        };
-        let context = Some(row.context());
-        let all = row.siblings.len();
-        let mut values = Vec::new();
-        for KvSibling { dot, stamp, value } in row.siblings {
-            let Some(value) = value else { continue };
-            if let Some((crc, value)) = self.uncovered_value(bucket, key, value)? {
-                values.push(KvValueRead { dot, stamp, crc, value });
+        let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
+        for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
+            match value {
+                Some(value) => {
+                    found.add_value((dot, stamp), self.uncovered_value(bucket, key, &value))?;
+                }
+                None => found.read.deletions += 1,
             }
         }
-        Ok(KvRead { deletions: all - values.len(), values, context, served })
+        Ok(found)
     }
 
     /// Writes a value that supersedes what `base` says.

@@ -191,6 +191,17 @@ impl KvRow {
         self.values().map(|(_, value)| value.text_length() as usize).sum()
     }
 
+    /// Takes from `other` each value that both rows hold and that `other` has under a later key generation.
+    fn adopt_rewrapped(&mut self, other: &Self) {
+        for (theirs, value) in other.values().filter(|(_, value)| value.generation.is_some()) {
+            let place = self.siblings.binary_search_by_key(&theirs.dot, |sibling| sibling.dot);
+            let mine = place.ok().and_then(|place| self.siblings.get_mut(place)?.value.as_mut());
+            if let Some(mine) = mine.filter(|mine| mine.generation < value.generation) {
+                *mine = value.clone();
+            }
+        }
+    }
+
     fn set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
         let values = self
             .siblings
@@ -223,7 +234,8 @@ impl Record for KvRow {
         self.version = version;
     }
 
-    fn merge(self, other: Self) -> Self {
+    fn merge(mut self, other: Self) -> Self {
+        self.adopt_rewrapped(&other);
         let mut set = self.set().merge(other.set());
         if set.len() > self.siblings.len().max(other.siblings.len()) {
             probe::sometimes("concurrent values meet");
@@ -355,6 +367,22 @@ mod tests {
             String::from_utf8(bytes.clone().unwrap_or_default().to_vec()).unwrap()
         };
         row.values().map(|(_, value)| text(&value.bytes)).collect()
+    }
+
+    #[test]
+    fn a_rewrapped_value_survives_a_merge_with_a_later_row_that_has_the_old_wrapping() {
+        let wrapped =
+            |text, generation| Some(KvValue::encrypted(Bytes::from_static(text), generation));
+        let asked = KvRow::asked(BUCKET, CausalContext::default(), wrapped(&b"old"[..], 1));
+        let first = asked.minted(None, &mut mint_at(1, 1));
+        let mut rewrapped = first.clone();
+        rewrapped.siblings[0].value = wrapped(&b"new"[..], 2);
+        let later = put(Some(&first), 2, CausalContext::default(), "sibling");
+
+        let merged = later.clone().merge(rewrapped.clone());
+
+        assert_eq!(values(&merged), ["new", "sibling"]);
+        assert_eq!(merged, rewrapped.merge(later));
     }
 
     #[test]

@@ -11,7 +11,6 @@ pub use kv::{
     kv_after_prefix, kv_context_scope,
 };
 
-pub(super) use kv_row::KvRow;
-#[cfg(test)]
-pub(super) use kv_row::KvValue;
+pub(crate) use kv::PartialRead;
+pub(super) use kv_row::{KvRow, KvValue};
 pub(super) use register_row::RegisterRow;

@@ -74,6 +74,10 @@ impl Record for RegisterRow {
         self.version = version;
     }
 
+    fn revision(&self) -> u32 {
+        self.value.as_ref().and_then(|value| value.generation).unwrap_or(0)
+    }
+
     fn bucket_epoch(&self) -> Option<u64> {
         Some(self.bucket_epoch)
     }

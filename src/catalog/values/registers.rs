@@ -20,7 +20,7 @@ use crate::replication::{
 };
 use crate::types::Key;
 
-use super::kv::{KvBase, KvRead, KvValueRead, KvWritten};
+use super::kv::{KvBase, KvWritten, PartialRead};
 use super::kv_row::KvValue;
 use super::register_row::RegisterRow;
 
@@ -48,20 +48,19 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         key: &Key,
-    ) -> Result<KvRead, CatalogError> {
+    ) -> Result<PartialRead, CatalogError> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
         let receipt = self.coordinator.read(&row, n, Level::Strong, Want::Record).await;
         let receipt = receipt.map_err(busy_if_overtaken)?;
         let standing = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
         let context: Option<CausalContext> = standing.as_ref().and_then(RegisterRow::context);
-        let mut values = Vec::new();
-        if let Some(row) = standing
-            && let Some(value) = row.value.clone()
-            && let Some((crc, value)) = self.uncovered_value(bucket, key, value)?
+        let mut read = PartialRead::empty(context, receipt.served);
+        if let Some(row) = &standing
+            && let Some(value) = &row.value
         {
-            values.push(KvValueRead { dot: row.dot(), stamp: row.stamp(), crc, value });
+            read.add_value((row.dot(), row.stamp()), self.uncovered_value(bucket, key, value))?;
         }
-        Ok(KvRead { values, deletions: 0, context, served: receipt.served })
+        Ok(read)
     }
 
     /// Replaces or, without a value, deletes what `base` says. If the bucket was changed meanwhile,

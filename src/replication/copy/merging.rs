@@ -7,7 +7,8 @@
 //!
 //! # Invariants
 //! 1. Copies of the same writes end as the same bytes, in whatever order they meet.
-//! 2. Where copies of one write differ, the one that lost nothing stands: the longer, then the greater.
+//! 2. Where copies of one write differ, the highest [`Record::revision`] wins, and then the copy that lost nothing:
+//!    the longer, then the greater.
 //! 3. A record is written anew only if it says something else than each copy that it was made of, as a set
 //!    of siblings does. Fields that this release does not know are lost then.
 
@@ -90,6 +91,7 @@ fn joined<R: Record>(
     other: &AsCame<'_, R>,
 ) -> Result<(R, Bytes), FormatError> {
     let order = one.record.version().order().cmp(&other.record.version().order());
+    let order = order.then_with(|| one.record.revision().cmp(&other.record.revision()));
     let order = order.then_with(|| one.fullness().cmp(&other.fullness()));
     // Of equals the first one stands in a merge.
     let (first, second) = if order.is_ge() { (one, other) } else { (other, one) };

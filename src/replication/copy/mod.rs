@@ -17,6 +17,7 @@ pub(super) mod parted;
 pub(super) mod rebuilt;
 pub(super) mod regime;
 pub(super) mod replica;
+pub(super) mod revision;
 pub(super) mod scan;
 pub(super) mod site;
 mod slice_walk;

@@ -159,6 +159,12 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
     /// Gives it a minted version.
     fn set_version(&mut self, version: Version);
 
+    /// Orders copies of one write that maintenance has changed in place, such as a key rewrap. The copy with the
+    /// highest revision wins a merge. All revisions of a write must look the same to clients.
+    fn revision(&self) -> u32 {
+        0
+    }
+
     /// What two copies become. Commutative, associative and idempotent: replicas that have seen
     /// the same writes in any order hold the same record. Of two copies of one write `self` stands: the
     /// other may have lost fields.

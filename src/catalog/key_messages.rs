@@ -1,0 +1,179 @@
+//! Peer requests about encryption keys, and their responses. Nodes of earlier releases reject them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{decode_message, encode_message};
+use crate::directory::{DIRECTORY_SERVICE, KeyName};
+use crate::env::deadline_in;
+use crate::membership::Liveness;
+use crate::net::{Message, PeerError};
+use crate::replication::Revision;
+use crate::types::{BucketId, NodeId, OperationId};
+
+use super::error::CatalogError;
+use super::key_generation::KeyGeneration;
+use super::service::Catalog;
+
+/// A position in the walk over one node's rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RowCursor {
+    /// The index into the list of tables that hold wrapped keys.
+    pub(super) table: u8,
+    /// The first stored key to visit.
+    pub(super) key: Bytes,
+}
+
+/// How many records of each kind cannot be decrypted without a key generation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dependents {
+    /// Current objects.
+    pub objects: u64,
+    /// Noncurrent object versions.
+    pub versions: u64,
+    /// Multipart uploads that are open or being completed.
+    pub uploads: u64,
+    /// Values of the key-value API. Each sibling counts.
+    pub values: u64,
+}
+
+/// The rows that one count covers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct CountScope {
+    pub(super) key: KeyGeneration,
+    pub(super) bucket: BucketId,
+    pub(super) partition: u32,
+}
+
+/// One page of a node's count.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct CountPage {
+    pub(super) counts: Vec<(CountScope, Dependents)>,
+    /// Rows that could not be decoded, so that their keys are unknown.
+    pub(super) corrupt: u64,
+    pub(super) next: Option<RowCursor>,
+}
+
+/// One page of a node's rewrap.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct RewrapPage {
+    /// Rows for which the node is the first replica, so that the sum over all nodes counts each row once.
+    pub(super) seen: u64,
+    pub(super) rewrapped: u64,
+    /// Each row that was not rewrapped, with the reason.
+    pub(super) left: Vec<String>,
+    pub(super) next: Option<RowCursor>,
+}
+
+/// A cached key that Vault has decrypted.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SharedKey {
+    #[serde(with = "serde_bytes")]
+    pub(super) secret: [u8; 32],
+    /// The time since Vault last confirmed it.
+    pub(super) age_millis: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum KeyRequest {
+    /// Count the references to key generations in this node's rows.
+    CountKeyReferences { from: RowCursor },
+    /// Rewrap this node's rows of a bucket, under the latest generations that `coordinator` knows.
+    RewrapRows { coordinator: NodeId, bucket: BucketId, from: RowCursor },
+    /// Store records that another replica has rewrapped.
+    StoreRewrapped { revisions: Vec<Revision> },
+    /// Switch new writes to the latest version of each Vault key.
+    RefreshVaultKeys,
+    /// Return a cached key, because the sender cannot reach Vault.
+    ShareVaultKey { name: KeyName, encrypted: String },
+    /// Reject changes that add a reference to this generation.
+    SetKeyFence { id: OperationId, key: KeyGeneration },
+    /// Fail unless the fence is still in place.
+    ConfirmKeyFence { id: OperationId },
+    /// Remove the fence.
+    LiftKeyFence { id: OperationId },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum KeyReply {
+    Done,
+    Counted(CountPage),
+    Rewrapped(RewrapPage),
+    Shared(Option<SharedKey>),
+    Failed(String),
+}
+
+/// Why a node did not carry out a [`KeyRequest`]. Each message follows the node's name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum KeyCallError {
+    #[error("is down")]
+    Down,
+    #[error("rejected the request; upgrade it if it runs an earlier release ({0})")]
+    Rejected(String),
+    #[error("failed: {0}")]
+    Failed(String),
+}
+
+impl KeyCallError {
+    pub(super) fn unexpected_reply() -> Self {
+        Self::Failed("it sent an unexpected response".to_owned())
+    }
+
+    /// The error as a sentence about `node`.
+    pub(super) fn about_node(&self, node: NodeId) -> String {
+        format!("node {} {self}", node.short())
+    }
+}
+
+impl KeyReply {
+    pub(super) fn into_result(self) -> Result<Self, KeyCallError> {
+        match self {
+            Self::Failed(reason) => Err(KeyCallError::Failed(reason)),
+            reply => Ok(reply),
+        }
+    }
+}
+
+impl Catalog {
+    /// Every node that may hold rows: the members, except those that were declared lost and are down.
+    pub(super) fn storage_members(&self) -> Result<Vec<NodeId>, CatalogError> {
+        let layout = self.coordinator.layout()?;
+        let course = layout.course();
+        let planned = course.goal.iter().flat_map(|goal| goal.members());
+        let mut nodes: Vec<NodeId> =
+            layout.members().iter().chain(planned).map(|member| member.node).collect();
+        nodes.retain(|node| !(course.lost.contains(node) && self.seems_down(*node)));
+        nodes.sort_unstable();
+        nodes.dedup();
+        Ok(nodes)
+    }
+
+    fn seems_down(&self, node: NodeId) -> bool {
+        node != self.coordinator.site().node
+            && self.coordinator.peers().liveness(node) == Liveness::Down
+    }
+
+    /// Sends a request to another node.
+    pub(super) async fn send_key_request(
+        &self,
+        peer: NodeId,
+        request: &KeyRequest,
+        timeout: Duration,
+    ) -> Result<KeyReply, KeyCallError> {
+        if self.seems_down(peer) {
+            return Err(KeyCallError::Down);
+        }
+        let failed = |error: &dyn std::error::Error| KeyCallError::Failed(error.to_string());
+        let request = Message::from(encode_message(request).map_err(|error| failed(&error))?);
+        let deadline = deadline_in(&*self.coordinator.site().clock, timeout);
+        match self.coordinator.transport().call(peer, DIRECTORY_SERVICE, request, deadline).await {
+            Ok(reply) => decode_message::<KeyReply>(&reply.body)
+                .map_err(|error| failed(&error))?
+                .into_result(),
+            Err(PeerError::Refused { reason, .. }) => Err(KeyCallError::Rejected(reason)),
+            Err(error) => Err(failed(&error)),
+        }
+    }
+}

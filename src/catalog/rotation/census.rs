@@ -1,0 +1,162 @@
+//! The cluster-wide count of records that depend on each key generation.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::key_generation::KeyGeneration;
+use crate::catalog::key_messages::{
+    CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, RowCursor,
+};
+use crate::catalog::service::Catalog;
+use crate::directory::bucket_of;
+use crate::env::{Monotonic, deadline_in, timeout_at};
+use crate::replication::{LocalRow, TableId};
+use crate::types::{BucketId, NodeId};
+
+use super::references::references;
+
+/// How long a node counts before it returns a page.
+const PAGE_TIME: Duration = Duration::from_millis(500);
+/// The number of counts after which a page ends, so that it fits a message.
+const PAGE_COUNTS: usize = 2_048;
+
+type Counts = BTreeMap<CountScope, Dependents>;
+
+/// The records that depend on each key generation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyCensus {
+    /// The counts by generation and bucket. Each partition contributes the highest count of any node, so replicas are
+    /// not counted twice, and a count is zero only if no node that was counted holds such a record.
+    pub dependents: BTreeMap<(KeyGeneration, BucketId), Dependents>,
+    /// Why the count is incomplete, one sentence for each node; empty if it is complete.
+    pub gaps: Vec<String>,
+}
+
+impl Dependents {
+    fn combined(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            objects: combine(self.objects, other.objects),
+            versions: combine(self.versions, other.versions),
+            uploads: combine(self.uploads, other.uploads),
+            values: combine(self.values, other.values),
+        }
+    }
+
+    /// The sum of both counts.
+    #[must_use]
+    pub fn summed_with(self, other: Self) -> Self {
+        self.combined(other, u64::saturating_add)
+    }
+
+    fn count_record_of(&mut self, table: TableId) {
+        match table {
+            TableId::Objects => self.objects += 1,
+            TableId::Versions => self.versions += 1,
+            TableId::Uploads => self.uploads += 1,
+            _ => self.values += 1,
+        }
+    }
+}
+
+impl Catalog {
+    /// Counts on every member the records that depend on each key generation. With a time limit, members that have
+    /// not finished by then are reported as gaps.
+    ///
+    /// # Errors
+    /// [`CatalogError::Unavailable`] if the cluster has no layout.
+    pub async fn key_census(&self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
+        let deadline = limit.map(|limit| deadline_in(&*self.coordinator.site().clock, limit));
+        let members = self.storage_members()?;
+        let counted = join_all(members.iter().map(|node| self.count_on(*node, deadline))).await;
+        let (mut census, mut highest) = (KeyCensus::default(), Counts::new());
+        for (counts, gap) in counted {
+            census.gaps.extend(gap.map(|gap| self.with_names(&gap)));
+            for (scope, count) in counts {
+                let known = highest.entry(scope).or_default();
+                *known = known.combined(count, u64::max);
+            }
+        }
+        for (CountScope { key, bucket, .. }, count) in highest {
+            let sum = census.dependents.entry((key, bucket)).or_default();
+            *sum = sum.summed_with(count);
+        }
+        Ok(census)
+    }
+
+    /// One node's counts, and the reason if they are incomplete.
+    async fn count_on(
+        &self,
+        node: NodeId,
+        deadline: Option<Monotonic>,
+    ) -> (Counts, Option<String>) {
+        let (mut counts, clock) = (Counts::new(), &*self.coordinator.site().clock);
+        let counting = self.count_pages_on(node, &mut counts);
+        let outcome = match deadline {
+            Some(deadline) => timeout_at(clock, deadline, counting).await,
+            None => Some(counting.await),
+        };
+        let name = node.short();
+        let gap = match outcome {
+            Some(Ok(0)) => None,
+            Some(Ok(corrupt)) => Some(format!("node {name} has {corrupt} corrupt records")),
+            Some(Err(error)) => Some(error.about_node(node)),
+            None => Some(format!("node {name} did not finish counting within the time limit")),
+        };
+        (counts, gap)
+    }
+
+    /// Adds all of a node's pages to `counts`. Returns the number of corrupt rows.
+    async fn count_pages_on(&self, node: NodeId, counts: &mut Counts) -> Result<u64, KeyCallError> {
+        let (mut cursor, mut corrupt) = (Some(RowCursor::default()), 0);
+        while let Some(from) = cursor {
+            let request = KeyRequest::CountKeyReferences { from };
+            let KeyReply::Counted(page) = self.run_key_request(node, request).await? else {
+                return Err(KeyCallError::unexpected_reply());
+            };
+            for (scope, count) in page.counts {
+                let sum = counts.entry(scope).or_default();
+                *sum = sum.summed_with(count);
+            }
+            corrupt += page.corrupt;
+            cursor = page.next;
+        }
+        Ok(corrupt)
+    }
+
+    /// Counts one page of this node's rows.
+    pub(super) async fn count_local_page(
+        &self,
+        from: RowCursor,
+    ) -> Result<CountPage, CatalogError> {
+        let (clock, replica) = (&*self.coordinator.site().clock, self.coordinator.replica());
+        let until = deadline_in(clock, PAGE_TIME);
+        let (mut counts, mut corrupt, mut next) = (Counts::new(), 0, Some(from));
+        while let Some(cursor) = next.take() {
+            let Some(table) = cursor.walked_table() else { break };
+            let page = replica.local_page(table, Bytes::new(), &cursor.key).await?;
+            for row in &page.rows {
+                corrupt += u64::from(self.count_references_of(row, &mut counts).is_err());
+            }
+            next = cursor.continued_at(page.next);
+            if clock.monotonic() >= until || counts.len() >= PAGE_COUNTS {
+                break;
+            }
+        }
+        Ok(CountPage { counts: counts.into_iter().collect(), corrupt, next })
+    }
+
+    fn count_references_of(&self, row: &LocalRow, counts: &mut Counts) -> Result<(), CatalogError> {
+        // A bucket that this node does not know yet may exist, so only deleted buckets are skipped.
+        let bucket = bucket_of(&row.row.routing).filter(|id| !self.directory.is_deleted(*id));
+        let Some(bucket) = bucket else { return Ok(()) };
+        for key in references(row.row.table, &row.record)? {
+            let scope = CountScope { key, bucket, partition: row.partition.as_u32() };
+            counts.entry(scope).or_default().count_record_of(row.row.table);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,202 @@
+//! The places in stored records that depend on a key generation (pure).
+
+use bytes::Bytes;
+
+use crate::catalog::encryption::Encryption;
+use crate::catalog::error::CatalogError;
+use crate::catalog::key_generation::KeyGeneration;
+use crate::catalog::key_messages::RowCursor;
+use crate::catalog::keys::upload_part_of;
+use crate::catalog::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, version_of};
+use crate::catalog::values::{KvRow, KvValue, RegisterRow};
+use crate::codec::{Format, FormatError, decode_format, encode_format};
+use crate::directory::KeyName;
+use crate::replication::{Change, ReplicationError, RowKey, TableId};
+use crate::types::Key;
+
+/// The tables that hold wrapped keys or encrypted values. A [`RowCursor`] indexes this list, so only append to it.
+const TABLES: [TableId; 5] =
+    [TableId::Objects, TableId::Versions, TableId::Uploads, TableId::Kv, TableId::Registers];
+
+impl RowCursor {
+    /// The table that the cursor is in; `None` past the last table.
+    pub(super) fn walked_table(&self) -> Option<TableId> {
+        TABLES.get(usize::from(self.table)).copied()
+    }
+
+    /// The cursor at `key` of the same table, or at the start of the next table; `None` after the last table.
+    pub(super) fn continued_at(&self, key: Option<Bytes>) -> Option<Self> {
+        let next = match key {
+            Some(key) => Self { table: self.table, key },
+            None => Self { table: self.table.saturating_add(1), key: Bytes::new() },
+        };
+        next.walked_table().map(|_| next)
+    }
+}
+
+/// The client's key that a row belongs to.
+pub(super) fn client_key(row: &RowKey) -> Option<Key> {
+    let key = match row.table {
+        TableId::Versions => version_of(&row.sort)?.0,
+        TableId::Uploads => upload_part_of(&row.sort)?.0,
+        _ => row.sort.clone(),
+    };
+    Key::new(key).ok()
+}
+
+/// A part of a record that is encrypted under a master key.
+pub(super) enum Wrapped<'a> {
+    /// The key of an object, a version or an upload. The parts of an upload use the upload's key.
+    ObjectKey(&'a mut Encryption),
+    /// A value of the key-value API, which may also be unencrypted.
+    Value(&'a mut KvValue),
+}
+
+impl Wrapped<'_> {
+    fn master_key(&self) -> Option<KeyGeneration> {
+        match self {
+            Self::ObjectKey(encryption) => encryption.kept_by.key_generation(),
+            Self::Value(value) => {
+                Some(KeyGeneration::of_cluster(KeyName::usual(), value.generation?))
+            }
+        }
+    }
+}
+
+/// A decoded record that has something encrypted.
+pub(super) enum EncryptedRecord {
+    Object(ObjectRow),
+    Version(VersionRow),
+    Upload(UploadRow),
+    Siblings(KvRow),
+    Register(RegisterRow),
+}
+
+/// Records with nothing encrypted are stored with their type's first format number, and need no decoding.
+fn decode_if_encrypted<R: Format>(record: &[u8]) -> Result<Option<R>, FormatError> {
+    match record.starts_with(&R::NUMBER.to_le_bytes()) {
+        true => Ok(None),
+        false => decode_format(record).map(Some),
+    }
+}
+
+impl EncryptedRecord {
+    /// Decodes a record of `table`; `None` if nothing in it is encrypted.
+    pub(super) fn of(table: TableId, record: &[u8]) -> Result<Option<Self>, FormatError> {
+        Ok(match table {
+            TableId::Objects => decode_if_encrypted(record)?.map(Self::Object),
+            TableId::Versions => decode_if_encrypted(record)?.map(Self::Version),
+            TableId::Uploads => decode_if_encrypted(record)?.map(Self::Upload),
+            TableId::Kv => decode_if_encrypted(record)?.map(Self::Siblings),
+            TableId::Registers => decode_if_encrypted(record)?.map(Self::Register),
+            TableId::Buckets | TableId::Credentials | TableId::Extents | TableId::Layouts => None,
+        })
+    }
+
+    pub(super) fn stored_bytes(&self) -> Result<Bytes, CatalogError> {
+        let encoded = match self {
+            Self::Object(row) => encode_format(row),
+            Self::Version(row) => encode_format(row),
+            Self::Upload(row) => encode_format(row),
+            Self::Siblings(row) => encode_format(row),
+            Self::Register(row) => encode_format(row),
+        };
+        Ok(encoded?.into())
+    }
+
+    /// The parts of the record that may still have to be decrypted.
+    pub(super) fn wrapped_parts(&mut self) -> Vec<Wrapped<'_>> {
+        let encryption = match self {
+            Self::Object(row) => row.object.as_mut().map(|object| &mut object.encryption),
+            Self::Version(row) => {
+                let object = row.kept.as_mut().and_then(|kept| kept.object.as_mut());
+                object.map(|object| &mut object.encryption)
+            }
+            Self::Upload(row) => match &mut row.kind {
+                UploadKind::Upload { object, state: UploadState::Open, .. } => {
+                    Some(&mut object.encryption)
+                }
+                UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
+                    Some(&mut head.encryption)
+                }
+                // A closed upload only supplies the response to a repeated request.
+                UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Gone => None,
+            },
+            Self::Siblings(row) => {
+                let values = row.siblings.iter_mut().filter_map(|sibling| sibling.value.as_mut());
+                return values.map(Wrapped::Value).collect();
+            }
+            Self::Register(row) => return row.value.iter_mut().map(Wrapped::Value).collect(),
+        };
+        encryption.and_then(Option::as_deref_mut).map(Wrapped::ObjectKey).into_iter().collect()
+    }
+}
+
+/// The generations that a record depends on, once for each wrapped key or value.
+pub(super) fn references(table: TableId, record: &[u8]) -> Result<Vec<KeyGeneration>, FormatError> {
+    let Some(mut record) = EncryptedRecord::of(table, record)? else { return Ok(Vec::new()) };
+    Ok(record.wrapped_parts().iter().filter_map(Wrapped::master_key).collect())
+}
+
+/// Rejects a change that makes a row depend on a fenced generation. A row that already depends on it may change,
+/// because the count finds that row either way.
+///
+/// # Errors
+/// [`ReplicationError::Busy`], so that the client retries and its gateway uses the current generation.
+pub(in crate::catalog) fn check_key_fences(
+    fenced: &[KeyGeneration],
+    change: &Change<'_>,
+) -> Result<(), ReplicationError> {
+    if fenced.is_empty() {
+        return Ok(());
+    }
+    let table = change.row.table;
+    let is_new = |key: &KeyGeneration| {
+        let before = change.before.and_then(|before| references(table, before).ok());
+        before.is_none_or(|before| !before.contains(key))
+    };
+    let after = references(table, change.after)?;
+    match after.iter().find(|key| fenced.contains(key) && is_new(key)) {
+        Some(key) => {
+            Err(ReplicationError::Busy(format!("{key} is being retired; retry the write")))
+        }
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::check_key_fences;
+    use crate::catalog::key_generation::KeyGeneration;
+    use crate::catalog::values::{KvValue, RegisterRow};
+    use crate::codec::encode_format;
+    use crate::directory::KeyName;
+    use crate::replication::{Change, RowKey, TableId};
+    use crate::ring::Partition;
+    use crate::types::BucketId;
+
+    fn register(generation: Option<u32>) -> Vec<u8> {
+        let value = KvValue { generation, ..KvValue::new(Bytes::from_static(b"value")) };
+        encode_format(&RegisterRow::asked((BucketId::from_bytes([1; 16]), 1), Some(value))).unwrap()
+    }
+
+    fn is_accepted(before: Option<&[u8]>, after: &[u8]) -> bool {
+        let row = RowKey { table: TableId::Registers, routing: Bytes::new(), sort: Bytes::new() };
+        let change =
+            Change { row: &row, partition: Partition(0), n: 3, before, incoming: after, after };
+        check_key_fences(&[KeyGeneration::of_cluster(KeyName::usual(), 1)], &change).is_ok()
+    }
+
+    #[test]
+    fn a_fence_rejects_only_new_references_to_its_generation() {
+        let [fenced, current, plain] = [Some(1), Some(2), None].map(register);
+
+        assert!(!is_accepted(None, &fenced));
+        assert!(!is_accepted(Some(&current), &fenced));
+        assert!(is_accepted(Some(&fenced), &fenced));
+        assert!(is_accepted(Some(&fenced), &current));
+        assert!(is_accepted(None, &plain));
+    }
+}

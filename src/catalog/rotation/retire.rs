@@ -1,0 +1,111 @@
+//! Retirement of a key generation: count, fence, count again, delete.
+
+use futures_util::future::join_all;
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::key_generation::KeyGeneration;
+use crate::catalog::key_messages::KeyRequest;
+use crate::catalog::service::Catalog;
+use crate::directory::{DirectoryError, KeyName};
+use crate::types::{NodeId, OperationId};
+
+use super::census::KeyCensus;
+
+/// What to do if records depend on the generation, or if they cannot all be counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WhenInUse {
+    /// Keep the generation.
+    Refuse,
+    /// Delete the generation. Those records become unreadable permanently.
+    LoseData,
+}
+
+/// Why a generation was not retired.
+#[derive(Debug, thiserror::Error)]
+pub enum RetireError {
+    /// Records depend on the generation, or the count is incomplete.
+    #[error("records may still depend on the generation")]
+    InUse(KeyCensus),
+    /// The generation does not exist or is the current one, or the change could not be stored.
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    /// The count could not be started.
+    #[error(transparent)]
+    Count(#[from] CatalogError),
+}
+
+impl KeyCensus {
+    fn proves_unused(&self) -> bool {
+        self.dependents.is_empty() && self.gaps.is_empty()
+    }
+}
+
+impl Catalog {
+    /// Deletes a generation of one of the cluster's keys permanently. Returns the records that were lost with it.
+    ///
+    /// # Errors
+    /// [`RetireError`].
+    pub async fn retire_generation(
+        &self,
+        name: &KeyName,
+        generation: u32,
+        when_in_use: WhenInUse,
+    ) -> Result<KeyCensus, RetireError> {
+        self.directory.check_retirable(name, generation)?;
+        let key = KeyGeneration::of_cluster(name.clone(), generation);
+        // The first count is not fenced, because a fence delays the repair of rows that depend on the generation.
+        let mut census = self.census_of(&key).await?;
+        if census.proves_unused() {
+            census = self.fenced_census_of(&key).await?;
+        }
+        if !census.proves_unused() && when_in_use == WhenInUse::Refuse {
+            return Err(RetireError::InUse(census));
+        }
+        self.directory.retire_key(name, generation).await?;
+        match census.proves_unused() {
+            true => tracing::info!(%name, generation, "retired an unused key generation"),
+            false => {
+                tracing::warn!(%name, generation, ?census, "retired a key generation by force")
+            }
+        }
+        Ok(census)
+    }
+
+    async fn census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
+        let mut census = self.key_census(None).await?;
+        census.dependents.retain(|(used, _), _| used == key);
+        Ok(census)
+    }
+
+    /// Counts while every member rejects new references. If the generation is unused, the fences stay in place to
+    /// reject writes that are still in flight.
+    async fn fenced_census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
+        let id = OperationId::from_bytes(self.coordinator.site().entropy.next_id());
+        let members = self.storage_members()?;
+        let fence = KeyRequest::SetKeyFence { id, key: key.clone() };
+        let mut census =
+            KeyCensus { gaps: self.run_on_each(&members, fence).await, ..<_>::default() };
+        if census.proves_unused() {
+            census = self.census_of(key).await?;
+        }
+        if census.proves_unused() {
+            census.gaps = self.run_on_each(&members, KeyRequest::ConfirmKeyFence { id }).await;
+        }
+        if self.storage_members()? != members {
+            census.gaps.push("the cluster's members changed during the count".to_owned());
+        }
+        if !census.proves_unused() {
+            // A fence that cannot be lifted expires.
+            self.run_on_each(&members, KeyRequest::LiftKeyFence { id }).await;
+        }
+        Ok(census)
+    }
+
+    /// Runs a request on each node. Returns a sentence for each failure.
+    async fn run_on_each(&self, nodes: &[NodeId], request: KeyRequest) -> Vec<String> {
+        let calls = nodes.iter().map(|node| self.run_key_request(*node, request.clone()));
+        let replies = nodes.iter().zip(join_all(calls).await);
+        let failures = replies.filter_map(|(node, reply)| Some(reply.err()?.about_node(*node)));
+        failures.map(|failure| self.with_names(&failure)).collect()
+    }
+}

@@ -1,0 +1,250 @@
+//! Rewrapping: moves a bucket's object keys and values to the current generation of their master key. Object bodies
+//! are not rewritten.
+//!
+//! The members take turns. Each rewraps its own rows and sends the results to the rows' other replicas, so that
+//! replicas differ only briefly. A replica that misses a result rewraps the row in its own turn.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::error::CatalogError;
+use crate::catalog::key_messages::{KeyCallError, KeyReply, KeyRequest, RewrapPage, RowCursor};
+use crate::catalog::rows::VersionId;
+use crate::catalog::service::Catalog;
+use crate::codec::{decode_message, encode_message};
+use crate::directory::BucketRecord;
+use crate::env::deadline_in;
+use crate::replication::{Keepers, LocalRow, Outcome, Revision};
+use crate::types::{BucketId, NodeId};
+
+use super::references::{EncryptedRecord, Wrapped, client_key};
+
+/// How long a node rewraps before it returns a page.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+/// The number of failures after which a page ends, so that it fits a message.
+const PAGE_FAILURES: usize = 512;
+/// Rows that are rewrapped concurrently.
+const BATCH_ROWS: usize = 64;
+/// The most record bytes that are sent to one replica for one batch.
+const BATCH_BYTES: usize = 3 << 20;
+/// How long another replica may take to store a batch.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The result of one page of a rewrap.
+#[derive(Clone, Debug, Default)]
+pub struct Rewrapped {
+    /// Records that were checked.
+    pub seen: u64,
+    /// Records that were rewrapped.
+    pub rewrapped: u64,
+    /// `KEY: REASON` for each record that keeps an old generation, and `*: REASON` for each node that failed.
+    pub left: Vec<String>,
+    /// The opaque position of the next page; `None` at the end.
+    pub next: Option<(Bytes, Option<VersionId>)>,
+}
+
+/// A position in the rewrap of a bucket. Members take turns in the order of their ids.
+#[derive(Serialize, Deserialize)]
+struct Position {
+    node: NodeId,
+    from: RowCursor,
+}
+
+impl Position {
+    fn start_of(node: NodeId) -> Self {
+        Self { node, from: RowCursor::default() }
+    }
+
+    fn parse(token: &[u8]) -> Result<Self, CatalogError> {
+        let position = hex::decode(token).ok().and_then(|bytes| decode_message(&bytes).ok());
+        let reason = "'after' is not the 'next' of an earlier response".to_owned();
+        position.ok_or(CatalogError::Refused { reason })
+    }
+
+    fn into_token(self) -> Result<Bytes, CatalogError> {
+        Ok(hex::encode(encode_message(&self)?).into())
+    }
+}
+
+impl Catalog {
+    /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty for the first
+    /// page, and [`Rewrapped::next`] afterwards.
+    ///
+    /// # Errors
+    /// [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that cannot take part.
+    pub async fn rewrap_keys(
+        &self,
+        bucket: &BucketRecord,
+        (after, _): (Bytes, Option<VersionId>),
+    ) -> Result<Rewrapped, CatalogError> {
+        let members = self.storage_members()?;
+        let mut done = Rewrapped::default();
+        let next = if after.is_empty() {
+            done.left = self.prepare_rewrap(&members).await?;
+            members.first().copied().map(Position::start_of)
+        } else {
+            let Position { node, from } = Position::parse(&after)?;
+            let page = self.rewrap_page_on(node, bucket.id, from).await;
+            (done.seen, done.rewrapped, done.left) = (page.seen, page.rewrapped, page.left);
+            let following = members.into_iter().find(|member| *member > node);
+            page.next.map(|from| Position { node, from }).or(following.map(Position::start_of))
+        };
+        done.next = next.map(Position::into_token).transpose()?.map(|token| (token, None));
+        Ok(done)
+    }
+
+    /// Makes every member write under the latest Vault key versions, so that no outdated record appears behind the
+    /// rewrap. Returns a sentence for each member that could not.
+    async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
+        // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not converge.
+        if let Some(older) = self.coordinator.member_below(1)? {
+            let reason =
+                format!("cannot rewrap: node {older} runs an earlier release; upgrade it first");
+            return Err(CatalogError::Refused { reason });
+        }
+        let refresh = |node: &NodeId| self.run_key_request(*node, KeyRequest::RefreshVaultKeys);
+        let mut failures = Vec::new();
+        for (node, reply) in members.iter().zip(join_all(members.iter().map(refresh)).await) {
+            match reply {
+                // A member that is down is reported in its turn.
+                Ok(_) | Err(KeyCallError::Down) => {}
+                Err(error) => {
+                    failures.push(self.with_names(&format!("*: {}", error.about_node(*node))));
+                }
+            }
+        }
+        Ok(failures)
+    }
+
+    async fn rewrap_page_on(&self, node: NodeId, bucket: BucketId, from: RowCursor) -> RewrapPage {
+        let request =
+            KeyRequest::RewrapRows { coordinator: self.coordinator.site().node, bucket, from };
+        let error = match self.run_key_request(node, request).await {
+            Ok(KeyReply::Rewrapped(page)) => return page,
+            Ok(_) => KeyCallError::unexpected_reply(),
+            Err(error) => error,
+        };
+        let failure = format!("*: {}, so its replicas were not checked", error.about_node(node));
+        RewrapPage { left: vec![self.with_names(&failure)], ..RewrapPage::default() }
+    }
+
+    /// Rewraps one page of this node's rows.
+    pub(super) async fn rewrap_local_page(
+        &self,
+        bucket: BucketId,
+        from: RowCursor,
+    ) -> Result<RewrapPage, CatalogError> {
+        let Some(bucket) = self.directory.bucket_by_id(bucket) else {
+            let reason = "this node does not know the bucket".to_owned();
+            return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
+        };
+        let (clock, replica) = (&*self.coordinator.site().clock, self.coordinator.replica());
+        let until = deadline_in(clock, PAGE_TIME);
+        let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
+        let (mut done, mut next) = (RewrapPage::default(), Some(from));
+        while let Some(cursor) = next.take() {
+            let Some(table) = cursor.walked_table() else { break };
+            let page = replica.local_page(table, routing.clone(), &cursor.key).await?;
+            for batch in page.rows.chunks(BATCH_ROWS) {
+                let has_progress = done.seen + done.rewrapped > 0 || !done.left.is_empty();
+                if has_progress && (clock.monotonic() >= until || done.left.len() >= PAGE_FAILURES)
+                {
+                    let key = batch.first().map(|first| first.row.stored(first.partition));
+                    return Ok(RewrapPage { next: cursor.continued_at(key), ..done });
+                }
+                self.rewrap_batch(&bucket, batch, &mut done).await?;
+            }
+            next = cursor.continued_at(page.next);
+            if clock.monotonic() >= until {
+                break;
+            }
+        }
+        Ok(RewrapPage { next, ..done })
+    }
+
+    async fn rewrap_batch(
+        &self,
+        bucket: &BucketRecord,
+        rows: &[LocalRow],
+        done: &mut RewrapPage,
+    ) -> Result<(), CatalogError> {
+        let (layout, site) = (self.coordinator.layout()?, self.coordinator.site());
+        let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
+        let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
+        for (row, result) in rows.iter().zip(results) {
+            let keepers = Keepers::of(&layout, row.partition);
+            let replicas = keepers.owners(usize::from(row.n));
+            done.seen += u64::from(replicas.first() == Some(&site.node));
+            match result {
+                Ok(None) => {}
+                Ok(Some(revision)) => {
+                    done.rewrapped += 1;
+                    for peer in replicas.iter().filter(|node| **node != site.node) {
+                        outgoing.entry(*peer).or_default().push(revision.clone());
+                    }
+                }
+                Err(error) => {
+                    let key = client_key(&row.row);
+                    done.left
+                        .push(format!("{}: {error}", key.as_ref().map_or("?", |key| key.as_str())));
+                }
+            }
+        }
+        join_all(outgoing.into_iter().map(|(peer, batch)| self.send_revisions(peer, batch))).await;
+        let pause = u64::from(self.coordinator.replica().pause_millis());
+        if pause > 0 {
+            site.clock.sleep(Duration::from_millis(pause)).await;
+        }
+        Ok(())
+    }
+
+    async fn send_revisions(&self, peer: NodeId, mut revisions: Vec<Revision>) {
+        let mut bytes = 0;
+        revisions.retain(|revision| {
+            bytes += revision.record.len();
+            bytes <= BATCH_BYTES
+        });
+        let request = KeyRequest::StoreRewrapped { revisions };
+        if let Err(error) = self.send_key_request(peer, &request, STORE_TIMEOUT).await {
+            tracing::debug!(%peer, %error, "a replica did not store rewrapped records");
+        }
+    }
+
+    /// Rewraps a row on this node. Returns `None` if the row is current.
+    async fn rewrap_row(
+        &self,
+        bucket: &BucketRecord,
+        row: &LocalRow,
+    ) -> Result<Option<Revision>, CatalogError> {
+        let Some(mut record) = EncryptedRecord::of(row.row.table, &row.record)? else {
+            return Ok(None);
+        };
+        let invalid = || CatalogError::Internal { reason: "the row has an invalid key".to_owned() };
+        let key = client_key(&row.row).ok_or_else(invalid)?;
+        let (mut is_changed, mut failure) = (false, None);
+        for part in record.wrapped_parts() {
+            let rewrapped = match part {
+                Wrapped::Value(value) => self.rewrap_value(bucket, &key, value),
+                Wrapped::ObjectKey(encryption) => self.rewrap_key(bucket, &key, encryption).await,
+            };
+            match rewrapped {
+                Ok(changed) => is_changed |= changed,
+                // The other siblings are rewrapped all the same.
+                Err(error) => failure = Some(error),
+            }
+        }
+        let mut stored = None;
+        if is_changed {
+            let revision = row.revision(record.stored_bytes()?);
+            // If a client changed the row meanwhile, it may still be outdated. It counts as rewrapped either way, so
+            // that the caller runs another pass.
+            self.coordinator.replica().revise(&revision).await?;
+            stored = Some(revision);
+        }
+        failure.map_or(Ok(stored), Err)
+    }
+}

@@ -1,0 +1,334 @@
+//! The health of this node's connection to Vault: its faults, their log lines and metric, and the findings that every
+//! node derives from gossip.
+//!
+//! An outage or a rejected token affects every operation, and ends with the next response that shows otherwise. Other
+//! faults belong to one operation on one key. They end when that operation succeeds, or when clients have not
+//! attempted it for a while.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus::IntGaugeVec;
+use tokio::sync::Notify;
+
+use crate::admin::{Finding, HealthLevel};
+use crate::catalog::{KeeperError, vault_key_version};
+use crate::directory::KeyName;
+use crate::env::{Clock, Monotonic, metrics};
+use crate::membership::{Gossip, Liveness, PeerState};
+
+use super::status::name_of;
+
+/// The gossip fact: `LEVEL KIND MESSAGE` of the node's worst fault, or empty.
+const FACT: &str = "vault";
+/// The most bytes of a message in the fact.
+const MESSAGE_BYTES_MAX: usize = 200;
+/// The most faults of single operations that are tracked. Clients choose key names, so there must be a bound.
+const FAULTS_MAX: usize = 64;
+/// How long a failed read is reported after the last attempt. The objects may have been deleted since.
+const READ_FAULT_LIFETIME: Duration = Duration::from_secs(3_600);
+/// The same for other operations. A client may have misspelled a key's name.
+const FAULT_LIFETIME: Duration = Duration::from_secs(600);
+
+/// A kind of fault, as operators see it.
+struct Kind {
+    /// The metric label and the name in gossip.
+    label: &'static str,
+    code: &'static str,
+    remedy: &'static str,
+}
+
+const UNREACHABLE: Kind = Kind {
+    label: "unreachable",
+    code: "VAULT_UNREACHABLE",
+    remedy: "start Vault, or correct vault.url and vault.ca_file",
+};
+const SEALED: Kind =
+    Kind { label: "sealed", code: "VAULT_SEALED", remedy: "unseal Vault: vault operator unseal" };
+const TOKEN_REJECTED: Kind = Kind {
+    label: "token_rejected",
+    code: "VAULT_TOKEN_REJECTED",
+    remedy: "write a valid token to vault.token_file, which needs no restart; or change vault.token and restart",
+};
+const PERMISSION_DENIED: Kind = Kind {
+    label: "permission_denied",
+    code: "VAULT_PERMISSION_DENIED",
+    remedy: "give the token the policy from docs/encryption.md (vault policy write), and check vault.mount",
+};
+const KEY_UNUSABLE: Kind = Kind {
+    label: "key_unusable",
+    code: "VAULT_KEY_UNUSABLE",
+    remedy: "check vault.mount; restore the key in Vault, or lower its min_decryption_version and run: quorate \
+             encryption rewrap",
+};
+const KINDS: [Kind; 5] = [UNREACHABLE, SEALED, TOKEN_REJECTED, PERMISSION_DENIED, KEY_UNUSABLE];
+
+static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "quorate_vault_fault",
+        "1 while this node has a Vault fault of the given kind, otherwise 0.",
+        &["kind"],
+    )
+});
+
+const fn kind_of(error: &KeeperError) -> Kind {
+    match error {
+        KeeperError::Unavailable(_) => UNREACHABLE,
+        KeeperError::Sealed => SEALED,
+        KeeperError::TokenRejected => TOKEN_REJECTED,
+        KeeperError::PermissionDenied { .. } => PERMISSION_DENIED,
+        KeeperError::NoSuchKey | KeeperError::KeyUnusable(_) => KEY_UNUSABLE,
+    }
+}
+
+/// The `outcome` label of a failed request.
+pub(super) const fn outcome_label(error: &KeeperError) -> &'static str {
+    match error {
+        KeeperError::NoSuchKey => "no_such_key",
+        error => kind_of(error).label,
+    }
+}
+
+/// An operation on Vault.
+#[derive(Clone, Debug)]
+pub(super) enum Operation {
+    /// The lookup and renewal of the token.
+    Token,
+    /// An encryption under the named key.
+    Encrypt(KeyName),
+    /// The decryption of a ciphertext under the named key.
+    Decrypt(KeyName, String),
+}
+
+impl Operation {
+    pub(super) const fn label(&self) -> &'static str {
+        match self {
+            Self::Token => "token",
+            Self::Encrypt(_) => "encrypt",
+            Self::Decrypt(..) => "decrypt",
+        }
+    }
+
+    pub(super) const fn is_read(&self) -> bool {
+        matches!(self, Self::Decrypt(..))
+    }
+
+    /// Describes the operation. Operations with the same description succeed or fail alike.
+    fn description(&self) -> String {
+        match self {
+            Self::Token => "maintain the token".to_owned(),
+            Self::Encrypt(name) => format!("encrypt with key '{name}'"),
+            Self::Decrypt(name, encrypted) => {
+                format!("decrypt with version {} of key '{name}'", vault_key_version(encrypted))
+            }
+        }
+    }
+}
+
+struct Fault {
+    operation: Operation,
+    error: KeeperError,
+    expires: Monotonic,
+    retried: Monotonic,
+}
+
+#[derive(Default)]
+struct State {
+    /// The fault that affects every operation.
+    general: Option<KeeperError>,
+    /// The faults of single operations, by their descriptions.
+    faults: BTreeMap<String, Fault>,
+    /// Whether this node has read or written an object under a Vault key since it started.
+    is_in_use: bool,
+    published: String,
+}
+
+impl State {
+    fn record(&mut self, operation: Operation, error: Option<&KeeperError>, now: Monotonic) {
+        self.faults.retain(|_, fault| now < fault.expires);
+        let is_write = matches!(operation, Operation::Encrypt(_));
+        self.is_in_use |= operation.is_read() || (is_write && error.is_none());
+        let description = operation.description();
+        let general =
+            error.filter(|error| error.is_outage() || **error == KeeperError::TokenRejected);
+        let label = |error: &KeeperError| kind_of(error).label;
+        match (general, &self.general) {
+            (Some(new), old) if old.as_ref().map(label) != Some(label(new)) => {
+                log(&description, new)
+            }
+            (None, Some(_)) => tracing::info!("Vault is available again"),
+            _ => {}
+        }
+        self.general = general.cloned();
+        match error {
+            _ if general.is_some() => {}
+            // A write that names a key that does not exist is the client's mistake.
+            Some(error) if !(is_write && *error == KeeperError::NoSuchKey) => {
+                self.add_fault(operation, error, now);
+            }
+            _ if self.faults.remove(&description).is_some() => {
+                tracing::info!(operation = description, "a Vault operation succeeded again");
+            }
+            _ => {}
+        }
+    }
+
+    fn add_fault(&mut self, operation: Operation, error: &KeeperError, now: Monotonic) {
+        let (description, is_read) = (operation.description(), operation.is_read());
+        let known = self.faults.get(&description);
+        // Failed writes must not crowd out failed reads.
+        let similar = self.faults.values().filter(|fault| fault.operation.is_read() == is_read);
+        if known.is_none() && similar.count() >= FAULTS_MAX {
+            return;
+        }
+        if known.is_none_or(|known| known.error != *error) {
+            log(&description, error);
+        }
+        let retried = known.map_or(now, |known| known.retried);
+        let expires = now + if is_read { READ_FAULT_LIFETIME } else { FAULT_LIFETIME };
+        self.faults
+            .insert(description, Fault { operation, error: error.clone(), expires, retried });
+    }
+
+    /// The worst fault in the form of [`FACT`]. It is critical if stored objects cannot be read.
+    fn fact(&self) -> String {
+        let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());
+        let (is_critical, error, mut message) = match (&self.general, worst) {
+            (Some(error), _) => (self.is_in_use, error, error.to_string()),
+            (None, Some((description, Fault { operation, error, .. }))) => {
+                (operation.is_read(), error, format!("cannot {description}: {error}"))
+            }
+            (None, None) => return String::new(),
+        };
+        while message.len() > MESSAGE_BYTES_MAX {
+            message.pop();
+        }
+        format!(
+            "{} {} {message}",
+            if is_critical { "critical" } else { "warn" },
+            kind_of(error).label
+        )
+    }
+}
+
+fn log(operation: &str, error: &KeeperError) {
+    let Kind { code, remedy, .. } = kind_of(error);
+    tracing::error!(code, operation, %error, remedy, "a Vault request failed");
+}
+
+/// Tracks this node's Vault faults and publishes them.
+pub(super) struct VaultHealth {
+    state: Mutex<State>,
+    gossip: Arc<dyn Gossip>,
+    clock: Arc<dyn Clock>,
+    /// Wakes the worker, so that it starts to retry.
+    pub(super) fault_began: Arc<Notify>,
+}
+
+impl VaultHealth {
+    pub(super) fn new(gossip: Arc<dyn Gossip>, clock: Arc<dyn Clock>) -> Self {
+        Self { state: Mutex::default(), gossip, clock, fault_began: Arc::default() }
+    }
+
+    /// Records the outcome of an operation.
+    pub(super) fn record(&self, operation: Operation, error: Option<&KeeperError>) {
+        let mut state = self.state.lock();
+        state.record(operation, error, self.clock.monotonic());
+        for kind in KINDS {
+            let mut errors =
+                state.general.iter().chain(state.faults.values().map(|fault| &fault.error));
+            let is_present = errors.any(|error| kind_of(error).label == kind.label);
+            FAULT.with_label_values(&[kind.label]).set(i64::from(is_present));
+        }
+        let fact = state.fact();
+        if fact != state.published {
+            if state.published.is_empty() {
+                self.fault_began.notify_one();
+            }
+            self.gossip.publish(FACT, fact.clone());
+            state.published = fact;
+        }
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        !self.state.lock().published.is_empty()
+    }
+
+    /// The failed key operation that has waited longest for a retry; `None` while every operation would fail.
+    pub(super) fn next_to_retry(&self) -> Option<Operation> {
+        let mut state = self.state.lock();
+        if state.general.is_some() {
+            return None;
+        }
+        let of_keys =
+            state.faults.values_mut().filter(|fault| !matches!(fault.operation, Operation::Token));
+        let fault = of_keys.min_by_key(|fault| fault.retried)?;
+        fault.retried = self.clock.monotonic();
+        Some(fault.operation.clone())
+    }
+}
+
+/// One finding for each kind of fault that nodes report, with the message of the worst report.
+pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+    let finding = |kind: Kind| {
+        let report_of = |peer: &PeerState| {
+            let (level, rest) = peer.facts.get(FACT)?.split_once(' ')?;
+            let message = rest.strip_prefix(kind.label)?.trim_start().to_owned();
+            let level = if level == "critical" { HealthLevel::Critical } else { HealthLevel::Warn };
+            Some((level, message, name_of(peer)))
+        };
+        let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
+        let reports: Vec<_> = up.filter_map(report_of).collect();
+        let (level, message, _) = reports.iter().max()?;
+        let mut nodes: Vec<&str> = reports.iter().map(|(_, _, node)| node.as_str()).collect();
+        nodes.sort_unstable();
+        Some(Finding {
+            code: kind.code.to_owned(),
+            level: *level,
+            summary: format!("{message} (reported by {})", nodes.join(", ")),
+            next: kind.remedy.to_owned(),
+        })
+    };
+    KINDS.into_iter().filter_map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{FAULT_LIFETIME, KeeperError, KeyName, Monotonic, Operation, State};
+
+    const START: Monotonic = Monotonic(Duration::ZERO);
+
+    fn read(version: u32) -> Operation {
+        Operation::Decrypt(KeyName::usual(), format!("vault:v{version}:x"))
+    }
+
+    #[test]
+    fn a_disabled_version_stays_critical_while_other_operations_succeed() {
+        let mut state = State::default();
+
+        state.record(read(1), Some(&KeeperError::KeyUnusable("too old".to_owned())), START);
+        state.record(read(2), None, START);
+        state.record(Operation::Token, None, START);
+
+        assert!(state.fact().starts_with("critical key_unusable"), "{}", state.fact());
+        state.record(read(1), None, START);
+        assert_eq!(state.fact(), "");
+    }
+
+    #[test]
+    fn a_write_that_names_a_forbidden_key_is_a_warning_that_expires() {
+        let (mut state, write) = (State::default(), Operation::Encrypt(KeyName::usual()));
+        state.record(write.clone(), Some(&KeeperError::NoSuchKey), START);
+        assert_eq!(state.fact(), "");
+
+        state.record(write, Some(&KeeperError::PermissionDenied { path: "p".to_owned() }), START);
+
+        assert!(state.fact().starts_with("warn permission_denied"), "{}", state.fact());
+        state.record(Operation::Token, None, START + FAULT_LIFETIME);
+        assert_eq!(state.fact(), "");
+    }
+}

@@ -1,0 +1,126 @@
+//! The Vault token: its current value, its file, and when to renew it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::env::{Tasks, blocking};
+use crate::types::{bare, text_of};
+
+use super::config::Secret;
+
+/// The shortest time between two checks of a token that is about to expire.
+const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
+
+struct State {
+    token: Secret,
+    /// Whether Vault has ever let this token look itself up.
+    was_looked_up: bool,
+    /// Whether the last read of the file failed, so that the failure is logged once.
+    is_file_unusable: bool,
+}
+
+/// The token that this node sends.
+pub(super) struct VaultToken {
+    state: Mutex<State>,
+    file: Option<PathBuf>,
+    tasks: Arc<dyn Tasks>,
+}
+
+fn read_token(path: &Path) -> Result<Secret, String> {
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    match bare(&text_of(bytes).map_err(|error| error.to_string())?) {
+        "" => Err("the file is empty".to_owned()),
+        token => Ok(Secret::new(token)),
+    }
+}
+
+impl VaultToken {
+    pub(super) fn new(token: Secret, file: Option<PathBuf>, tasks: Arc<dyn Tasks>) -> Self {
+        let state = State { token, was_looked_up: false, is_file_unusable: false };
+        Self { state: Mutex::new(state), file, tasks }
+    }
+
+    pub(super) fn current(&self) -> Secret {
+        self.state.lock().token.clone()
+    }
+
+    /// Reads the file again and returns the token. A missing or empty file leaves the token unchanged, because an
+    /// agent may be replacing the file.
+    pub(super) async fn reload(&self) -> Secret {
+        let Some(file) = &self.file else { return self.current() };
+        let path = file.clone();
+        let read = blocking(&self.tasks, move || read_token(&path)).await;
+        let (mut state, file) = (self.state.lock(), file.display());
+        let was_unusable =
+            std::mem::replace(&mut state.is_file_unusable, matches!(read, Some(Err(_))));
+        match read {
+            Some(Ok(token)) if token != state.token => {
+                tracing::info!(%file, "loaded a new Vault token");
+                (state.token, state.was_looked_up) = (token, false);
+            }
+            Some(Err(error)) if !was_unusable => {
+                tracing::warn!(%file, error, "could not read the Vault token file; kept the previous token");
+            }
+            _ => {}
+        }
+        state.token.clone()
+    }
+
+    pub(super) fn note_lookup(&self, token: &Secret) {
+        let mut state = self.state.lock();
+        state.was_looked_up |= state.token == *token;
+    }
+
+    pub(super) fn was_looked_up(&self, token: &Secret) -> bool {
+        let state = self.state.lock();
+        state.was_looked_up && state.token == *token
+    }
+}
+
+/// The lifetime of a token.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lease {
+    /// The time until it expires, rounded down to seconds; zero if it never expires.
+    pub(super) remaining: Duration,
+    /// The lifetime that a renewal is expected to restore; zero if it never expires.
+    pub(super) full: Duration,
+    is_renewable: bool,
+}
+
+fn seconds(field: &Value) -> Duration {
+    Duration::from_secs(field.as_u64().unwrap_or(0))
+}
+
+impl Lease {
+    /// The lease in a response of `auth/token/lookup-self`.
+    pub(super) fn of_lookup(response: &Value) -> Self {
+        let data = &response["data"];
+        Self {
+            remaining: seconds(&data["ttl"]),
+            full: seconds(&data["creation_ttl"]).max(seconds(&data["period"])),
+            is_renewable: data["renewable"].as_bool().unwrap_or(false),
+        }
+    }
+
+    /// The lease after this response of `auth/token/renew-self`.
+    pub(super) fn after_renewal(self, response: &Value) -> Self {
+        Self { remaining: seconds(&response["auth"]["lease_duration"]), ..self }
+    }
+
+    /// Renewal is due after a third of the lifetime, so that the token survives a Vault outage of the other two.
+    pub(super) fn is_renewal_due(&self) -> bool {
+        self.is_renewable && self.remaining <= self.full - self.full / 3
+    }
+
+    /// The time until the next check, at most `interval`.
+    pub(super) fn next_check(&self, interval: Duration) -> Duration {
+        match self.is_renewable {
+            true => (self.remaining / 4).max(CHECK_INTERVAL_MIN).min(interval),
+            false => interval,
+        }
+    }
+}
