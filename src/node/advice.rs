@@ -15,8 +15,8 @@ use crate::topology::PlanProgress;
 use crate::types::NodeId;
 
 /// The recovery that needs no majority, and works for any number of lost nodes.
-const REBUILD: &str =
-    "start it once with an empty data directory, the same node.name and --rebuild";
+const REBUILD: &str = "start it with an empty data directory and the same node.name, either after \
+                       'quorate node rebuild NAME' or once with --rebuild";
 
 const WATCH_PLAN: &str =
     "wait for the running plan, which restores the replicas: quorate transfers --watch";
@@ -129,9 +129,9 @@ impl<'a> Situation<'a> {
             _ => format!("quorate node replace {} NEW", node.name),
         };
         match loses_data(node.node_id) {
-            false => format!("{REBUILD}, or run: {command}"),
+            false => format!("{REBUILD}; or run: {command}"),
             true => format!(
-                "{REBUILD}, or run: {command} (it may hold the only replica of some data, so the command \
+                "{REBUILD}; or run: {command} (it may hold the only replica of some data, so the command \
                  lists the buckets and requires --force)"
             ),
         }
@@ -141,7 +141,17 @@ impl<'a> Situation<'a> {
     pub(super) fn adapt(&self, findings: &mut [Finding]) {
         let is_paused = findings.iter().any(|finding| finding.code == "REPAIR_PAUSED");
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
-        let watch_plan = || (!self.given_up.is_empty()).then(|| WATCH_PLAN.to_owned());
+        let is_stalled = findings.iter().any(|finding| finding.code == "PLAN_STALLED");
+        let watch_plan = || {
+            let name = &self.given_up.first()?.name;
+            Some(match is_stalled {
+                true => format!(
+                    "'quorate transfers' shows what the plan waits for; if it is {name}, start that node, or \
+                     start a new one and run: quorate node replace {name} NEW"
+                ),
+                false => WATCH_PLAN.to_owned(),
+            })
+        };
         let blocker = || self.start_members().or_else(resume);
         for finding in findings {
             let next = match finding.code.as_str() {
@@ -149,8 +159,9 @@ impl<'a> Situation<'a> {
                 | "UNDER_REPLICATED"
                 | "NO_STRONG_QUORUM"
                 | "NO_VOTE"
-                | "NOT_PROVEN" => blocker().or_else(watch_plan),
-                "REBUILDING" | "PLAN_STALLED" => blocker(),
+                | "NOT_PROVEN"
+                | "PLAN_STALLED" => blocker().or_else(watch_plan),
+                "REBUILDING" => blocker(),
                 READ_ONLY => {
                     self.start_members().map(|start| format!("{}; or {start}", finding.next))
                 }

@@ -167,8 +167,8 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
             "DISK_STOPPED",
             format!("a write or sync failed on node {name}: it takes no writes any more"),
             format!(
-                "look at the log and the disk of node {name}, then start it again; have it rebuilt if \
-                 the log says that its tables are damaged"
+                "look at the log and the disk of node {name}, then restart it; if the log reports damaged \
+                 tables, stop it, empty its data directory, run 'quorate node rebuild {name}' and start it"
             ),
         ),
     };

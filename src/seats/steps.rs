@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::consensus::majority;
 use crate::ring::{
     Circle, Epoch, LIST_LENGTH_MAX, Layout, LayoutVersion, Member, Partition, Shift, Successor,
     Tenure,
@@ -369,14 +370,27 @@ impl<'a> Way<'a> {
         });
         let mut next = now.to_vec();
         let stays = |node: &NodeId| goal.member(*node).is_some();
-        if let Some(at) = now.iter().position(|node| !stays(node)) {
+        let is_up = |node: &NodeId| self.around.told.contains_key(node);
+        // Voters that were given up leave first, and of these one that never got its vote. If a running voter left
+        // before them, the rest might have no majority, and no further step could be decided.
+        let is_unseated = |node: &NodeId| {
+            let seats = Seats::of_deciders(&self.layout.deciders());
+            seats.newcomers().any(|seat| seat.node == *node)
+        };
+        let order = |(_, node): &(usize, &NodeId)| {
+            let is_lost = self.lost.contains(node);
+            (!(is_lost && is_unseated(node)), !is_lost)
+        };
+        let leaving = now.iter().enumerate().filter(|(_, node)| !stays(node));
+        if let Some((at, _)) = leaving.min_by_key(order) {
             match new.next() {
                 Some(other) => next[at] = other,
                 None if now.iter().any(stays) => drop(next.remove(at)),
                 // Nobody would be left to decide who comes next.
                 None => return None,
             }
-            return Some(next);
+            let running = next.iter().filter(|node| is_up(node)).count();
+            return (running >= majority(next.len())).then_some(next);
         }
         let wanted = members.count().min(DECIDERS_WANTED);
         let wanted = if wanted.is_multiple_of(2) { wanted - 1 } else { wanted };

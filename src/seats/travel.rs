@@ -60,6 +60,11 @@ fn travel(
         let alive = layout.members().iter().map(|member| member.node);
         let alive = alive.filter(|other| !dead.iter().any(|name| node(*name) == *other));
         let told: BTreeMap<NodeId, Told> = alive.map(|node| (node, told())).collect();
+        let voters = layout.deciders().nodes;
+        let running = voters.iter().filter(|node| told.contains_key(node)).count();
+        if running < crate::consensus::majority(voters.len()) {
+            break;
+        }
         let Some(next) = advance(&layout, &Around { told: &told, copies, word: 1 }) else { break };
         layout = layout.succeeded(next).unwrap();
     }
@@ -82,6 +87,18 @@ fn assert_there(layout: &Layout, wanted: &BTreeSet<u8>) -> Result<(), TestCaseEr
     prop_assert!(!deciders.is_empty() && deciders.iter().all(|node| there.contains(node)));
     prop_assert_eq!(there, wanted.iter().copied().map(node).collect::<BTreeSet<_>>());
     Ok(())
+}
+
+#[test]
+fn a_voter_that_was_given_up_leaves_before_a_running_one() {
+    let (cluster, partitions) = (ClusterId::from_bytes([7; 16]), PartitionCount::new(PARTITIONS));
+    let first = Layout::first(cluster, partitions.unwrap(), members(&BTreeSet::from([1, 2, 3])));
+    let (first, staying) = (first.unwrap(), BTreeSet::from([1]));
+
+    for dead in [2, 3].map(|name| BTreeSet::from([name])) {
+        let layout = committed(&first, &staying, &dead);
+        assert_there(&travel(layout, &dead, &BTreeSet::from([3]), STEPS_MAX), &staying).unwrap();
+    }
 }
 
 proptest! {

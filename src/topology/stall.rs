@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::replication::Keepers;
 use crate::ring::Layout;
 use crate::types::NodeId;
 
 use super::learning::AT_ONCE;
-use super::service::Topology;
+use super::service::{COPIES, Topology};
+use super::uncounted::joins;
 
 /// A pause shorter than this is never a stall: a handoff alone waits ten seconds for late writes.
 const STALL_MIN: Duration = Duration::from_secs(30);
@@ -43,10 +45,30 @@ impl Topology {
         let (version, since) = self.way.lock().last_step?;
         let idle = self.coordinator.site().clock.monotonic().since(since);
         let parallel = (layout.members().len() * AT_ONCE) as u64;
-        let is_stalled = version == layout.version()
-            && done > 0
-            && idle > longest_pause(elapsed.saturating_sub(idle), done, parallel);
+        if version != layout.version() || idle <= STALL_MIN {
+            return None;
+        }
+        if let Some(node) = self.abandoned_joiner(layout) {
+            let name = self.name(node);
+            return Some(format!(
+                "{name} was given up while it was joining, and no node can take its place"
+            ));
+        }
+        let is_stalled =
+            done > 0 && idle > longest_pause(elapsed.saturating_sub(idle), done, parallel);
         is_stalled.then(|| format!("no partition has moved for {} s", idle.as_secs()))
+    }
+
+    /// A node that was given up in the middle of a join, in a partition that gains no other node. If buckets have
+    /// different replication factors, dropping it would change two replicas in one step, which is not allowed.
+    fn abandoned_joiner(&self, layout: &Layout) -> Option<NodeId> {
+        let goal = layout.course().goal.as_deref()?;
+        let widest = self.copies().last().copied().unwrap_or(COPIES);
+        let mut abandoned = joins(layout).filter(|(.., node)| layout.course().lost.contains(node));
+        abandoned.find_map(|(partition, _, node)| {
+            let (current, target) = (Keepers::of(layout, partition), Keepers::of(goal, partition));
+            target.owners(widest).iter().all(|it| current.is_owner(*it, widest)).then_some(node)
+        })
     }
 }
 

@@ -21,7 +21,7 @@ const JOIN_GRACE: Duration = Duration::from_millis(2_500);
 pub type Uncounted = BTreeMap<NodeId, BTreeSet<Partition>>;
 
 /// The partitions in which a replica is still joining, each with the node that joins.
-fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Shift, NodeId)> {
+pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Shift, NodeId)> {
     let open = layout.course().shifts.iter().filter(|(_, shift)| !shift.before.is_empty());
     open.flat_map(|(partition, shift)| {
         let joining = shift.tenures.iter().filter(|tenure| tenure.since == shift.epoch);

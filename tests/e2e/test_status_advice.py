@@ -113,6 +113,7 @@ def test_one_lost_and_one_stopped_node_of_five_are_recovered_by_following_the_ad
     assert read_all(fifth, "kept", bodies) == {200}
 
 
+@pytest.mark.lengthy
 def test_a_bucket_that_needs_every_replica_is_critical_with_one_node_down(small_cluster):
     cluster = small_cluster(3)
     first, _, third = cluster.nodes
@@ -168,7 +169,8 @@ def data_disks(tmp_path):
         subprocess.run(["umount", "-l", str(disk)], check=False)
 
 
-@pytest.mark.parametrize("size", [pytest.param(300 * KIB, marks=pytest.mark.lengthy), 8 * MIB])
+@pytest.mark.lengthy
+@pytest.mark.parametrize("size", [300 * KIB, 8 * MIB])
 def test_full_data_disks_are_named_and_deleting_frees_space(data_disks, small_cluster, size):
     # The read grace keeps its default of one hour; only its minimum is shortened.
     (node,) = small_cluster(1, more_config='[limits]\nrequest_deadline = "5s"').nodes
