@@ -6,17 +6,15 @@
 //! gossip says have it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::codec::{decode_format, decode_message, encode_format, encode_message};
-use crate::env::{Clock, Entropy, Monotonic, Tasks, UnixMillis, blocking, deadline_in};
+use crate::env::{Clock, Entropy, Monotonic, Tasks, blocking, deadline_in};
 use crate::net::{HandlerError, Message, ServiceId, Transport, call_at_length};
 use crate::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use crate::store::{Disk, StoreError};
@@ -27,10 +25,9 @@ use super::bootstrap_error::{BootstrapError, MEMBERS_MAX, MEMBERS_MAX_IPV6};
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::identity::Identity;
 use super::layout_holder::LayoutHolder;
-use super::lives::Remembered;
 use super::memory::Memory;
+pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
-use super::rejoin::Recollection;
 
 /// Requests about membership.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
@@ -81,59 +78,6 @@ const PATIENCE_MAX: Duration = Duration::from_secs(600);
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// A node that was ended seems up for a little while, and another may have started in its place.
 const ALIKE_MAX: Duration = Duration::from_secs(5);
-
-#[derive(Serialize, Deserialize)]
-pub(super) enum MembershipRequest {
-    Install {
-        layout: bytes::Bytes,
-    },
-    Fetch,
-    /// Make the first layout of so many nodes and so many partitions.
-    Propose {
-        expected: u32,
-        partitions: u32,
-        patience_millis: u64,
-    },
-    /// Tell the wall clock, and what is remembered of that node.
-    Clock {
-        about: NodeId,
-    },
-    /// Tell which member has that name and address.
-    WhoWas {
-        name: String,
-        address: SocketAddr,
-    },
-    /// Report whether an operator approved the rebuild of `node`, whose last boot was `boot`.
-    RebuildApproval {
-        node: NodeId,
-        boot: u32,
-    },
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) enum MembershipReply {
-    Installed,
-    /// The first layout is in force on all its members.
-    Proposed {
-        layout: bytes::Bytes,
-    },
-    Layout {
-        layout: Option<bytes::Bytes>,
-    },
-    Refused {
-        reason: String,
-    },
-    Clock {
-        wall: UnixMillis,
-        remembered: Option<Remembered>,
-    },
-    Was {
-        recollection: Recollection,
-    },
-    RebuildApproval {
-        is_approved: bool,
-    },
-}
 
 /// What the membership service needs of its node.
 pub struct MembershipSeams {

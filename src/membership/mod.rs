@@ -20,6 +20,7 @@ mod identity;
 mod layout_holder;
 mod lives;
 mod memory;
+mod messages;
 mod rebuild_approval;
 mod rejoin;
 mod rounds;
