@@ -125,6 +125,16 @@ groups:
           severity: critical
         annotations:
           summary: "This node cannot use Vault ({{ $labels.kind }}). quorate status shows the remedy."
+      - alert: QuorateObjectsZoneUnsafe
+        expr: quorate_zone_unsafe_objects > 0
+        for: 1h
+        annotations:
+          summary: "{{ $value }} objects would not survive the loss of a zone: quorate status gives the remedy."
+      - alert: QuorateReencodingFails
+        expr: increase(quorate_reencoding_failures_total[30m]) > 0 and increase(quorate_reencoded_bytes_total[30m]) == 0
+        for: 1h
+        annotations:
+          summary: "Re-encoding fails on this node and makes no progress: quorate transfers says why."
       - alert: QuorateNoVote
         expr: quorate_strong_vote < 1
         for: 1h

@@ -47,7 +47,17 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replication", &["copy", "stamps", "ballots", "repair"]),
     (
         "catalog",
-        &["versions", "objects", "uploads", "values", "rotation", "reclaim", "start", "companion"],
+        &[
+            "versions",
+            "objects",
+            "uploads",
+            "values",
+            "rotation",
+            "reclaim",
+            "reencode",
+            "start",
+            "companion",
+        ],
     ),
 ];
 

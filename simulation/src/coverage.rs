@@ -9,6 +9,7 @@ use quorate::types::NodeId;
 /// Every crash point in the product: a test compares this list with the sources.
 pub const POINTS: &[&str] = &[
     "a round decided, not answered",
+    "body re-encoded, record not changed",
     "body stored, head not written",
     "bucket fenced, not yet deleted",
     "bytes stored in another class, record not changed",
@@ -40,6 +41,7 @@ pub const POINTS: &[&str] = &[
 
 /// Every coverage mark in the product: a test compares this list with the sources.
 pub const MARKS: &[&str] = &[
+    "a body is re-encoded",
     "a change in place is overtaken",
     "a change of a version is overtaken",
     "a completion finds something else than stood when it began",

@@ -182,6 +182,9 @@ pub struct BucketInfo {
     /// omit it.
     #[serde(default)]
     pub open_uploads: Option<OpenUploads>,
+    /// How much of it remains to be re-encoded; reported for a single bucket, not in lists.
+    #[serde(default)]
+    pub to_reencode: Option<Amount>,
     /// Credentials that may do part of what its owner may.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,

@@ -145,6 +145,7 @@ impl ClusterControl for Double {
             index_shards: 16,
             class: StorageClass::default(),
             kept_as: "copies".to_owned(),
+            to_reencode: None,
             quota: Quota::default(),
             holds: None,
             open_uploads: None,

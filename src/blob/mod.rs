@@ -45,6 +45,7 @@ mod pace;
 mod probe;
 mod push;
 mod reader;
+mod recoding;
 mod registrar;
 mod scrubber;
 mod service;

@@ -10,9 +10,12 @@
 //! - *A lane breaks off later.* The others go on while enough are left; the owner is told of the
 //!   extent by repair, soon, and fetches it.
 //! - *An owner leaves the partition meanwhile.* What it has sealed does not count: it may have handed on all else.
+//! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a plan has begun that
+//!   leaves too few nodes for its code.* The extent is copied to replicas before the write ends.
 //! - *The client goes away behind the first extents.* Nobody was told of these: they are made gone at once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -27,8 +30,8 @@ use crate::net::SILENCE_ASKED_EVERY;
 use crate::replication::{Level, ReplicaPlan, ReplicationError};
 use crate::types::{Code, ExtentId, NodeId};
 
-use super::coded::{Coding, Stripes, needed_for};
-use super::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes, extent_row};
+use super::coded::{Coding, Stripes, needed_for, wanted_for};
+use super::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, STALL_MAX};
 use super::service::{BlobError, Blobs, too_few};
 
@@ -38,6 +41,9 @@ const SEALING_MAX: usize = 2;
 /// Draws of an extent id in search of owners that all seem alive.
 const DRAWS_MAX: usize = 16;
 
+/// How long the last fragment is awaited where the extent needs it to survive the loss of a zone.
+const LAST_FRAGMENT_MAX: Duration = Duration::from_secs(3);
+
 /// An extent on its way to its owners.
 struct Flight {
     blobs: Blobs,
@@ -45,6 +51,8 @@ struct Flight {
     plan: ReplicaPlan,
     /// How many owners must have it before it counts as written.
     needed: usize,
+    /// How many must have it so that it need not be copied to replicas; at least `needed`.
+    wanted: usize,
     /// How its bytes are cut into fragments, if they are not copied.
     coding: Option<Coding>,
     length: u64,
@@ -69,6 +77,8 @@ pub struct BlobWriter {
     current: Option<Flight>,
     sealing: Vec<Flight>,
     written: Vec<ExtentRef>,
+    /// Written extents that have fewer fragments than are wanted.
+    incomplete: BTreeSet<ExtentId>,
 }
 
 impl BlobWriter {
@@ -81,6 +91,7 @@ impl BlobWriter {
             current: None,
             sealing: Vec::new(),
             written: Vec::new(),
+            incomplete: BTreeSet::new(),
         }
     }
 
@@ -114,6 +125,38 @@ impl BlobWriter {
     /// # Errors
     /// [`BlobError`] if one of them did not get there.
     pub async fn finish(mut self) -> Result<Vec<ExtentRef>, BlobError> {
+        self.seal_all().await?;
+        while let Some(at) = self.written.iter().position(|extent| self.is_at_risk(extent)) {
+            let coded = self.written[at];
+            self.written[at] = Box::pin(self.blobs.copy_to_replicas(&self.bytes, coded)).await?;
+            self.blobs.discard(vec![coded], &self.bytes);
+        }
+        Ok(std::mem::take(&mut self.written))
+    }
+
+    /// As [`BlobWriter::finish`], for a writer without a code that was given one extent of that `length`.
+    pub(super) async fn finish_replicas(mut self, length: u64) -> Result<ExtentRef, BlobError> {
+        self.seal_all().await?;
+        let extent = self.written.pop_if(|extent| extent.length == length);
+        let reason = "the copy of an extent has another length";
+        extent.ok_or_else(|| ReplicationError::Damaged(reason.to_owned()).into())
+    }
+
+    fn is_at_risk(&self, extent: &ExtentRef) -> bool {
+        let is_incomplete = self.incomplete.contains(&extent.id);
+        extent.code.is_some_and(|code| is_incomplete || !self.blobs.fits_target(code))
+    }
+
+    async fn await_oldest(&mut self) -> Result<(), BlobError> {
+        let Sealed { extent, is_complete } = self.sealing.remove(0).sealed().await?;
+        self.written.push(extent);
+        if !is_complete {
+            self.incomplete.insert(extent.id);
+        }
+        Ok(())
+    }
+
+    async fn seal_all(&mut self) -> Result<(), BlobError> {
         if !self.pending.is_empty() {
             let chunk = std::mem::take(&mut self.pending).freeze();
             self.push_chunk(chunk).await?;
@@ -123,10 +166,9 @@ impl BlobWriter {
         }
         self.seal_current().await?;
         while !self.sealing.is_empty() {
-            let oldest = self.sealing.remove(0);
-            self.written.push(oldest.sealed().await?);
+            self.await_oldest().await?;
         }
-        Ok(std::mem::take(&mut self.written))
+        Ok(())
     }
 
     async fn push_chunk(&mut self, chunk: Bytes) -> Result<(), BlobError> {
@@ -162,8 +204,7 @@ impl BlobWriter {
         flight.send_seal(&self.bytes).await?;
         self.sealing.push(flight);
         if self.sealing.len() > SEALING_MAX {
-            let oldest = self.sealing.remove(0);
-            self.written.push(oldest.sealed().await?);
+            self.await_oldest().await?;
         }
         Ok(())
     }
@@ -175,21 +216,7 @@ impl Drop for BlobWriter {
         let sealing = self.sealing.iter();
         let sealing = sealing.map(Flight::extent);
         let unnamed: Vec<ExtentRef> = self.written.iter().copied().chain(sealing).collect();
-        if unnamed.is_empty() {
-            return;
-        }
-        let (blobs, bytes) = (self.blobs.clone(), self.bytes.clone());
-        let work = async move {
-            for extent in unnamed {
-                let row = extent_row(Bytes::copy_from_slice(extent.id.as_bytes()), extent.id);
-                if let Err(error) = blobs.free(&row, extent, (&bytes.object, bytes.n)).await {
-                    // It is found as an orphan, once the purge floor rises.
-                    tracing::debug!(extent = %extent.id, %error, "an unnamed extent stays");
-                }
-            }
-        };
-        let tasks = &self.blobs.coordinator.site().tasks;
-        tasks.spawn("given up extents", work.boxed()).detach();
+        self.blobs.discard(unnamed, &self.bytes);
     }
 }
 
@@ -206,20 +233,22 @@ impl Drop for Flight {
 impl Flight {
     /// Opens a lane to each owner of a new extent. With a code, too few owners may be there: then these bytes are copied.
     fn open(blobs: &Blobs, bytes: &NewBytes, code: Option<Code>) -> Result<Self, BlobError> {
-        let coded = code.map(|code| {
+        let coded = code.filter(|code| blobs.fits_target(*code)).map(|code| {
             // Nobody stands in for an owner: what is missing can be rebuilt.
             let drawn = Drawn::new(blobs, code.fragments(), Level::Strict)?;
-            let needed = needed_for(code, bytes.level);
+            let zone_load = blobs.coordinator.layout()?.zone_load(drawn.plan.partition, code);
+            let quorums = (needed_for(code, bytes.level), wanted_for(code, bytes, zone_load));
             let is_enough = drawn.plan.owners.len() == code.fragments()
-                && code.fragments() - drawn.down >= needed;
-            Ok::<_, BlobError>(is_enough.then_some((drawn, needed, Some(Coding::new(code)))))
+                && code.fragments() - drawn.down >= quorums.1;
+            Ok::<_, BlobError>(is_enough.then_some((drawn, quorums, Some(Coding::new(code)))))
         });
-        let (Drawn { id, plan, .. }, needed, coding) = match coded.transpose()?.flatten() {
+        let (Drawn { id, plan, .. }, (needed, wanted), coding) = match coded.transpose()?.flatten()
+        {
             Some(coded) => coded,
             None => {
                 let drawn = Drawn::new(blobs, bytes.n, bytes.level)?;
                 let needed = drawn.plan.writes();
-                (drawn, needed, None)
+                (drawn, (needed, needed), None)
             }
         };
         let spare = blobs.living(&plan.fallbacks).into();
@@ -229,6 +258,7 @@ impl Flight {
             id,
             plan,
             needed,
+            wanted,
             coding,
             length: 0,
             chunks: 0,
@@ -407,12 +437,18 @@ impl Flight {
     }
 
     /// Waits until enough nodes have sealed; the others go on behind.
-    async fn sealed(mut self) -> Result<ExtentRef, BlobError> {
+    async fn sealed(mut self) -> Result<Sealed, BlobError> {
         let mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>> =
             std::mem::take(&mut self.lanes).into_iter().map(verdict_of).collect();
         let mut missed = self.plan.owners.clone();
-        let mut sealed = 0;
-        while let Some((owner, verdict)) = verdicts.next().await {
+        let clock = std::sync::Arc::clone(&self.blobs.coordinator.site().clock);
+        let (mut sealed, mut until) = (0, None);
+        while sealed < self.wanted {
+            let next = match until {
+                Some(until) => timeout_at(&*clock, until, verdicts.next()).await.flatten(),
+                None => verdicts.next().await,
+            };
+            let Some((owner, verdict)) = next else { break };
             match verdict {
                 // One that left the partition meanwhile may have handed on all that it had, and not this.
                 Ok(()) if !self.owners_now()?.contains(&owner) => {
@@ -425,13 +461,16 @@ impl Flight {
                 }
                 Err(error) => self.errors.push(error),
             }
-            if sealed >= self.needed {
-                let extent = self.extent();
-                self.go_on_behind(verdicts, missed);
-                return Ok(extent);
+            if sealed >= self.needed && sealed < self.wanted {
+                until.get_or_insert_with(|| deadline_in(&*clock, LAST_FRAGMENT_MAX));
             }
         }
-        Err(too_few(&self.plan, self.needed, std::mem::take(&mut self.errors)))
+        if sealed < self.needed {
+            return Err(too_few(&self.plan, self.needed, std::mem::take(&mut self.errors)));
+        }
+        let outcome = Sealed { extent: self.extent(), is_complete: sealed >= self.wanted };
+        self.go_on_behind(verdicts, missed);
+        Ok(outcome)
     }
 
     /// Hears what becomes of the last lanes, and notes whose extent is missing then. Their chunks
@@ -458,6 +497,13 @@ impl Flight {
         };
         tasks.spawn("late extent lanes", rest.boxed()).detach();
     }
+}
+
+/// An extent that is durable on enough nodes to be read.
+struct Sealed {
+    extent: ExtentRef,
+    /// Whether as many nodes have it as are wanted.
+    is_complete: bool,
 }
 
 /// An id for an extent, and the owners that it has.

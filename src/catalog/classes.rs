@@ -13,14 +13,12 @@ use parking_lot::Mutex;
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::membership::{Gossip, Liveness, PeerState, facts};
-use crate::ring::Layout;
+use crate::ring::{FragmentPlacement, Layout, LayoutVersion};
 use crate::types::{Code, ParseCodeError};
 
+use super::encoding_policy::{EncodingPolicy, default_code};
 use super::error::CatalogError;
 use super::service::Catalog;
-
-/// The codes of cold classes where nothing else is said, widest first.
-const USUAL: [(u8, u8); 2] = [(10, 4), (4, 2)];
 
 /// How objects are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,18 +94,43 @@ impl Agreement {
     }
 }
 
+/// How one version of the layout and its target spread fragments.
+pub(super) struct Placements {
+    version: LayoutVersion,
+    current: FragmentPlacement,
+    pub(super) target: FragmentPlacement,
+}
+
 /// What the members say of classes, as far as this node hears of it.
 pub struct Classes {
     gossip: Arc<dyn Gossip>,
     /// The agreement, as of so many changes that gossip counted.
     agreement: Mutex<(Option<u64>, Arc<Agreement>)>,
+    placements: Mutex<Option<Arc<Placements>>>,
 }
 
 impl Classes {
     /// Goes by what gossip tells.
     #[must_use]
     pub fn new(gossip: Arc<dyn Gossip>) -> Self {
-        Self { gossip, agreement: Mutex::default() }
+        Self { gossip, agreement: Mutex::default(), placements: Mutex::default() }
+    }
+
+    /// The placements of `layout`, which are computed once for each version.
+    pub(super) fn placements(&self, layout: &Layout) -> Arc<Placements> {
+        let (version, mut cached) = (layout.version(), self.placements.lock());
+        if let Some(placements) = cached.as_ref().filter(|cached| cached.version == version) {
+            return Arc::clone(placements);
+        }
+        let current = layout.fragment_placement();
+        let goal = layout.course().goal.as_ref();
+        let target = goal.map_or_else(|| current.clone(), |goal| goal.fragment_placement());
+        Arc::clone(cached.insert(Arc::new(Placements { version, current, target })))
+    }
+
+    /// Publishes a gossip fact of the re-encoding job.
+    pub(super) fn publish(&self, fact: &str, value: String) {
+        self.gossip.publish(fact, value);
     }
 
     fn agreement(&self, layout: &Layout) -> Arc<Agreement> {
@@ -124,14 +147,6 @@ impl Classes {
         }
         Arc::clone(&known.1)
     }
-}
-
-/// How a cold class is kept in a bucket of `n` copies if nobody says it. Never so that fewer nodes may be lost than
-/// with copies, and not where the bucket asks for one copy, which takes less room.
-fn usual(class: StorageClass, nodes: usize, n: usize) -> Option<Code> {
-    let codes = USUAL.into_iter().filter_map(|(data, parity)| Code::new(data, parity));
-    let mut fits = codes.filter(|code| code.fragments() <= nodes && code.parity() + 1 >= n);
-    fits.next().filter(|_| class.is_cold() && n > 1)
 }
 
 /// Something about classes that operators should mend.
@@ -158,10 +173,48 @@ pub enum ClassFault {
         /// The storage nodes that there are.
         nodes: usize,
     },
+    /// Its code does not survive the loss of a zone, although three replicas would.
+    #[error(
+        "storage class {class} is configured as {code}, which does not survive the loss of a zone: one zone \
+         holds {zone_load} fragments and only {} may be lost",
+        code.parity()
+    )]
+    ZoneUnsafe {
+        /// The class.
+        class: StorageClass,
+        /// Its code.
+        code: Code,
+        /// The most fragments that one zone holds.
+        zone_load: usize,
+        /// A setting that survives the loss of a zone in this layout.
+        safe: Keeping,
+    },
+}
+
+impl ClassFault {
+    /// What the operator should do.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        match self {
+            Self::Disputed(_) => {
+                "write the same [classes] into the configuration of all nodes, and start them again"
+                    .to_owned()
+            }
+            Self::TooWide { .. } => {
+                "set a narrower code in [classes] of all nodes and start them again, or add nodes"
+                    .to_owned()
+            }
+            Self::ZoneUnsafe { class, safe, .. } => format!(
+                "set code = \"{safe}\" in [classes.{class}] on all nodes and restart them one at a time; \
+                 stored objects are then re-encoded in the background"
+            ),
+        }
+    }
 }
 
 impl Catalog {
-    /// The code of a class in a bucket; `None` is whole copies.
+    /// The code that new objects of a class get in a bucket; `None` means replicas. While a plan is in progress, the
+    /// code suits both the current layout and the target layout.
     ///
     /// # Errors
     /// [`CatalogError::Class`] if operators want a code for which there are too few nodes. Not for the class of
@@ -172,15 +225,20 @@ impl Catalog {
         bucket: &BucketRecord,
     ) -> Result<Option<Code>, CatalogError> {
         let layout = self.coordinator.layout()?;
-        let (nodes, n) = (layout.storage_nodes(), usize::from(bucket.n));
-        let code = match self.classes.agreement(&layout).said.0.get(&class) {
-            Some(Keeping::Copies) => None,
-            Some(Keeping::Coded(code)) if code.fragments() <= nodes => Some(*code),
-            Some(Keeping::Coded(_)) if class.is_standard() => None,
-            Some(Keeping::Coded(code)) => {
-                return Err(CatalogError::Class(ClassFault::TooWide { class, code: *code, nodes }));
+        let configured = self.classes.agreement(&layout).said.0.get(&class).copied();
+        let configured = match configured {
+            Some(Keeping::Coded(code)) => Some(code),
+            None if class.is_cold() => None,
+            Some(Keeping::Copies) | None => return Ok(None),
+        };
+        let (placements, nodes) = (self.classes.placements(&layout), layout.storage_nodes());
+        let both = [&placements.current, &placements.target];
+        let code = match configured {
+            Some(code) if both.iter().all(|placement| placement.fits(code)) => Some(code),
+            Some(code) if code.fragments() > nodes && !class.is_standard() => {
+                return Err(CatalogError::Class(ClassFault::TooWide { class, code, nodes }));
             }
-            None => usual(class, nodes, n),
+            _ => default_code(class, &both, usize::from(bucket.n)),
         };
         // A member of a release from before could not read it.
         match code.is_some() && self.coordinator.member_behind()?.is_some() {
@@ -193,21 +251,48 @@ impl Catalog {
     #[must_use]
     pub fn class_faults(&self) -> Vec<ClassFault> {
         let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
-        let (agreement, nodes) = (self.classes.agreement(&layout), layout.storage_nodes());
+        let placements = self.classes.placements(&layout);
+        self.class_faults_in(&layout, &placements.target, layout.storage_nodes())
+    }
+
+    /// The faults that the classes configured by the members of `layout` have with that placement and that many `nodes`.
+    pub(super) fn class_faults_in(
+        &self,
+        layout: &Layout,
+        placement: &FragmentPlacement,
+        nodes: usize,
+    ) -> Vec<ClassFault> {
+        let agreement = self.classes.agreement(layout);
         let disputed = agreement.disputed.iter().copied().map(ClassFault::Disputed);
-        let too_wide = agreement.said.0.iter().filter_map(|(class, keeping)| match keeping {
-            Keeping::Coded(code) if code.fragments() > nodes => {
-                Some(ClassFault::TooWide { class: *class, code: *code, nodes })
+        let unsuitable = agreement.said.0.iter().filter_map(|(&class, keeping)| {
+            let Keeping::Coded(code) = *keeping else { return None };
+            if code.fragments() > nodes {
+                return Some(ClassFault::TooWide { class, code, nodes });
             }
-            _ => None,
+            let zone_load = placement.zone_load(code).filter(|load| *load > code.parity())?;
+            let safe = default_code(StorageClass::StandardIa, &[placement], 3);
+            let safe = safe.map_or(Keeping::Copies, Keeping::Coded);
+            Some(ClassFault::ZoneUnsafe { class, code, zone_load, safe })
         });
-        disputed.chain(too_wide).collect()
+        disputed.chain(unsuitable).collect()
+    }
+
+    /// The form that the extents of `bucket` should have with that placement, as the members of `layout` configure it.
+    pub(super) fn encoding_policy(
+        &self,
+        layout: &Layout,
+        placement: &FragmentPlacement,
+        bucket: &BucketRecord,
+    ) -> EncodingPolicy {
+        let agreement = self.classes.agreement(layout);
+        let is_disputed = |class| agreement.disputed.contains(&class);
+        EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.said, is_disputed)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Agreement, ClassFault, ClassSettings, Keeping, usual};
+    use super::{Agreement, ClassFault, ClassSettings, Keeping};
     use crate::directory::settings::StorageClass;
 
     fn says(settings: &[(StorageClass, &str)]) -> ClassSettings {
@@ -227,18 +312,6 @@ mod tests {
         assert_eq!(agreement.disputed, [Glacier].into());
         let silent = Agreement::of(&[one, ClassSettings::default()]);
         assert_eq!(silent.disputed.len(), 2, "one that says nothing does not agree");
-    }
-
-    #[test]
-    fn cold_classes_are_coded_as_soon_as_there_are_nodes_enough() {
-        let code = |class, nodes, n| usual(class, nodes, n).map(|code| code.to_string());
-
-        assert_eq!(code(StorageClass::StandardIa, 5, 3), None);
-        assert_eq!(code(StorageClass::StandardIa, 6, 3).as_deref(), Some("4+2"));
-        assert_eq!(code(StorageClass::DeepArchive, 14, 3).as_deref(), Some("10+4"));
-        assert_eq!(code(StorageClass::Standard, 14, 3), None);
-        assert_eq!(code(StorageClass::StandardIa, 6, 4), None, "copies survive more");
-        assert_eq!(code(StorageClass::StandardIa, 6, 1), None, "one copy takes less room");
     }
 
     #[test]

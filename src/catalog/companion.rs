@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::codec::decode_format;
 use crate::directory::LocalCopy;
 use crate::replication::{BytesHere, Change, Companion, ReplicationError, Site, TableId};
 use crate::store::{Batch, Rows};
 
+use super::backlog::Backlog;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
 use super::reclaim::note_unrefs;
 use super::rotation::check_key_fences;
+use super::rows::{ObjectRow, UploadKind, UploadRow};
 
 /// Notes which bytes lose their names by a change, and which write. Rejects new references to a key generation
 /// that is being retired.
@@ -18,6 +21,7 @@ pub struct HeadCompanion {
     site: Arc<Site>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
+    pub(super) backlog: Arc<Backlog>,
 }
 
 impl HeadCompanion {
@@ -25,7 +29,7 @@ impl HeadCompanion {
     #[must_use]
     pub fn new(rows: Rows, site: Arc<Site>, local: Arc<LocalCopy>) -> Arc<Self> {
         let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
-        Arc::new(Self { site, lost_writes, key_fences: Arc::default() })
+        Arc::new(Self { site, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
     }
 
     /// This, for each table whose changes it accompanies.
@@ -51,7 +55,15 @@ impl Companion for HeadCompanion {
         }
         note_unrefs(change, self.site.date(), batch)?;
         if change.row.table == TableId::Objects {
-            self.lost_writes.note_conflict(change, batch)?;
+            let incoming = decode_format::<ObjectRow>(change.incoming)?;
+            if let Some(object) = &incoming.object {
+                self.backlog.note_object(&change.row.routing, object);
+            }
+            self.lost_writes.note_conflict(change, incoming, batch)?;
+        } else if change.row.table == TableId::Uploads
+            && let UploadKind::Part { body, .. } = decode_format::<UploadRow>(change.after)?.kind
+        {
+            self.backlog.note_part(&change.row.routing, &body);
         }
         Ok(BytesHere::All)
     }

@@ -167,9 +167,9 @@ impl LostWrites {
     pub(super) fn note_conflict(
         &self,
         change: &Change<'_>,
+        incoming: ObjectRow,
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
-        let incoming = decode_format::<ObjectRow>(change.incoming)?;
         let place = Place { partition: change.partition, row: change.row.clone() };
         if let Some(repeated) = incoming.version.repeats {
             self.forget(&place.key(repeated), batch)?;

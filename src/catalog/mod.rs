@@ -9,6 +9,7 @@
 //! 5. A value of the key-value API that was acknowledged stands until a write supersedes it whose
 //!    writer had seen it; where a key has one value, until a later write replaces it.
 
+mod backlog;
 mod body;
 mod checksum;
 mod classes;
@@ -16,6 +17,7 @@ mod companion;
 mod condition;
 mod contents;
 mod counting;
+mod encoding_policy;
 mod encryption;
 mod error;
 mod head;
@@ -31,6 +33,7 @@ mod pages;
 mod quotas;
 mod reclaim;
 mod records;
+mod reencode;
 mod remote;
 mod rotation;
 mod rows;

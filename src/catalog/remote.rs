@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
 use crate::directory::DirectoryError;
+use crate::directory::settings::Amount;
+use crate::types::BucketId;
 
 use super::counting::Counted;
 use super::error::CatalogError;
@@ -21,6 +23,8 @@ pub(super) enum CatalogRequest {
     Count { shards: Vec<Bytes>, age_max_millis: u64 },
     /// Take note of a lost write, as the first owner of its object.
     TakeLost { key: Bytes, lost: Bytes },
+    /// How much of this bucket the node has yet to re-encode.
+    Reencoding { bucket: BucketId },
 }
 
 /// The answer.
@@ -31,6 +35,7 @@ pub(super) enum CatalogReply {
     Lost { lost: Vec<LostWrite> },
     Counted { counted: Vec<Counted> },
     Failed { error: DirectoryError },
+    Reencoding { left: Amount },
 }
 
 impl CatalogReply {

@@ -18,6 +18,7 @@ use crate::replication::{
 };
 use crate::types::{ByteCount, NodeId, with_names};
 
+use super::backlog::Backlog;
 use super::classes::Classes;
 use super::counting::Counts;
 use super::error::CatalogError;
@@ -57,6 +58,7 @@ pub struct Catalog {
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) turns: Arc<Turns>,
     pub(super) classes: Arc<Classes>,
+    pub(super) backlog: Arc<Backlog>,
     pub(super) counts: Arc<Counts>,
     pub(super) quotas: Arc<Quotas>,
     pub(super) outer_keys: Arc<OuterKeys>,

@@ -63,6 +63,7 @@ impl Catalog {
             lost_writes: Arc::clone(&heads.lost_writes),
             turns: Arc::default(),
             classes: Arc::new(classes),
+            backlog: Arc::clone(&heads.backlog),
             counts: Arc::default(),
             quotas: Arc::default(),
             outer_keys: Arc::default(),
@@ -103,6 +104,9 @@ impl Catalog {
                 let age_max = Duration::from_millis(age_max_millis);
                 let counted = self.count_here(shards, age_max).await;
                 counted.map(|counted| CatalogReply::Counted { counted })
+            }
+            CatalogRequest::Reencoding { bucket } => {
+                Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
             }
             CatalogRequest::Lost { routing, sort } => {
                 self.lost_here(routing, sort).map(|lost| CatalogReply::Lost { lost })

@@ -213,6 +213,10 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
             let (bytes, parts, uploads) = (ByteCount(open.bytes), open.parts, open.uploads);
             format!("  {:<13} {bytes} in {parts} parts of {uploads} uploads\n", "Open uploads")
         });
+    let to_reencode = bucket.to_reencode.filter(|left| left.objects > 0).map(|left| {
+        format!("  {:<13} {} in {} objects\n", "To re-encode", ByteCount(left.bytes), left.objects)
+    });
+    let holds = holds + &to_reencode.unwrap_or_default();
     let grants = bucket.grants.iter().map(|grant| {
         let name = grant.name.as_deref().unwrap_or("a deleted credential");
         let key = grant.access_key_id.as_deref().unwrap_or("-");

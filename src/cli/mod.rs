@@ -30,6 +30,7 @@ mod node;
 mod object;
 mod object_list;
 mod place;
+mod reencoding;
 mod repair;
 mod report;
 mod ring;

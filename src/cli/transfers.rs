@@ -110,7 +110,9 @@ impl Waiting {
         let (is_terminal, mut told) = (std::io::stderr().is_terminal(), None);
         let show = |sample: &Sample| {
             let Some(progress) = &sample.transfers.progress else { return };
-            let line = progress_line(progress);
+            let reencoding = super::reencoding::summary(&sample.transfers);
+            let suffix = reencoding.map(|summary| format!(" · {summary}")).unwrap_or_default();
+            let line = progress_line(progress) + &suffix;
             let tenths = u64::from(progress.done) * 10 / u64::from(progress.partitions.max(1));
             let state = (tenths, progress.stalled.is_some());
             if is_terminal {
@@ -183,6 +185,7 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
             text.push_str(&waits(&node.name, &node.transfer));
         }
     }
+    text.push_str(&super::reencoding::render(transfers));
     for name in &transfers.silent {
         text.push_str(&format!("{name} did not answer: what it is part of waits for it\n"));
     }

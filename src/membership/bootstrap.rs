@@ -70,6 +70,14 @@ pub mod facts {
     pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
         facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
+    /// How many zone-unsafe objects it has counted. Releases that cannot re-encode objects do not publish it.
+    pub const ZONE_UNSAFE: &str = "zone_unsafe";
+    /// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a plan waits for its re-encoding job; otherwise empty.
+    pub const REENCODING: &str = "reencoding";
+    /// The re-encoding job makes progress.
+    pub const REENCODING_ACTIVE: &str = "active";
+    /// The re-encoding job is halted or fails.
+    pub const REENCODING_STUCK: &str = "stuck";
 }
 
 const ANSWER_MAX: Duration = Duration::from_secs(10);

@@ -196,6 +196,7 @@ impl Control {
             quota: bucket.settings.quota,
             holds: None,
             open_uploads: None,
+            to_reencode: None,
             grants: self.grants(bucket),
             public: bucket.settings.is_open(),
         }
@@ -404,7 +405,8 @@ impl ClusterControl for Control {
         let bucket = self.bucket_record(name)?;
         let usage = self.node.catalog.usage_of(&bucket).await;
         let (holds, open_uploads) = (Some(usage.objects), Some(usage.open_uploads));
-        Ok(BucketInfo { holds, open_uploads, ..self.bucket_info(&bucket) })
+        let to_reencode = Some(self.node.catalog.reencoding_left(&bucket).await);
+        Ok(BucketInfo { holds, open_uploads, to_reencode, ..self.bucket_info(&bucket) })
     }
 
     async fn set_bucket(

@@ -41,6 +41,7 @@ impl Node {
         findings.extend(self.certificate_finding());
         findings.extend(super::vault_health::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
+        findings.extend(self.zone_unsafe_finding(peers));
         for peer in self.membership.strangers_among(peers) {
             findings.push(Finding {
                 code: "CLUSTER_MISMATCH".to_owned(),
@@ -124,17 +125,12 @@ impl Node {
 
 /// A storage class that is not kept as the operators say.
 fn class_finding(fault: &ClassFault) -> Finding {
-    let (code, next) = match fault {
-        ClassFault::Disputed(_) => (
-            "CLASSES_DIFFER",
-            "write the same [classes] into the configuration of all nodes, and start them again",
-        ),
-        ClassFault::TooWide { .. } => (
-            "CLASS_TOO_WIDE",
-            "set a narrower code in [classes] of all nodes and start them again, or add nodes",
-        ),
+    let code = match fault {
+        ClassFault::Disputed(_) => "CLASSES_DIFFER",
+        ClassFault::TooWide { .. } => "CLASS_TOO_WIDE",
+        ClassFault::ZoneUnsafe { .. } => "CLASS_ZONE_UNSAFE",
     };
-    let (code, next) = (code.to_owned(), next.to_owned());
+    let (code, next) = (code.to_owned(), fault.remedy());
     Finding { code, level: HealthLevel::Warn, summary: fault.to_string(), next }
 }
 

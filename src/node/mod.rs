@@ -35,6 +35,7 @@ mod reach;
 mod rebuild;
 mod rebuild_approval;
 mod redundancy;
+mod reencoding;
 mod rejoin;
 mod reserve;
 mod serve;

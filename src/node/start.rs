@@ -256,6 +256,7 @@ impl Node {
         );
         directory.rely_on(&repair);
         let topology = Topology::new(&directory, &blobs, &repair, &hints, &membership);
+        topology.rely_on_reencoder(Arc::new(catalog.clone()));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             membership,
@@ -310,6 +311,7 @@ impl Node {
         let started = self.seams.clock.wall().0.to_string();
         gossip.publish("started", started);
         gossip.publish(crate::membership::facts::CLASSES, self.settings.classes.to_string());
+        gossip.publish(crate::membership::facts::ZONE_UNSAFE, "0".to_owned());
         for (fact, value) in own_facts(&self.settings.name, &self.settings.zone, Capacity(gib)) {
             let is_layout = fact == crate::membership::facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {

@@ -65,7 +65,7 @@ impl Node {
         self.workers.start(self.directory.workers());
         self.workers.start(self.catalog.workers(self.settings.collection));
         self.workers.start([self.catalog.reference_checker(), self.object_monitor.worker()]);
-        self.workers.start([self.hints.worker()]);
+        self.workers.start([self.catalog.reencoder(&self.repair), self.hints.worker()]);
         self.workers.start(self.repair.workers());
         self.workers.start(self.topology.workers());
         self.workers.start([self.membership.worker(), self.checkpointer()]);

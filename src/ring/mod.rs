@@ -19,6 +19,7 @@
 
 mod course;
 mod error;
+mod fragments;
 mod layout;
 mod member;
 mod movement;
@@ -39,6 +40,7 @@ mod properties;
 
 pub use course::{Circle, Commit, Course, Epoch, MemberChange, Shift, Successor, Tenure};
 pub use error::LayoutError;
+pub use fragments::FragmentPlacement;
 pub use layout::{DECIDERS_MAX, Layout, LayoutVersion, MEMBERS_MAX};
 pub use member::{Capacity, Member};
 pub use movement::Movement;

@@ -33,7 +33,7 @@ mod vote;
 
 pub use holding::{Agreement, Holding, Worth};
 pub use record::{ChangeRefused, Place, Progress, Seat, Seats};
-pub use steps::{Around, Told, advance};
+pub use steps::{Around, Told, advance, advance_keeping};
 pub use vote::Vote;
 
 #[cfg(test)]

@@ -86,7 +86,17 @@ impl Seats {
 /// The next version on the way to the goal of `layout`; `None` if there is nothing to be done now.
 #[must_use]
 pub fn advance(layout: &Layout, around: &Around<'_>) -> Option<Successor> {
-    let mut way = Way::from(layout, around);
+    advance_keeping(layout, around, 0)
+}
+
+/// As [`advance`], but no step shortens a preference list to fewer than `length_min` nodes.
+#[must_use]
+pub fn advance_keeping(
+    layout: &Layout,
+    around: &Around<'_>,
+    length_min: usize,
+) -> Option<Successor> {
+    let mut way = Way { length_min, ..Way::from(layout, around) };
     for partition in layout.partitions().iter() {
         way.pass(partition);
     }
@@ -136,6 +146,8 @@ struct Way<'a> {
     around: &'a Around<'a>,
     epoch: Epoch,
     most: usize,
+    /// No list is shortened to fewer nodes.
+    length_min: usize,
     /// Members that were given up, and did not come back.
     lost: BTreeSet<NodeId>,
     next: Successor,
@@ -161,6 +173,7 @@ impl<'a> Way<'a> {
             around,
             epoch: Epoch::of(version, around.word),
             most: around.copies.last().copied().unwrap_or(1),
+            length_min: 0,
             lost: lost.copied().collect(),
             next,
             has_changed: false,
@@ -203,7 +216,8 @@ impl<'a> Way<'a> {
         let fewer = useless.map(|node| without(list.all(), node, wanted.all(), self.most));
         let nearer = toward(list.all(), wanted.all(), self.most);
         let owned = |list: &[NodeId]| list[..list.len().min(self.most)].to_vec();
-        for next in fewer.into_iter().chain(nearer) {
+        let length_min = self.length_min.min(list.all().len());
+        for next in fewer.into_iter().chain(nearer).filter(|next| next.len() >= length_min) {
             if owned(&next) == owned(list.all()) {
                 // Requests need not hear of it.
                 return self.set_list(partition, next);

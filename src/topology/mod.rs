@@ -28,6 +28,7 @@ mod loss;
 mod moving;
 mod plan;
 mod record;
+mod reencoding;
 mod report;
 mod review;
 mod seating;
@@ -38,6 +39,7 @@ mod uncounted;
 pub use decide::TopologyError;
 pub use plan::{Dangers, StageRequest, Wish};
 pub use record::LayoutRow;
+pub use reencoding::Reencoder;
 pub use report::{
     CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, OwnTransfer, PlanProgress,
     PlanReport, StagedInfo, Transfers, is_removed,

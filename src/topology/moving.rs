@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 
 use crate::env::{Next, Step, Worker};
 use crate::ring::Layout;
-use crate::seats::{Around, Told, advance};
+use crate::seats::{Around, Told, advance_keeping};
 use crate::types::NodeId;
 
 use super::decide::TopologyError;
@@ -59,11 +59,12 @@ impl Topology {
     /// Makes the next step, if there is one.
     async fn step(&self, layout: &Layout) -> Result<bool, TopologyError> {
         let answers = self.ask_members(layout).await;
+        let length_min = self.list_length_min(layout, &answers);
         let told = answers.into_iter().filter_map(|(node, answer)| Some((node, answer.told?)));
         let told: BTreeMap<NodeId, Told> = told.collect();
         let (copies, word) = (self.copies(), self.word());
         let around = Around { told: &told, copies: &copies, word };
-        let Some(next) = advance(layout, &around) else { return Ok(false) };
+        let Some(next) = advance_keeping(layout, &around, length_min) else { return Ok(false) };
         self.succeed(layout, next).await?;
         Ok(true)
     }

@@ -12,7 +12,7 @@ use crate::replication::Outcome;
 use crate::ring::{
     Capacity, Commit, Course, Layout, LayoutVersion, Member, MemberChange, Successor,
 };
-use crate::types::{ByteCount, Code, NodeId, Zone};
+use crate::types::{ByteCount, NodeId, Zone};
 
 use super::decide::TopologyError;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
@@ -343,7 +343,7 @@ impl Topology {
     }
 
     fn warnings(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.reencoding_notes(layout, &plan.goal);
         for node in &plan.lost {
             warnings.push(format!(
                 "{} is down: what it alone had is lost, and nothing is awaited of it. Do not start it \
@@ -379,19 +379,7 @@ impl Topology {
         if !plan.is_cancellation {
             dangers.extend(reduced_redundancy(layout, &plan.goal));
         }
-        if let Some(code) = self.widest_code().filter(|code| after < before.min(code.fragments())) {
-            let (all, data) = (code.fragments(), code.data());
-            dangers.push(match after < data {
-                true => format!(
-                    "{after} nodes would be left: what is kept as {code} needs {data} to be read, and would \
-                     be lost. Store it anew in the class STANDARD first"
-                ),
-                false => format!(
-                    "{after} nodes would be left: what is kept as {code} has {all} fragments, and would keep \
-                     {after} of them. To keep it whole, store it anew in the class STANDARD first"
-                ),
-            });
-        }
+        dangers.extend(self.reencoding_danger(layout, &plan.goal, &plan.lost));
         if plan.lost.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
             dangers.push(
                 "several nodes that are down would be given up at once: what only they have is lost"
@@ -415,13 +403,6 @@ impl Topology {
             ));
         }
         dangers
-    }
-
-    /// Of the erasure codes that bodies have, the one with the most fragments.
-    fn widest_code(&self) -> Option<Code> {
-        let buckets = self.directory.buckets();
-        let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
-        codes.max_by_key(|code| code.fragments())
     }
 
     fn used_by_members(&self, layout: &Layout) -> Option<u64> {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::replication::Keepers;
 use crate::ring::{Layout, MemberChange, Partition, Shift};
-use crate::types::{ByteCount, NodeId, Zone};
+use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 
 use super::seating::is_under_way;
 use super::service::{Answer, Topology, Way};
@@ -190,6 +190,9 @@ pub struct OwnTransfer {
     /// Why the disks of a removed node should not be erased yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_disks: Option<String>,
+    /// Its re-encoding work; `null` if its release does not re-encode objects.
+    #[serde(default)]
+    pub reencoding: Option<ReencodingProgress>,
 }
 
 impl Topology {
@@ -229,6 +232,7 @@ impl Topology {
             waits: waits
                 .map(|(partition, what)| format!("partition {partition}: {what}"))
                 .collect(),
+            reencoding: self.own_reencoding(layout),
             safe_to_power_off: layout.member(me).is_none(),
             keep_disks: None,
         }
@@ -276,7 +280,10 @@ impl Topology {
         let now = self.coordinator.site().clock.wall().0;
         let (elapsed, left) = (now.saturating_sub(commit.at) / 1_000, left.len() as u64);
         let stalled = self.stall(layout, Duration::from_secs(elapsed), done);
-        let has_rate = stalled.is_none() && done > 0 && done >= (done + left) / RATED;
+        let has_rate = stalled.is_none()
+            && done > 0
+            && done >= (done + left) / RATED
+            && !self.awaits_reencoding();
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         Some(PlanProgress {
             what: commit.what.clone(),

@@ -1,7 +1,7 @@
 //! What the parts of a node's topology share, and what members ask each other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use crate::seats::{Seats, Told};
 use crate::types::NodeId;
 
 use super::leaving::{Cleared, Swept};
+use super::reencoding::Reencoder;
 use super::report::OwnTransfer;
 use super::uncounted::Uncounted;
 
@@ -103,6 +104,8 @@ pub struct Topology {
     pub(super) copying: Arc<RwLock<()>>,
     /// Called when another layout is in force.
     pub(super) news: [Arc<Notify>; 4],
+    /// The job that a shrinking plan waits for.
+    pub(super) reencoder: Arc<OnceLock<Arc<dyn Reencoder>>>,
 }
 
 impl Topology {
@@ -126,6 +129,7 @@ impl Topology {
             way,
             copying,
             news,
+            reencoder: Arc::default(),
         }
     }
 

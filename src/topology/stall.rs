@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::membership::facts;
 use crate::replication::Keepers;
 use crate::ring::Layout;
 use crate::types::NodeId;
@@ -41,6 +42,13 @@ impl Topology {
         }
         if self.repair.progress().paused {
             return Some("repair is paused".to_owned());
+        }
+        let stuck = self.reencoding_nodes(facts::REENCODING_STUCK);
+        if !stuck.is_empty() {
+            return Some(format!("re-encoding cannot continue on {}", self.name_list(&stuck)));
+        }
+        if self.awaits_reencoding() {
+            return None;
         }
         let (version, since) = self.way.lock().last_step?;
         let idle = self.coordinator.site().clock.monotonic().since(since);

@@ -11,6 +11,7 @@ mod key;
 mod naming;
 mod network;
 mod plural;
+mod reencoding;
 mod written;
 mod zone;
 
@@ -21,5 +22,6 @@ pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
 pub use naming::{with_causes, with_names};
 pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
+pub use reencoding::ReencodingProgress;
 pub use written::{NotText, Written, bare, text_of, times};
 pub use zone::Zone;

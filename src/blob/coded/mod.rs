@@ -7,7 +7,8 @@
 //! # Invariants
 //! 1. A coded extent counts as written when all owners but one have synced their fragments and seals, and with one
 //!    fragment of parity when all have ([`needed_for`]). So one owner that is away stops nobody, and what was
-//!    acknowledged bears m - 1 losses at once, and m as soon as the last owner has its fragment.
+//!    acknowledged bears m - 1 losses at once, and m as soon as the last owner has its fragment. Where one zone
+//!    holds m fragments, an extent that lacks a fragment is stored as replicas instead ([`wanted_for`]).
 //! 2. A node keeps at most one fragment of an extent. Which one, only its own disk says: no layout remembers it, so
 //!    owners may change their places. Others guess it by the owner's place, and hear it with each answer.
 //! 3. Only chunks that match their checksum enter a decoder. Every seal has the checksums of all data chunks, and what
@@ -34,5 +35,5 @@ mod writing;
 
 pub use stripes::Coded;
 pub(super) use stripes::Stripes;
-pub(super) use writing::Coding;
 pub(crate) use writing::needed_for;
+pub(super) use writing::{Coding, wanted_for};

@@ -20,6 +20,16 @@ pub(crate) fn needed_for(code: Code, level: Level) -> usize {
     }
 }
 
+/// How many fragments must be durable for the extent to stay erasure-coded, if one zone holds up to `zone_load` of them.
+/// A write that is acknowledged by two replicas survives the loss of a zone, so a code without a spare parity fragment
+/// needs all its fragments to match that.
+pub(in crate::blob) fn wanted_for(code: Code, bytes: &NewBytes, zone_load: usize) -> usize {
+    match zone_load == code.parity() && bytes.level.writes(bytes.n) > 1 {
+        true => code.fragments(),
+        false => needed_for(code, bytes.level),
+    }
+}
+
 /// The code of an extent that is being written, and its last stripe so far.
 pub(in crate::blob) struct Coding {
     pub(in crate::blob) code: Code,

@@ -28,3 +28,4 @@ pub(super) use bodies::{StoredBody, new_bytes};
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
+pub(super) use reclassing::Subject;

@@ -40,10 +40,10 @@ const PROOF_AGAIN: Duration = Duration::from_millis(250);
 
 /// The version that moves.
 #[derive(Clone, Copy)]
-struct Subject<'a> {
-    bucket: &'a BucketRecord,
-    key: &'a Key,
-    version: Option<VersionId>,
+pub(in crate::catalog) struct Subject<'a> {
+    pub(in crate::catalog) bucket: &'a BucketRecord,
+    pub(in crate::catalog) key: &'a Key,
+    pub(in crate::catalog) version: Option<VersionId>,
 }
 
 /// Whether an extent is to be stored anew, for a class of that code. Short ones stay copies.
@@ -53,7 +53,7 @@ fn is_to_move(extent: &ExtentRef, code: Option<Code>) -> bool {
 }
 
 fn not_now(reason: &str) -> CatalogError {
-    let reason = format!("the object cannot be kept as its new class wants it yet: {reason}");
+    let reason = format!("the object cannot be stored in the form of its class yet: {reason}");
     CatalogError::Unavailable { outcome: Outcome::None, reason }
 }
 
@@ -133,22 +133,27 @@ impl Catalog {
             if moved && clock.monotonic() >= until {
                 break;
             }
-            *extent = self.store_extent_anew(bytes.clone(), *extent, code).await?;
+            let copy = self.copy_extent(bytes.clone(), *extent).await?;
+            if copy.code != code {
+                self.blobs.discard(vec![copy], bytes);
+                return Err(not_now("too many of its nodes are down"));
+            }
+            *extent = copy;
             moved = true;
         }
         Ok(moved)
     }
 
-    /// Stores one extent anew and waits until all its owners have their part of it.
-    async fn store_extent_anew(
+    /// Copies one extent and waits until all its nodes have their part of the copy. The copy is stored as replicas if
+    /// the code of `bytes` cannot be written now.
+    pub(in crate::catalog) async fn copy_extent(
         &self,
         bytes: NewBytes,
         extent: ExtentRef,
-        code: Option<Code>,
     ) -> Result<ExtentRef, CatalogError> {
         let bytes = self.with_code_in_use(bytes).await;
         let n = bytes.n;
-        let mut writer = self.blobs.writer(bytes);
+        let mut writer = self.blobs.writer(bytes.clone());
         let mut old = self.blobs.read(&[extent], n, 0..extent.length);
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;
@@ -159,17 +164,25 @@ impl Catalog {
             [new] if new.length == extent.length => new,
             _ => return Err(not_now("it was cut otherwise")),
         };
-        if new.code != code {
-            return Err(not_now("too many of its owners are away"));
+        let stored = self.await_all_shares(new, n).await;
+        if stored.is_err() {
+            self.blobs.discard(vec![new], &bytes);
         }
+        stored.map(|()| new)
+    }
+
+    /// Waits until every node of `extent` has its part, except nodes that the operator has given up.
+    async fn await_all_shares(&self, extent: ExtentRef, n: usize) -> Result<(), CatalogError> {
         let clock = &self.coordinator.site().clock;
         let until = deadline_in(&**clock, PROOF_MAX);
-        let routing = Bytes::copy_from_slice(new.id.as_bytes());
+        let routing = Bytes::copy_from_slice(extent.id.as_bytes());
         loop {
-            let shares = self.blobs.shares(new, &routing, n).await?;
+            let shares = self.blobs.shares(extent, &routing, n).await?;
+            let layout = self.coordinator.layout()?;
             let is_there = |share: &Share| matches!(share, Share::Copy | Share::Fragment(_));
-            if shares.iter().all(|(_, share)| is_there(share)) {
-                return Ok(new);
+            let lost = &layout.course().lost;
+            if shares.iter().all(|(node, share)| is_there(share) || lost.contains(node)) {
+                return Ok(());
             }
             if clock.monotonic() >= until {
                 return Err(not_now("an owner has no part of it yet"));
@@ -179,7 +192,7 @@ impl Catalog {
     }
 
     /// Changes the record of a version that names its bytes. Everything that clients see of it but its class stays.
-    async fn rename_bytes(
+    pub(in crate::catalog) async fn rename_bytes(
         &self,
         Subject { bucket, key, version }: Subject<'_>,
         change: impl Fn(&LiveObject) -> Result<LiveObject, CatalogError> + Send + Sync + 'static,

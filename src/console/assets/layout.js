@@ -102,7 +102,8 @@ function planCard({ layout, plan }, does) {
 }
 
 function transfersCard({ progress, nodes, silent, is_moving: isMoving }, does) {
-  const state = (it) => [it.safe_to_power_off && badge('can be switched off', 'good'), it.is_paused && badge('paused', 'warn'), it.waits.join('; ')];
+  const state = (it) => [it.safe_to_power_off && badge('can be switched off', 'good'), it.is_paused && badge('paused', 'warn'),
+    it.reencoding?.blocks_plan && badge('re-encodes before nodes leave'), [...it.waits, ...it.reencoding?.waits ?? []].join('; ')];
   return card('Transfers', { controls: isMoving && does('Go back', cancel), line: 'quorate transfers' },
     progress && [h('p', null, sentence(progress.what.join('; '))), bar(progress.done, progress.partitions, 'Partitions moved'),
       note(`${count(progress.done)} of ${count(progress.partitions)} partitions in ${span(progress.elapsed_seconds)}`,
@@ -115,6 +116,7 @@ function transfersCard({ progress, nodes, silent, is_moving: isMoving }, does) {
       { title: 'To hand on', kind: 'number', cell: (it) => count(it.to_hand_on) },
       { title: 'Extents missing', kind: 'number', cell: (it) => count(it.extents_missing) },
       { title: 'Fetched', kind: 'number', cell: (it) => bytes(it.bytes_fetched) },
+      { title: 'To re-encode', kind: 'number', cell: (it) => bytes(it.reencoding?.bytes_left ?? 0) },
       { title: 'State', kind: 'prose', cell: state },
     ], nodes), silent.length > 0 && h('p.notice.warn', null, `No answer from ${silent.join(', ')}.`));
 }
@@ -160,7 +162,8 @@ export async function show(page) {
     if (layout.staged.length && (planned.basis !== basis || planned.plan.error)) {
       planned = { basis, plan: await admin('GET', 'layout/plan').catch((error) => ({ error })) };
     }
-    const isBusy = layout.is_moving || transfers.nodes.some((it) => it.to_hand_on || it.extents_missing || it.safe_to_power_off);
+    const isBusy = layout.is_moving || transfers.nodes.some((it) => it.to_hand_on || it.extents_missing || it.safe_to_power_off
+      || it.reencoding?.objects_left);
     update(content, layout.staged.length > 0 && planCard({ layout, plan: planned.plan }, does), isBusy && transfersCard(transfers, does),
       waiting.length > 0 && waitingCard(waiting, does), membersCard({ layout, waiting }, does),
       layout.history.length > 0 && historyCard(layout.history));

@@ -10,7 +10,7 @@ pub(super) mod held;
 pub(super) mod hint;
 pub(super) mod hint_ledger;
 pub(super) mod keepers;
-mod merging;
+pub(super) mod merging;
 pub(super) mod message;
 pub(super) mod noted_rows;
 pub(super) mod parted;

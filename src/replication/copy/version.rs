@@ -142,6 +142,24 @@ impl Version {
         Self { era, stamp, dot, seen: trimmed(seen, dot), ..Self::unminted() }
     }
 
+    /// The version of a revision of this write. It sorts after this version and before every write with a later
+    /// timestamp, and it keeps [`Version::written`] and [`Version::first_order`].
+    #[must_use]
+    pub fn revised(&self) -> Self {
+        let dot = Dot { counter: self.dot.counter.saturating_add(1), ..self.dot };
+        let origin = Some(self.origin());
+        let mut revised = Self { dot, origin, lineage: None, repeats: None, ..self.clone() };
+        revised.seen.add(dot);
+        revised.context.iter_mut().for_each(|context| context.add(dot));
+        revised
+    }
+
+    /// The dot of the client's write, which a revision does not change.
+    fn client_dot(&self) -> Dot {
+        let origin = self.origin.filter(|_| !self.is_decided());
+        origin.map_or(self.dot, |origin| Dot { counter: origin.serial, ..self.dot })
+    }
+
     /// What orders two writes of one key. The dot tells writes apart that a node stamped alike
     /// before and after a crash.
     #[must_use]
@@ -165,7 +183,8 @@ impl Version {
     /// Whether neither writer knew of the other's write.
     #[must_use]
     pub fn is_concurrent_with(&self, other: &Self) -> bool {
-        self.dot != other.dot && !self.knew_of(other.dot) && !other.knew_of(self.dot)
+        let (own, others) = (self.client_dot(), other.client_dot());
+        own != others && !self.knew_of(others) && !other.knew_of(own)
     }
 
     /// Whether its writer knew of that write.
@@ -283,6 +302,26 @@ mod tests {
         assert!(merged.is_concurrent_with(&one) && one.is_concurrent_with(&merged));
         assert!(!merged.is_concurrent_with(&other));
         assert!(!later.is_concurrent_with(&one) && !later.is_concurrent_with(&merged));
+    }
+
+    #[test]
+    fn a_revision_replaces_its_write_and_loses_to_every_later_one() {
+        let first = version(1, 5);
+        let (other, stamp) = (version(0, 6).dot.actor, version(0, 6).stamp);
+        let overwrite = Version::succeed(Some(&first), other, stamp, 0);
+
+        let revised = first.revised().revised();
+
+        assert!(
+            first.order() < first.revised().order() && first.revised().order() < revised.order()
+        );
+        assert!(revised.order() < overwrite.order());
+        assert_eq!(
+            (revised.written(), revised.first_order()),
+            (first.written(), first.first_order())
+        );
+        assert!(!revised.is_concurrent_with(&first) && !revised.is_concurrent_with(&overwrite));
+        assert!(revised.is_concurrent_with(&version(2, 7)));
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod read;
 mod read_repair;
 mod reading;
 mod replicate;
+mod revise;
 mod scan;
 mod serve;
 mod spread;

@@ -1,0 +1,183 @@
+//! A cluster shrinks below the width of its erasure code while a client overwrites and deletes objects and nodes crash.
+
+#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use quorate::blob::UpkeepSettings;
+use quorate::catalog::{CatalogError, Deletion, NewObject, WriteCondition};
+use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
+use quorate::node::Node;
+use quorate::replication::Level;
+use quorate::topology::{Dangers, StageRequest, Wish};
+use quorate::types::{ByteCount, Key};
+use quorate_simulation::body::ReadyBody;
+use quorate_simulation::cluster::{Cluster, ClusterOptions};
+use quorate_simulation::coverage::Armed;
+use quorate_simulation::entropy::Seed;
+use quorate_simulation::world::{World, WorldOptions, simulate};
+
+const NODES: u8 = 5;
+const KEYS: u32 = 12;
+const LEVELS: [Level; 3] = [Level::Strong, Level::Strict, Level::Eventual];
+const CRASH_POINT: &str = "body re-encoded, record not changed";
+
+/// A cluster whose first node never crashes, and the last acknowledged content of each object.
+struct Lab {
+    cluster: Arc<Cluster>,
+    expected: BTreeMap<(Level, u32), Option<Bytes>>,
+}
+
+fn key(number: u32) -> Key {
+    Key::new(format!("key/{number}")).unwrap()
+}
+
+/// A little more than one stripe of the code 2+2.
+fn content(number: u32, generation: u32) -> Bytes {
+    Bytes::from(format!("{number:04}{generation:04}").repeat(70_000))
+}
+
+impl Lab {
+    async fn start(seed: u64) -> Self {
+        let world = World::new(Seed(seed), WorldOptions::default());
+        // The limit leaves seconds between the copy of an extent and the update of its record.
+        let upkeep = UpkeepSettings { fetch_rate: Some(ByteCount::kib(256)), ..<_>::default() };
+        let code = "2+2".parse().ok();
+        let options =
+            ClusterOptions { nodes: NODES, partitions: 16, code, upkeep, ..<_>::default() };
+        let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
+        (1..=NODES).for_each(|number| cluster.start(World::node_id(number)));
+        cluster.init().await.unwrap();
+        let lab = Self { cluster, expected: BTreeMap::new() };
+        for level in LEVELS {
+            let name = level.to_string();
+            let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
+            let directory = lab.node().directory.clone();
+            while directory.create_bucket(request.clone()).await.is_err()
+                && directory.bucket(&name).is_none()
+            {
+                lab.sleep(1_000).await;
+            }
+        }
+        lab.sleep(10_000).await;
+        lab
+    }
+
+    fn node(&self) -> Arc<Node> {
+        self.cluster.node(World::node_id(1)).unwrap()
+    }
+
+    fn bucket(&self, level: Level) -> Arc<BucketRecord> {
+        self.node().directory.bucket(&level.to_string()).unwrap()
+    }
+
+    /// Sleeps, and then restarts the nodes that have crashed.
+    async fn sleep(&self, millis: u64) {
+        let world = self.cluster.world();
+        world.time().sleep(Duration::from_millis(millis)).await;
+        let crashed = (1..=NODES).map(World::node_id).filter(|node| !world.is_up(*node));
+        crashed.for_each(|node| self.cluster.start(node));
+    }
+
+    /// Stores `content`, or deletes the object, and retries until that is acknowledged.
+    async fn write(&mut self, level: Level, number: u32, content: Option<Bytes>) {
+        for attempt in 0.. {
+            let (catalog, bucket) = (self.node().catalog.clone(), self.bucket(level));
+            let written = match content.clone().map(ReadyBody::new) {
+                Some(mut body) => {
+                    let (object, always) = (NewObject::default(), WriteCondition::Always);
+                    let put = catalog.put_object(&bucket, key(number), object, always, &mut body);
+                    Box::pin(put).await.map(drop)
+                }
+                None => Box::pin(catalog.delete_object(&bucket, &key(number), Deletion::default()))
+                    .await
+                    .map(drop),
+            };
+            let Err(error) = written else { break };
+            assert!(attempt < 60, "{level}/{number}: {error}");
+            self.sleep(1_000).await;
+        }
+        self.expected.insert((level, number), content);
+    }
+
+    async fn read(&self, level: Level, number: u32) -> Option<Bytes> {
+        match self.node().catalog.get_object(&self.bucket(level), &key(number), None).await {
+            Err(CatalogError::NoSuchKey) => None,
+            found => {
+                let pieces: Vec<Bytes> =
+                    found.unwrap().read(0..u64::MAX).try_collect().await.unwrap();
+                Some(pieces.concat().into())
+            }
+        }
+    }
+
+    async fn codes(&self, level: Level, number: u32) -> Vec<Option<String>> {
+        let body = self.node().catalog.kept_body(&self.bucket(level), &key(number)).await.unwrap();
+        body.extents.iter().map(|kept| kept.extent.code.map(|code| code.to_string())).collect()
+    }
+
+    async fn await_end_of_plan(&self) {
+        let topology = self.node().topology.clone();
+        for second in 0.. {
+            let layout = topology.layout().unwrap();
+            if layout.course().goal.is_none() {
+                return;
+            }
+            assert!(second < 900, "{:#?}", topology.transfers(&layout).await);
+            self.sleep(1_000).await;
+        }
+    }
+}
+
+async fn shrink_under_load(seed: u64) {
+    let mut lab = Lab::start(seed).await;
+    let objects = || (0..KEYS).flat_map(|number| LEVELS.map(|level| (level, number)));
+    for (level, number) in objects() {
+        lab.write(level, number, Some(content(number, 0))).await;
+    }
+    lab.sleep(2_000).await;
+    for (level, number) in objects() {
+        assert_eq!(lab.codes(level, number).await, [Some("2+2".to_owned())]);
+    }
+    for node in [2, 4].map(World::node_id) {
+        lab.cluster.coverage().arm(Armed { node, point: CRASH_POINT });
+    }
+    let topology = lab.node().topology.clone();
+    let wishes = [4, 5].map(|number| Wish::Remove { node: World::node_id(number).to_string() });
+    topology.stage(&StageRequest { wishes: wishes.into() }).await.unwrap();
+    topology.commit(Dangers::Refused).await.unwrap();
+
+    // Each object is written once at most, so that no later write hides a rewrite that has undone it.
+    for (level, number) in objects().filter(|(_, number)| number % 3 != 0) {
+        lab.sleep(400).await;
+        lab.write(level, number, (number % 3 == 1).then(|| content(number, 1))).await;
+    }
+    lab.await_end_of_plan().await;
+    // The replaced extents are collected in this time.
+    lab.sleep(120_000).await;
+    [4, 5].map(World::node_id).into_iter().for_each(|node| lab.cluster.crash(node));
+
+    for (&(level, number), expected) in &lab.expected {
+        assert!(lab.read(level, number).await == *expected, "seed {seed}: {level}/{number}");
+        if expected.is_some() {
+            assert_eq!(lab.codes(level, number).await, [None], "seed {seed}: {level}/{number}");
+        }
+    }
+    assert!(lab.cluster.coverage().died().contains_key(CRASH_POINT), "seed {seed}");
+    let world = Arc::clone(lab.cluster.world());
+    world.shut_down();
+    assert_eq!(world.panics(), Vec::<String>::new());
+    assert_eq!(lab.cluster.failures(), Vec::<String>::new());
+    lab.cluster.clear();
+}
+
+#[test]
+fn shrinking_below_the_width_of_a_code_neither_loses_nor_resurrects_objects() {
+    for seed in 1..=3 {
+        simulate(Box::pin(shrink_under_load(seed))).unwrap();
+    }
+}

@@ -1,0 +1,230 @@
+//! Which form the extents of a bucket should have, and how a stored extent differs from it (pure).
+
+use std::collections::BTreeMap;
+
+use crate::blob::{CHUNK_BYTES, ExtentRef};
+use crate::directory::settings::StorageClass;
+use crate::ring::FragmentPlacement;
+use crate::types::Code;
+
+use super::classes::{ClassSettings, Keeping};
+
+/// The default codes of cold classes, in order of preference.
+const DEFAULT_CODES: [(u8, u8); 4] = [(10, 4), (8, 4), (6, 3), (4, 2)];
+
+/// The default code of `class` in a bucket with replication factor `n`: the widest that is zone-safe in all
+/// `placements` and tolerates as many lost nodes as the replicas would. One replica takes less space than any code.
+pub(super) fn default_code(
+    class: StorageClass,
+    placements: &[&FragmentPlacement],
+    n: usize,
+) -> Option<Code> {
+    if !class.is_cold() || n <= 1 {
+        return None;
+    }
+    let is_safe = |code: Code| placements.iter().all(|placement| placement.is_zone_safe(code));
+    let mut codes = DEFAULT_CODES.into_iter().filter_map(|(data, parity)| Code::new(data, parity));
+    codes.find(|code| code.parity() + 1 >= n && is_safe(*code))
+}
+
+/// How a stored extent differs from its class. Later variants are more urgent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mismatch {
+    /// It would not survive the loss of a zone, and stays as it is until the configuration is corrected.
+    UnsafeAsConfigured,
+    /// It is safe, but its class now has another form.
+    Outdated,
+    /// It would not survive the loss of a zone.
+    ZoneUnsafe,
+    /// It has more fragments than the target layout has storage nodes.
+    TooWide,
+}
+
+/// The properties of an extent that decide whether it is re-encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ExtentForm {
+    pub(super) code: Option<Code>,
+    /// Its chunks, up to the most data fragments that a code can have.
+    chunks: u64,
+}
+
+impl ExtentForm {
+    pub(super) fn of(extent: &ExtentRef) -> Self {
+        let chunks = extent.length.div_ceil(CHUNK_BYTES as u64).min(u64::from(Code::DATA_MAX));
+        Self { code: extent.code, chunks }
+    }
+}
+
+/// Which stored extents of a class are re-encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// Every extent of another form.
+    Exact,
+    /// Replicas and unsuitable codes. Growing a cluster must not rewrite all data for a slightly wider default code.
+    Suitable,
+    /// Only extents that are too wide, because the configuration is disputed or asks for a zone-unsafe code.
+    TooWideOnly,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Rule {
+    /// The code that re-encoded extents get; `None` means replicas.
+    code: Option<Code>,
+    scope: Scope,
+}
+
+/// The form that the extents of one bucket should have in the target layout.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct EncodingPolicy {
+    placement: FragmentPlacement,
+    replicas: usize,
+    rules: BTreeMap<StorageClass, Rule>,
+}
+
+impl EncodingPolicy {
+    /// The policy of a bucket with that many `replicas`.
+    pub(super) fn new(
+        placement: &FragmentPlacement,
+        replicas: usize,
+        configured: &ClassSettings,
+        is_disputed: impl Fn(StorageClass) -> bool,
+    ) -> Self {
+        let rule = |class: StorageClass| {
+            let default = default_code(class, &[placement], replicas);
+            let (code, scope) = match configured.0.get(&class).copied() {
+                _ if is_disputed(class) => (default, Scope::TooWideOnly),
+                Some(Keeping::Copies) => (None, Scope::Exact),
+                Some(Keeping::Coded(code)) if placement.is_zone_safe(code) => {
+                    (Some(code), Scope::Exact)
+                }
+                Some(Keeping::Coded(code)) if placement.fits(code) => (default, Scope::TooWideOnly),
+                _ if class.is_cold() => (default, Scope::Suitable),
+                _ => (None, Scope::Exact),
+            };
+            (class, Rule { code, scope })
+        };
+        let rules = StorageClass::ALL.into_iter().map(rule).collect();
+        Self { placement: placement.clone(), replicas, rules }
+    }
+
+    /// The code that long extents of `class` get when they are re-encoded.
+    pub(super) fn code(&self, class: StorageClass) -> Option<Code> {
+        self.rules.get(&class).and_then(|rule| rule.code)
+    }
+
+    /// The most fragments that a re-encoded extent of any class has; `None` if all classes use replicas.
+    pub(super) fn widest(&self) -> Option<usize> {
+        self.rules.values().filter_map(|rule| rule.code).map(Code::fragments).max()
+    }
+
+    /// Whether the target layout has a node for each fragment of `code`.
+    pub(super) const fn fits(&self, code: Code) -> bool {
+        self.placement.fits(code)
+    }
+
+    /// The code that an extent gets when it is re-encoded. An extent shorter than a stripe is stored as replicas.
+    pub(super) fn destination(&self, class: StorageClass, form: ExtentForm) -> Option<Code> {
+        self.code(class).filter(|code| form.chunks >= code.data() as u64)
+    }
+
+    /// How an extent differs from what `class` asks for; `None` if it may stay as it is.
+    pub(super) fn judge(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
+        let scope = self.rules.get(&class)?.scope;
+        let is_unsafe = form.code.is_some_and(|code| !self.placement.is_zone_safe(code));
+        match (form.code, scope) {
+            (Some(code), _) if !self.fits(code) => Some(Mismatch::TooWide),
+            (_, Scope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
+            _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
+            (Some(code), Scope::Suitable) if code.parity() + 1 >= self.replicas => None,
+            _ => (form.code != self.destination(class, form)).then_some(Mismatch::Outdated),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClassSettings, EncodingPolicy, ExtentForm, Mismatch, default_code};
+    use crate::directory::settings::StorageClass::{Standard, StandardIa};
+    use crate::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
+    use crate::types::{ClusterId, NodeId, Zone};
+
+    /// The placement of a first layout whose zones have these numbers of nodes.
+    fn placement(zone_sizes: &[usize]) -> FragmentPlacement {
+        let zones = zone_sizes.iter().enumerate().flat_map(|(zone, size)| vec![zone; *size]);
+        let member = |(number, zone): (u8, usize)| Member {
+            node: NodeId::from_bytes([number; 16]),
+            zone: Zone::new(&format!("zone-{zone}")),
+            capacity: Capacity(100),
+            tags: Vec::new(),
+        };
+        let members = (1..).zip(zones).map(member).collect();
+        let layout =
+            Layout::first(ClusterId::from_bytes([7; 16]), PartitionCount::DEFAULT, members);
+        layout.unwrap().fragment_placement()
+    }
+
+    fn policy(zone_sizes: &[usize], configured: Option<&str>) -> EncodingPolicy {
+        let configured = configured.map(|text| (StandardIa, text.parse().unwrap()));
+        let configured = ClassSettings(configured.into_iter().collect());
+        EncodingPolicy::new(&placement(zone_sizes), 3, &configured, |_| false)
+    }
+
+    fn long(code: &str) -> ExtentForm {
+        ExtentForm { code: code.parse().ok(), chunks: 16 }
+    }
+
+    #[test]
+    fn the_default_code_survives_a_zone_wherever_three_replicas_would() {
+        let cases: [(&[usize], Option<&str>); 11] = [
+            (&[2, 2, 1], None),
+            (&[2, 2, 2], Some("4+2")),
+            (&[3, 2, 1], None),
+            (&[3, 3, 2], Some("4+2")),
+            (&[3, 3, 3], Some("6+3")),
+            (&[5, 5, 4], Some("8+4")),
+            (&[5, 5, 5], Some("8+4")),
+            (&[4, 4, 3, 3], Some("10+4")),
+            (&[7, 7], None),
+            (&[6], Some("4+2")),
+            (&[14], Some("10+4")),
+        ];
+        for (zones, expected) in cases {
+            let code = default_code(StandardIa, &[&placement(zones)], 3);
+            assert_eq!(code.map(|code| code.to_string()).as_deref(), expected, "{zones:?}");
+        }
+    }
+
+    #[test]
+    fn the_default_code_suits_the_bucket_and_both_layouts_of_a_plan() {
+        let (six, nine) = (placement(&[2, 2, 2]), placement(&[3, 3, 3]));
+
+        assert_eq!(default_code(StandardIa, &[&nine, &six], 3), "4+2".parse().ok());
+        assert_eq!(default_code(StandardIa, &[&six, &placement(&[3, 2, 1])], 3), None);
+        assert_eq!(default_code(Standard, &[&six], 3), None);
+        assert_eq!(default_code(StandardIa, &[&six], 4), None, "four replicas survive more");
+        assert_eq!(default_code(StandardIa, &[&six], 1), None, "one replica takes less space");
+    }
+
+    #[test]
+    fn a_suitable_code_is_replaced_only_by_a_configured_one() {
+        let (default, configured) = (policy(&[3, 3, 3], None), policy(&[3, 3, 3], Some("6+3")));
+
+        assert_eq!(default.judge(StandardIa, long("4+2")), None);
+        assert_eq!(default.judge(StandardIa, long("copies")), Some(Mismatch::Outdated));
+        assert_eq!(default.judge(StandardIa, ExtentForm { code: None, chunks: 5 }), None);
+        assert_eq!(default.judge(StandardIa, long("7+2")), Some(Mismatch::ZoneUnsafe));
+        assert_eq!(default.judge(StandardIa, long("8+4")), Some(Mismatch::TooWide));
+        assert_eq!(default.judge(Standard, long("4+2")), Some(Mismatch::Outdated));
+        assert_eq!(configured.judge(StandardIa, long("4+2")), Some(Mismatch::Outdated));
+    }
+
+    #[test]
+    fn stored_objects_are_never_converted_to_a_zone_unsafe_code() {
+        let policy = policy(&[3, 2, 1], Some("4+2"));
+
+        assert_eq!(policy.judge(StandardIa, long("copies")), None);
+        assert_eq!(policy.judge(StandardIa, long("4+2")), Some(Mismatch::UnsafeAsConfigured));
+        assert_eq!(policy.judge(StandardIa, long("6+3")), Some(Mismatch::TooWide));
+        assert_eq!(policy.destination(StandardIa, long("6+3")), None);
+    }
+}

@@ -1,0 +1,165 @@
+//! Which node re-encodes a shard, whether a shrinking plan must wait for it, and what operators are shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use crate::catalog::backlog::Written;
+use crate::catalog::remote::{CatalogReply, CatalogRequest};
+use crate::catalog::service::Catalog;
+use crate::directory::settings::{Amount, StorageClass};
+use crate::directory::{BucketRecord, ask, shards};
+use crate::membership::Liveness;
+use crate::replication::Keepers;
+use crate::ring::{Layout, LayoutVersion};
+use crate::types::{Code, NodeId, ReencodingProgress};
+
+/// Reasons for waiting that one node reports.
+const WAITS_MAX: usize = 4;
+
+/// Buckets that one note on a plan names.
+const BUCKETS_NAMED: usize = 5;
+
+/// The plan in progress, by the layout version that began it, if it has yet to shorten the preference lists.
+pub(super) fn shrinking_plan(layout: &Layout) -> Option<LayoutVersion> {
+    layout.course().history.last().filter(|_| layout.is_shrinking()).map(|commit| commit.version)
+}
+
+/// Whether `bucket` has ever used a code that does not fit the target layout.
+pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
+    let nodes = layout.target().storage_nodes();
+    bucket.settings.codes.iter().any(|code| code.fragments() > nodes)
+}
+
+impl Catalog {
+    pub(super) fn is_node_up(&self, node: NodeId) -> bool {
+        node == self.coordinator.site().node
+            || self.coordinator.peers().liveness(node) == Liveness::Up
+    }
+
+    /// The shards of `bucket` that this node re-encodes. The first replica that is not given up always counts itself,
+    /// and a plan waits for all such nodes, so differing views of liveness never leave a shard unchecked.
+    pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
+        let is_own = |shard: &Bytes| {
+            let keepers = Keepers::of(layout, layout.partition_of(shard));
+            let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
+            let up = replicas.filter(|node| self.is_node_up(*node));
+            up.min_by_key(|node| layout.course().lost.contains(node))
+                == Some(self.coordinator.site().node)
+        };
+        shards(bucket).into_iter().filter(is_own).collect()
+    }
+
+    /// The re-encoding work of this node, as of `layout`.
+    #[must_use]
+    pub fn reencoding_progress(&self, layout: &Layout) -> ReencodingProgress {
+        let blocks_plan = shrinking_plan(layout).is_some_and(|plan| !self.is_cleared(layout, plan));
+        let (left, done) = (self.backlog.census(None).pending(), *self.backlog.done.lock());
+        let shards = self.backlog.shards.lock();
+        let waits: BTreeSet<&String> = shards.values().filter_map(|it| it.wait.as_ref()).collect();
+        ReencodingProgress {
+            objects_left: left.objects,
+            bytes_left: left.bytes,
+            objects_done: done.objects,
+            bytes_done: done.bytes,
+            shards_unchecked: shards.values().filter(|it| it.census.is_none()).count() as u64,
+            blocks_plan,
+            waits: waits.into_iter().take(WAITS_MAX).cloned().collect(),
+        }
+    }
+
+    /// Whether no shard of this node holds an extent that is too wide for `plan`.
+    fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
+        let nodes = layout.target().storage_nodes();
+        let is_wide = |written: &Written| match written {
+            Written::Extent(_, form) => form.code.is_some_and(|code| code.fragments() > nodes),
+            Written::Part(code) => code.fragments() > nodes,
+            Written::Manifest(_) => false,
+        };
+        let is_clear = |shard: Bytes| {
+            let has_news =
+                self.backlog.written.lock().get(&shard).is_some_and(|it| it.iter().any(is_wide));
+            let cleared_for = self.backlog.shards.lock().get(&shard).and_then(|it| it.cleared_for);
+            !has_news && cleared_for == Some(plan)
+        };
+        let buckets = self.directory.buckets();
+        let affected = buckets.iter().filter(|bucket| may_be_too_wide(layout, bucket));
+        self.directory.unready().is_none()
+            && affected.flat_map(|bucket| self.shards_to_reencode(layout, bucket)).all(is_clear)
+    }
+
+    /// How much of `bucket` remains to be re-encoded, according to the nodes that respond.
+    pub async fn reencoding_left(&self, bucket: &BucketRecord) -> Amount {
+        let mut left = self.backlog.census(Some(bucket.id)).pending();
+        let Ok(layout) = self.coordinator.layout() else { return left };
+        let mut nodes = BTreeSet::new();
+        for shard in shards(bucket) {
+            let keepers = Keepers::of(&layout, layout.partition_of(&shard));
+            let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
+            nodes.extend(replicas.filter(|node| self.is_node_up(*node)));
+        }
+        nodes.remove(&self.coordinator.site().node);
+        let request = CatalogRequest::Reencoding { bucket: bucket.id };
+        let asked = nodes.into_iter().map(|node| ask(&self.coordinator, node, &request));
+        for reply in join_all(asked).await {
+            if let Ok(CatalogReply::Reencoding { left: there }) = reply {
+                left += there;
+            }
+        }
+        left
+    }
+
+    /// What a plan from `layout` to `target` means for erasure-coded objects and for the configured classes.
+    #[must_use]
+    pub fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
+        let (before, after) = (layout.fragment_placement(), target.fragment_placement());
+        let mut affected: BTreeMap<(Code, Option<Code>), Vec<String>> = BTreeMap::new();
+        for bucket in self.directory.buckets() {
+            let old = self.encoding_policy(layout, &before, &bucket);
+            let new = self.encoding_policy(layout, &after, &bucket);
+            for &code in &bucket.settings.codes {
+                let stops_fitting = before.fits(code) && !after.fits(code);
+                if stops_fitting || (before.is_zone_safe(code) && !after.is_zone_safe(code)) {
+                    let class =
+                        StorageClass::ALL.into_iter().find(|it| old.code(*it) == Some(code));
+                    let destination = new.code(class.unwrap_or(StorageClass::StandardIa));
+                    affected.entry((code, destination)).or_default().push(bucket.name.to_string());
+                }
+            }
+        }
+        let mut notes = Vec::new();
+        for ((code, destination), buckets) in affected {
+            let stored = format!("objects stored as {code} (in {})", some_of(&buckets));
+            let destination = destination.map_or_else(
+                || "replicas, which take more space".to_owned(),
+                |code| code.to_string(),
+            );
+            notes.push(match after.fits(code) {
+                true => format!(
+                    "{stored} would no longer survive the loss of a zone. Unless their class is configured \
+                     as {code}, they are re-encoded in the background to {destination}"
+                ),
+                false => format!(
+                    "{stored} need {} storage nodes and {} would remain. Before nodes leave, the plan \
+                     re-encodes these objects to {destination}",
+                    code.fragments(),
+                    target.storage_nodes()
+                ),
+            });
+        }
+        let known = self.class_faults();
+        let faults = self.class_faults_in(layout, &after, target.storage_nodes());
+        let new = faults.iter().filter(|fault| !known.contains(fault));
+        notes.extend(new.map(|fault| format!("after the plan, {fault}: {}", fault.remedy())));
+        notes
+    }
+}
+
+fn some_of(buckets: &[String]) -> String {
+    let named = buckets[..buckets.len().min(BUCKETS_NAMED)].join(", ");
+    match buckets.len().saturating_sub(BUCKETS_NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more buckets"),
+    }
+}

@@ -1,0 +1,201 @@
+//! Rewrites one body: copies its mismatching extents, then makes its record name the copies.
+
+use std::time::Duration;
+
+use crate::blob::{ExtentRef, NewBytes};
+use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
+use crate::catalog::error::CatalogError;
+use crate::catalog::keys::object_row;
+use crate::catalog::objects::{Subject, new_bytes};
+use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow, UploadKind, UploadRow};
+use crate::catalog::service::Catalog;
+use crate::causality::HybridTime;
+use crate::directory::settings::Amount;
+use crate::env::{deadline_in, probe};
+use crate::replication::{Level, Outcome, Record, RowKey, Want};
+use crate::types::ByteCount;
+
+use super::scan::{Body, Holder, Shard};
+
+/// How long extents are copied before the record is updated. It bounds the work that a crash wastes.
+const BATCH_MAX: Duration = Duration::from_secs(10);
+
+/// Which rewrites the state of the cluster permits now.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Permit {
+    /// Extents with this mismatch or a more urgent one are rewritten.
+    pub(super) least: Mismatch,
+    /// The most fragments for which enough nodes are up.
+    pub(super) width: usize,
+}
+
+/// The result of one batch.
+#[derive(Debug, Default)]
+pub(super) struct Rewritten {
+    /// The bytes of the batch, and one object if the body is finished.
+    pub(super) amount: Amount,
+    /// Whether the body has more extents to rewrite at once.
+    pub(super) has_more: bool,
+}
+
+impl Catalog {
+    /// Rewrites one batch of the extents of `listed`. A body that a client has replaced or deleted is left alone.
+    pub(super) async fn rewrite_body(
+        &self,
+        shard: Shard<'_>,
+        listed: &Body,
+        permit: Permit,
+    ) -> Result<Rewritten, CatalogError> {
+        // Taken before the first byte is stored, because replicas reject records whose extents may have been collected.
+        let begun = self.coordinator.site().beginning();
+        let body = self.reread(shard, listed).await?.filter(|body| {
+            matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
+                && !matches!(body.holder, Holder::Completion)
+        });
+        let Some(body) = body else { return Ok(Rewritten::default()) };
+        // No fallback nodes: every replica must hold the copy before the original is released.
+        let bytes = NewBytes { level: Level::Strict, ..new_bytes(shard.bucket, &body.key, begun) };
+        let mut extents = self.extents_of(shard.bucket, &body.place).await?;
+        let rewritten = self.copy_batch(shard, (&body, &bytes), &mut extents, permit).await?;
+        if rewritten.amount.bytes == 0 {
+            return Ok(rewritten);
+        }
+        let place = self.place(bytes, extents).await?;
+        probe::crash_point("body re-encoded, record not changed");
+        match self.replace_body(shard, &body, place, begun).await {
+            Ok(()) => {
+                probe::sometimes("a body is re-encoded");
+                Ok(rewritten)
+            }
+            Err(
+                CatalogError::ConditionFailed
+                | CatalogError::NoSuchKey
+                | CatalogError::NoSuchVersion
+                | CatalogError::DeleteMarker { .. },
+            ) => Ok(Rewritten::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces mismatching `extents` by copies until the time of a batch is over. It fails only if it copied nothing,
+    /// so that one unreadable extent does not keep the others from being rewritten.
+    async fn copy_batch(
+        &self,
+        shard: Shard<'_>,
+        (body, bytes): (&Body, &NewBytes),
+        extents: &mut [ExtentRef],
+        permit: Permit,
+    ) -> Result<Rewritten, CatalogError> {
+        let clock = &*self.coordinator.site().clock;
+        let until = deadline_in(clock, BATCH_MAX);
+        let (mut copied, mut failure) = (0, None);
+        for extent in extents {
+            let form = ExtentForm::of(extent);
+            let mismatch = shard.policy.judge(body.class, form);
+            let Some(mismatch) = mismatch.filter(|it| *it >= permit.least) else { continue };
+            if copied > 0 && clock.monotonic() >= until {
+                let amount = Amount { bytes: copied, objects: 0 };
+                return Ok(Rewritten { amount, has_more: true });
+            }
+            let code = shard.policy.destination(body.class, form);
+            let code = code.filter(|code| code.fragments() <= permit.width);
+            match self.copy_paced(NewBytes { code, ..bytes.clone() }, *extent, mismatch).await {
+                Ok(copy) => {
+                    copied += copy.length;
+                    *extent = copy;
+                }
+                Err(error) if self.is_unrecoverable(shard.bucket, *extent).await? => {
+                    failure = Some(error);
+                }
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
+        }
+        match failure {
+            Some(error) if copied == 0 => Err(error),
+            failure => {
+                let objects = u64::from(failure.is_none() && copied > 0);
+                Ok(Rewritten { amount: Amount { bytes: copied, objects }, has_more: false })
+            }
+        }
+    }
+
+    /// Copies one extent, then rests so that clients keep their share of disks and network.
+    async fn copy_paced(
+        &self,
+        bytes: NewBytes,
+        extent: ExtentRef,
+        mismatch: Mismatch,
+    ) -> Result<ExtentRef, CatalogError> {
+        let clock = &self.coordinator.site().clock;
+        let started = clock.monotonic();
+        let copy = self.copy_extent(bytes.clone(), extent).await?;
+        // Replicas in place of the intended code are an improvement only for an extent that is in danger.
+        if copy.code != bytes.code && mismatch < Mismatch::ZoneUnsafe {
+            self.blobs.discard(vec![copy], &bytes);
+            let reason = "too few nodes accepted the fragments".to_owned();
+            return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
+        }
+        let took = clock.monotonic().since(started);
+        clock.sleep(self.blobs.rest_after_copy(ByteCount(copy.length), took)).await;
+        Ok(copy)
+    }
+
+    /// Makes the record of `body` name `place`, or fails with [`CatalogError::ConditionFailed`] if it has another body.
+    async fn replace_body(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+        place: BodyPlace,
+        begun: HybridTime,
+    ) -> Result<(), CatalogError> {
+        let (bucket, key, before) = (shard.bucket, &body.key, body.place.clone());
+        match &body.holder {
+            Holder::Completion => Err(CatalogError::ConditionFailed),
+            Holder::Part(row) => {
+                self.revise_body(shard, row, body_of_part, (before, place), begun).await
+            }
+            Holder::Object(id) if bucket.level == Level::Strong => {
+                let change = move |live: &LiveObject| match live.body == before {
+                    true => Ok(LiveObject { body: place.clone(), ..live.clone() }),
+                    false => Err(CatalogError::ConditionFailed),
+                };
+                let version = bucket.is_versioned().then_some(*id);
+                self.rename_bytes(Subject { bucket, key, version }, change, begun).await
+            }
+            Holder::Object(_) => {
+                let row = object_row(bucket, key);
+                self.revise_body(shard, &row, body_of_object, (before, place), begun).await
+            }
+        }
+    }
+
+    /// Replaces the body `before` by `after` in a last-write-wins record.
+    async fn revise_body<R: Record>(
+        &self,
+        shard: Shard<'_>,
+        row: &RowKey,
+        body_of: fn(&mut R) -> Option<&mut BodyPlace>,
+        (before, after): (BodyPlace, BodyPlace),
+        begun: HybridTime,
+    ) -> Result<(), CatalogError> {
+        let read = self.read::<R>(row, shard.copies(), Want::Record).await?;
+        let mut record = read.row.ok_or(CatalogError::ConditionFailed)?;
+        let body = body_of(&mut record).filter(|body| **body == before);
+        *body.ok_or(CatalogError::ConditionFailed)? = after;
+        Ok(self.coordinator.revise(row, shard.copies().n, record, begun).await?)
+    }
+}
+
+fn body_of_object(row: &mut ObjectRow) -> Option<&mut BodyPlace> {
+    row.object.as_mut().map(|object| &mut object.body)
+}
+
+const fn body_of_part(row: &mut UploadRow) -> Option<&mut BodyPlace> {
+    match &mut row.kind {
+        UploadKind::Part { body, .. } => Some(body),
+        UploadKind::Upload { .. } | UploadKind::Gone => None,
+    }
+}

@@ -1,0 +1,291 @@
+//! Lists the bodies of one index shard, page by page, and finds those that differ from their class.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::blob::{ExtentRef, Share};
+use crate::catalog::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
+use crate::catalog::error::CatalogError;
+use crate::catalog::keys::{object_row, upload_part_of, upload_row};
+use crate::catalog::rows::{
+    BodyPlace, Lineup, ObjectRow, UploadKind, UploadRow, UploadState, VersionId, VersionRow,
+    version_of,
+};
+use crate::catalog::service::{Catalog, Copies};
+use crate::codec::decode_format;
+use crate::directory::BucketRecord;
+use crate::directory::settings::StorageClass;
+use crate::replication::{Level, RowKey, ScanEntry, ScanQuery, Shown, TableId, Want};
+use crate::ring::Shift;
+use crate::types::{Key, UploadId};
+
+/// Records in one page.
+const PAGE: usize = 256;
+
+/// Where a pass over a shard continues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Cursor {
+    table: TableId,
+    /// The first sort key that has not been handled.
+    from: Bytes,
+}
+
+impl Cursor {
+    pub(super) const fn start() -> Self {
+        Self { table: TableId::Uploads, from: Bytes::new() }
+    }
+
+    /// The start of the next table, in the order in which bodies move between the tables.
+    fn next_table(&self, bucket: &BucketRecord) -> Option<Self> {
+        let table = match self.table {
+            TableId::Uploads => TableId::Objects,
+            TableId::Objects if bucket.is_versioned() => TableId::Versions,
+            _ => return None,
+        };
+        Some(Self { table, from: Bytes::new() })
+    }
+}
+
+/// The record that names a body.
+#[derive(Clone, Debug)]
+pub(super) enum Holder {
+    /// An object or one of its versions.
+    Object(VersionId),
+    /// The part in this row.
+    Part(RowKey),
+    /// An upload that is being completed. Its body is rewritten once it is an object.
+    Completion,
+}
+
+/// A body that a scan found.
+#[derive(Clone, Debug)]
+pub(super) struct Body {
+    /// The position of its record.
+    pub(super) cursor: Cursor,
+    pub(super) key: Key,
+    pub(super) holder: Holder,
+    pub(super) class: StorageClass,
+    pub(super) place: BodyPlace,
+}
+
+/// One index shard, and how it is read.
+#[derive(Clone, Copy)]
+pub(super) struct Shard<'a> {
+    pub(super) bucket: &'a BucketRecord,
+    pub(super) routing: &'a Bytes,
+    pub(super) policy: &'a EncodingPolicy,
+    pub(super) level: Level,
+}
+
+impl Shard<'_> {
+    pub(super) fn copies(&self) -> Copies {
+        Copies { level: self.level, ..Copies::of(self.bucket) }
+    }
+
+    /// Whether a body can differ from its class, as far as that is known without reading its manifest.
+    fn may_differ(&self, body: &Body) -> bool {
+        matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
+            && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
+    }
+}
+
+/// The upload whose parts are being listed, with its class if its parts are still needed.
+type KnownUpload = Option<(UploadId, Option<StorageClass>)>;
+
+fn key_of(sort: Bytes) -> Result<Key, CatalogError> {
+    Key::new(sort).map_err(|error| CatalogError::Internal { reason: error.to_string() })
+}
+
+fn malformed(table: &str) -> CatalogError {
+    CatalogError::Internal { reason: format!("a key in the {table} table is malformed") }
+}
+
+fn body_of_object(cursor: Cursor, record: &[u8]) -> Result<Option<Body>, CatalogError> {
+    let row = decode_format::<ObjectRow>(record)?;
+    let (Some(lineup), Some(object)) = (Lineup::of(&row), row.object) else { return Ok(None) };
+    let (key, holder) = (key_of(cursor.from.clone())?, Holder::Object(lineup.id()));
+    Ok(Some(Body { cursor, key, holder, class: object.class, place: object.body }))
+}
+
+fn body_of_version(cursor: Cursor, record: &[u8]) -> Result<Option<Body>, CatalogError> {
+    let Some(kept) = decode_format::<VersionRow>(record)?.kept else { return Ok(None) };
+    let Some(object) = kept.object else { return Ok(None) };
+    let (key, name) = version_of(&cursor.from).ok_or_else(|| malformed("versions"))?;
+    let id = if kept.is_null { VersionId::Null } else { VersionId::Named(name) };
+    let (key, holder) = (key_of(key)?, Holder::Object(id));
+    Ok(Some(Body { cursor, key, holder, class: object.class, place: object.body }))
+}
+
+impl Catalog {
+    /// The bodies in the page at `cursor` that may differ from their class, and the position of the next page.
+    pub(super) async fn bodies_at(
+        &self,
+        shard: Shard<'_>,
+        cursor: &Cursor,
+    ) -> Result<(Vec<Body>, Option<Cursor>), CatalogError> {
+        let table = cursor.table;
+        let query = ScanQuery {
+            table,
+            slices: vec![shard.routing.clone()],
+            prefix: Bytes::new(),
+            delimiter: None,
+            from: cursor.from.clone(),
+            max: PAGE,
+            n: usize::from(shard.bucket.n),
+            level: shard.level,
+            shown: Shown::Ordinary,
+        };
+        let page = self.coordinator.scan(&query).await?;
+        let (mut bodies, mut upload) = (Vec::new(), None);
+        for entry in page.entries {
+            let ScanEntry::Row { sort, record } = entry else { continue };
+            let at = Cursor { table, from: sort };
+            let body = match table {
+                TableId::Uploads => self.body_of_upload(shard, at, &record, &mut upload).await?,
+                TableId::Versions => body_of_version(at, &record)?,
+                _ => body_of_object(at, &record)?,
+            };
+            bodies.extend(body.filter(|body| shard.may_differ(body)));
+        }
+        let next = page.next.map(|from| Cursor { table, from });
+        Ok((bodies, next.or_else(|| cursor.next_table(shard.bucket))))
+    }
+
+    async fn body_of_upload(
+        &self,
+        shard: Shard<'_>,
+        cursor: Cursor,
+        record: &[u8],
+        known: &mut KnownUpload,
+    ) -> Result<Option<Body>, CatalogError> {
+        let (key, upload) = upload_part_of(&cursor.from).ok_or_else(|| malformed("uploads"))?;
+        let key = key_of(key)?;
+        let place = match decode_format::<UploadRow>(record)?.kind {
+            UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => {
+                let (holder, class, place) = (Holder::Completion, head.class, head.body);
+                return Ok(Some(Body { cursor, key, holder, class, place }));
+            }
+            UploadKind::Upload { .. } | UploadKind::Gone => return Ok(None),
+            UploadKind::Part { body, .. } => body,
+        };
+        if known.is_none_or(|(id, _)| id != upload) {
+            *known = Some((upload, self.class_of_parts(shard, &key, upload).await?));
+        }
+        let (routing, sort) = (shard.routing.clone(), cursor.from.clone());
+        let holder = Holder::Part(RowKey { table: TableId::Uploads, routing, sort });
+        let class = known.and_then(|(_, class)| class);
+        Ok(class.map(|class| Body { cursor, key, holder, class, place }))
+    }
+
+    /// The class of an upload; `None` once the upload is closed, because its parts are then only garbage.
+    async fn class_of_parts(
+        &self,
+        shard: Shard<'_>,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<Option<StorageClass>, CatalogError> {
+        let row = upload_row(shard.bucket, key, upload);
+        let read = self.read::<UploadRow>(&row, shard.copies(), Want::Record).await?;
+        Ok(match read.row.map(|row| row.kind) {
+            Some(UploadKind::Upload {
+                object,
+                state: UploadState::Open | UploadState::Completing { .. },
+                ..
+            }) => Some(object.class.unwrap_or_default()),
+            _ => None,
+        })
+    }
+
+    /// Reads the record of `body` again; `None` if the object or part no longer exists.
+    pub(super) async fn reread(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+    ) -> Result<Option<Body>, CatalogError> {
+        let (bucket, key) = (shard.bucket, &body.key);
+        let found = match &body.holder {
+            Holder::Completion => Some((body.class, body.place.clone())),
+            Holder::Part(row) => {
+                let read = self.read::<UploadRow>(row, shard.copies(), Want::Record).await?;
+                match read.row.map(|row| row.kind) {
+                    Some(UploadKind::Part { body: place, .. }) => Some((body.class, place)),
+                    _ => None,
+                }
+            }
+            Holder::Object(id) if bucket.is_versioned() => {
+                match self.find_version(bucket, key, Some(*id), Want::Record).await {
+                    Ok(found) => Some((found.object.class, found.object.body)),
+                    Err(CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. }) => None,
+                    Err(error) => return Err(error),
+                }
+            }
+            Holder::Object(_) => {
+                let row = object_row(bucket, key);
+                let read = self.read::<ObjectRow>(&row, shard.copies(), Want::Record).await?;
+                read.row.and_then(|row| row.object).map(|object| (object.class, object.body))
+            }
+        };
+        Ok(found.map(|(class, place)| Body { class, place, ..body.clone() }))
+    }
+
+    /// The extents of `body` that differ from its class.
+    pub(super) async fn mismatches(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+    ) -> Result<Vec<(Mismatch, ExtentRef)>, CatalogError> {
+        let found = self.judge_extents(shard, body).await;
+        let is_fine = found.as_ref().is_ok_and(Vec::is_empty);
+        if is_fine || body.cursor.table != TableId::Versions {
+            return found;
+        }
+        // An interrupted PUT leaves a stale copy of the current version in this table, and no rewrite reaches that copy.
+        match self.reread(shard, body).await? {
+            Some(body) => self.judge_extents(shard, &body).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    async fn judge_extents(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+    ) -> Result<Vec<(Mismatch, ExtentRef)>, CatalogError> {
+        if !shard.may_differ(body) {
+            return Ok(Vec::new());
+        }
+        let extents = self.extents_of(shard.bucket, &body.place).await?;
+        let judge = |extent: ExtentRef| {
+            Some((shard.policy.judge(body.class, ExtentForm::of(&extent))?, extent))
+        };
+        Ok(extents.into_iter().filter_map(judge).collect())
+    }
+
+    /// Whether all nodes that the operator has not given up confirm that too few fragments of `extent` exist.
+    pub(super) async fn is_unrecoverable(
+        &self,
+        bucket: &BucketRecord,
+        extent: ExtentRef,
+    ) -> Result<bool, CatalogError> {
+        let Some(code) = extent.code else { return Ok(false) };
+        let layout = self.coordinator.layout()?;
+        let routing = Bytes::copy_from_slice(extent.id.as_bytes());
+        let partition = layout.partition_of(&routing);
+        // While a partition moves, a former replica may hold a fragment.
+        if !layout.shift(partition).is_none_or(Shift::is_over) {
+            return Ok(false);
+        }
+        let mut fragments = BTreeSet::new();
+        for (node, share) in self.blobs.shares(extent, &routing, usize::from(bucket.n)).await? {
+            match share {
+                Share::Fragment(number) => drop(fragments.insert(number)),
+                Share::Nothing => {}
+                Share::Unknown(_) if layout.course().lost.contains(&node) => {}
+                Share::Unknown(_) | Share::Copy => return Ok(false),
+            }
+        }
+        let has_moved = self.coordinator.layout()?.epoch(partition) != layout.epoch(partition);
+        Ok(!has_moved && fragments.len() < code.data())
+    }
+}

@@ -1,0 +1,235 @@
+//! When one index shard is counted and rewritten, and when it is cleared for a shrinking plan (pure).
+
+use std::time::Duration;
+
+use crate::catalog::backlog::{Census, ShardStatus};
+use crate::catalog::encoding_policy::Mismatch;
+use crate::env::Monotonic;
+use crate::ring::LayoutVersion;
+
+use super::scan::Cursor;
+
+/// A shard without mismatches is counted this often, in case a write went unnoticed.
+const RECOUNT: Duration = Duration::from_secs(24 * 3600);
+
+/// After a count, a shard rests for at least `REST_MIN`, and `REST_FACTOR` times as long as the count took.
+const REST_MIN: Duration = Duration::from_secs(5);
+const REST_FACTOR: u32 = 20;
+
+/// The backoff after a failure doubles from `BACKOFF_MIN` up to a limit, which is lower while a plan waits.
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
+const BACKOFF_MAX_IN_PLAN: Duration = Duration::from_secs(15);
+
+/// What a pass over a shard does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PassKind {
+    Count,
+    Rewrite,
+}
+
+/// A pass in progress.
+#[derive(Debug)]
+pub(super) struct Pass {
+    pub(super) kind: PassKind,
+    pub(super) cursor: Cursor,
+    pub(super) begun: Monotonic,
+    /// The mismatches that a count has found so far.
+    pub(super) found: Census,
+    /// Whether a rewrite has changed any body so far.
+    pub(super) has_rewritten: bool,
+    /// The last failure of a single body.
+    pub(super) failure: Option<String>,
+}
+
+/// The schedule of one shard under one policy and plan.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    /// The shrinking plan that waits for this shard.
+    pub(super) plan: Option<LayoutVersion>,
+    pub(super) status: ShardStatus,
+    pub(super) pass: Option<Pass>,
+    /// The longest time between choosing the extents of a body and committing its record.
+    settle: Duration,
+    /// Only a count that begins at this time or later can clear the shard.
+    settled_at: Monotonic,
+    count_at: Monotonic,
+    rested_at: Monotonic,
+    retry_at: Monotonic,
+    /// Whether a mismatching record has arrived since the last count began.
+    is_dirty: bool,
+    /// Whether the last pass was a count, so that a rewrite may follow.
+    is_counted: bool,
+    /// Failed attempts since the last success.
+    pub(super) failures: u32,
+}
+
+impl Schedule {
+    pub(super) fn new(plan: Option<LayoutVersion>, now: Monotonic, settle: Duration) -> Self {
+        Self {
+            plan,
+            status: ShardStatus::default(),
+            pass: None,
+            settle,
+            settled_at: now + settle,
+            count_at: now,
+            rested_at: now,
+            retry_at: now,
+            is_dirty: false,
+            is_counted: false,
+            failures: 0,
+        }
+    }
+
+    /// Notes that a record with that mismatch has arrived.
+    pub(super) fn note_written(&mut self, mismatch: Mismatch, now: Monotonic) {
+        self.is_dirty = true;
+        if mismatch == Mismatch::TooWide {
+            self.status.cleared_for = None;
+            self.settled_at = self.settled_at.max(now);
+            self.rested_at = now;
+        }
+    }
+
+    /// The pass that is due. Mismatches from `least` upwards may be rewritten now.
+    pub(super) fn due(&self, now: Monotonic, least: Option<Mismatch>) -> Option<PassKind> {
+        if now < self.retry_at {
+            return None;
+        }
+        let has_work = least.zip(self.status.census.as_ref()).is_some_and(|(least, census)| {
+            census.0.range(least..).any(|(_, amount)| amount.objects > 0)
+        });
+        match self.pass.as_ref().map(|pass| pass.kind) {
+            Some(PassKind::Rewrite) if has_work => Some(PassKind::Rewrite),
+            Some(_) => Some(PassKind::Count),
+            None if has_work && self.is_counted => Some(PassKind::Rewrite),
+            None => (now >= self.count_at || (self.is_dirty && now >= self.rested_at))
+                .then_some(PassKind::Count),
+        }
+    }
+
+    /// Takes the pass in progress, or begins one of that kind. A rewrite that has no work left ends early.
+    pub(super) fn take_pass(&mut self, kind: PassKind, now: Monotonic) -> Pass {
+        match self.pass.take() {
+            Some(pass) if pass.kind == kind => return pass,
+            Some(pass) => self.end(pass, now),
+            None => {}
+        }
+        self.is_dirty &= kind != PassKind::Count;
+        let (cursor, found) = (Cursor::start(), Census::default());
+        Pass { kind, cursor, begun: now, found, has_rewritten: false, failure: None }
+    }
+
+    /// Notes a failure, and backs off.
+    pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
+        let most = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
+        self.retry_at = now + BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(most);
+        self.failures = self.failures.saturating_add(1);
+        self.status.wait = failure;
+    }
+
+    /// Ends a backoff, because a node has returned.
+    pub(super) fn retry(&mut self, now: Monotonic) {
+        self.retry_at = self.retry_at.min(now);
+    }
+
+    /// Draws the conclusions from a finished pass.
+    pub(super) fn end(&mut self, pass: Pass, now: Monotonic) {
+        self.is_counted = pass.kind == PassKind::Count;
+        self.count_at = now;
+        if pass.has_rewritten {
+            // A completion or a change of tags may have read a body before it was rewritten.
+            self.settled_at = now + self.settle;
+        }
+        let is_success = match pass.kind {
+            PassKind::Count => self.end_count(&pass, now),
+            PassKind::Rewrite => pass.has_rewritten,
+        };
+        if pass.failure.is_some() || (pass.kind == PassKind::Rewrite && !is_success) {
+            self.fail(pass.failure, now);
+        } else if is_success {
+            (self.failures, self.status.wait) = (0, None);
+        }
+    }
+
+    /// Returns whether the count found nothing to rewrite.
+    fn end_count(&mut self, pass: &Pass, now: Monotonic) -> bool {
+        let is_complete = pass.failure.is_none();
+        let is_narrow = is_complete && pass.found.of(Mismatch::TooWide).objects == 0;
+        let is_settled = pass.begun >= self.settled_at;
+        self.status.cleared_for = self.plan.filter(|_| is_narrow && is_settled);
+        self.rested_at = now + now.since(pass.begun).saturating_mul(REST_FACTOR).max(REST_MIN);
+        self.count_at = match self.plan {
+            Some(_) if is_narrow && !is_settled => self.settled_at,
+            _ if is_complete && pass.found.0.is_empty() => now + RECOUNT,
+            // Clients may delete what is left, and the health warning must follow.
+            _ => self.rested_at,
+        };
+        self.status.census = Some(pass.found.clone());
+        pass.found.pending().objects == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{LayoutVersion, Mismatch, Monotonic, PassKind, Schedule};
+    use crate::directory::settings::Amount;
+    use crate::env::{Clock, OsClock};
+
+    const PLAN: Option<LayoutVersion> = Some(LayoutVersion(5));
+    const SETTLE: Duration = Duration::from_secs(20);
+    const ANY: Option<Mismatch> = Some(Mismatch::Outdated);
+
+    fn count(schedule: &mut Schedule, now: Monotonic, found: Option<Mismatch>) {
+        assert_eq!(schedule.due(now, ANY), Some(PassKind::Count));
+        let mut pass = schedule.take_pass(PassKind::Count, now);
+        found.into_iter().for_each(|mismatch| pass.found.add(mismatch, Amount::one(1)));
+        schedule.end(pass, now);
+    }
+
+    #[test]
+    fn a_shard_is_cleared_only_by_a_count_that_begins_after_the_last_rewrite_has_settled() {
+        let start = OsClock::new().monotonic();
+        let mut schedule = Schedule::new(PLAN, start, SETTLE);
+        count(&mut schedule, start, Some(Mismatch::TooWide));
+        let later = start + SETTLE;
+        assert_eq!(schedule.due(later, ANY), Some(PassKind::Rewrite));
+        let mut pass = schedule.take_pass(PassKind::Rewrite, later);
+        pass.has_rewritten = true;
+        schedule.end(pass, later);
+
+        count(&mut schedule, later, None);
+        assert_eq!((schedule.status.cleared_for, schedule.due(later, ANY)), (None, None));
+        count(&mut schedule, later + SETTLE, None);
+        assert_eq!(schedule.status.cleared_for, PLAN);
+    }
+
+    #[test]
+    fn a_wide_body_that_arrives_during_a_count_keeps_the_shard_from_being_cleared() {
+        let start = OsClock::new().monotonic();
+        let mut schedule = Schedule::new(PLAN, start, SETTLE);
+        let pass = schedule.take_pass(PassKind::Count, start + SETTLE);
+        let later = start + 2 * SETTLE;
+
+        schedule.note_written(Mismatch::TooWide, later);
+        schedule.end(pass, later);
+
+        assert_eq!(schedule.status.cleared_for, None);
+        assert_eq!(schedule.due(later, ANY), Some(PassKind::Count));
+    }
+
+    #[test]
+    fn a_clean_shard_is_left_alone_until_a_mismatching_record_arrives() {
+        let start = OsClock::new().monotonic();
+        let mut schedule = Schedule::new(None, start, SETTLE);
+        count(&mut schedule, start, None);
+        let later = start + Duration::from_secs(3600);
+        assert_eq!(schedule.due(later, ANY), None);
+
+        schedule.note_written(Mismatch::Outdated, later);
+
+        assert_eq!(schedule.due(later, ANY), Some(PassKind::Count));
+    }
+}

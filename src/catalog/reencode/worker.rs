@@ -1,0 +1,454 @@
+//! The re-encoding worker: each step counts one page of one shard, or rewrites bodies for a bounded time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use prometheus::{IntCounter, IntGauge, IntGaugeVec};
+
+use crate::catalog::backlog::Written;
+use crate::catalog::encoding_policy::{EncodingPolicy, Mismatch};
+use crate::catalog::error::CatalogError;
+use crate::catalog::service::Catalog;
+use crate::directory::BucketRecord;
+use crate::directory::settings::Amount;
+use crate::env::{Monotonic, Next, Step, Worker, metrics};
+use crate::membership::facts;
+use crate::replication::{Keepers, Level, Repair};
+use crate::ring::{LIST_LENGTH_MAX, Layout};
+use crate::types::NodeId;
+
+use super::progress::{may_be_too_wide, shrinking_plan};
+use super::rewrite::Permit;
+use super::scan::{Body, Cursor, Holder, Shard};
+use super::schedule::{Pass, PassKind, Schedule};
+
+static OBJECTS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_reencoded_objects_total", "Objects and parts that were re-encoded.")
+});
+
+static BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_reencoded_bytes_total", "Bytes that were re-encoded.")
+});
+
+static FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
+    let help = "Attempts to check or re-encode an object that failed and will be retried.";
+    metrics::counter("quorate_reencoding_failures_total", help)
+});
+
+static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    let help = "Objects and parts that this node has yet to re-encode, by reason.";
+    metrics::gauges("quorate_reencoding_pending_objects", help, &["reason"])
+});
+
+static PENDING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_reencoding_pending_bytes", "Bytes that this node has yet to re-encode.")
+});
+
+static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
+    let help =
+        "Objects checked by this node whose erasure code does not survive the loss of a zone.";
+    metrics::gauge("quorate_zone_unsafe_objects", help)
+});
+
+/// The worker reviews its shards this often, but spends at most one part in `REVIEW_FACTOR` of the time on that.
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+const REVIEW_FACTOR: u32 = 200;
+
+/// A step begins no further body after this time.
+const STEP_MAX: Duration = Duration::from_secs(2);
+
+/// The longest rest after a page that no plan waits for.
+const PAGE_REST_MAX: Duration = Duration::from_millis(500);
+
+/// Nothing is rewritten from this disk usage on. It lies above the usage at which the collector shortens the read
+/// grace, so that replaced extents are freed quickly and the job can continue.
+const USED_PERCENT_MAX: u64 = 92;
+
+/// A code is written only if all its nodes are up in one of this many partitions; the writer tries 16.
+const PARTITIONS_PER_USABLE: usize = 3;
+
+/// A shard counts as stuck after this many failures in a row.
+const FAILURES_STUCK: u32 = 3;
+
+/// One shard that this node is responsible for.
+struct Task {
+    bucket: Arc<BucketRecord>,
+    policy: Arc<EncodingPolicy>,
+    schedule: Schedule,
+}
+
+/// The state of the cluster, as far as it limits rewrites.
+#[derive(Default)]
+struct Conditions {
+    /// Why nothing is rewritten.
+    halt: Option<&'static str>,
+    has_plan: bool,
+    /// The most fragments for which enough nodes are up.
+    width: usize,
+    up: BTreeSet<NodeId>,
+}
+
+impl Conditions {
+    /// The least urgent mismatch that may be rewritten in a shard, and why others wait.
+    fn least(&self, task: &Task) -> (Option<Mismatch>, Option<&'static str>) {
+        let needed = task.policy.widest().unwrap_or(0).max(usize::from(task.bucket.n));
+        if self.halt.is_some() {
+            (None, self.halt)
+        } else if self.width < needed {
+            (Some(Mismatch::TooWide), Some("nodes are down: start or replace them"))
+        } else if self.has_plan {
+            (Some(Mismatch::ZoneUnsafe), Some("objects that are not in danger wait for the plan"))
+        } else {
+            (Some(Mismatch::Outdated), None)
+        }
+    }
+}
+
+struct Reencoder {
+    catalog: Catalog,
+    repair: Arc<Repair>,
+    tasks: BTreeMap<Bytes, Task>,
+    conditions: Conditions,
+    review_at: Monotonic,
+    /// The gossip facts that were published last.
+    published: BTreeMap<&'static str, String>,
+}
+
+impl Catalog {
+    /// The worker that re-encodes stored objects. Pausing `repair` pauses its rewrites.
+    #[must_use]
+    pub fn reencoder(&self, repair: &Arc<Repair>) -> Worker {
+        let state = Reencoder {
+            catalog: self.clone(),
+            repair: Arc::clone(repair),
+            tasks: BTreeMap::new(),
+            conditions: Conditions::default(),
+            review_at: self.coordinator.site().clock.monotonic(),
+            published: BTreeMap::new(),
+        };
+        LazyLock::force(&OBJECTS);
+        LazyLock::force(&FAILURES);
+        let step: Step<Reencoder> = |reencoder| reencoder.step().map(Some).boxed();
+        Worker::new("reencoding", Next::after(REVIEW_EVERY), state, step)
+            .counting("bytes", || BYTES.get())
+    }
+}
+
+impl Reencoder {
+    fn now(&self) -> Monotonic {
+        self.catalog.coordinator.site().clock.monotonic()
+    }
+
+    async fn step(&mut self) -> Next {
+        let Ok(layout) = self.catalog.coordinator.layout() else {
+            return Next::after(REVIEW_EVERY);
+        };
+        if self.now() >= self.review_at {
+            self.review(&layout).await;
+        }
+        let started = self.now();
+        let Some((routing, kind)) = self.most_urgent(started) else {
+            return Next::after(self.review_at.since(started));
+        };
+        let Some(mut task) = self.tasks.remove(&routing) else { return Next::now() };
+        let mut pass = task.schedule.take_pass(kind, started);
+        let next = Box::pin(self.work(&layout, (&routing, &mut task), &mut pass)).await;
+        let now = self.now();
+        match &next {
+            Ok(None) => task.schedule.end(pass, now),
+            Ok(Some(cursor)) => task.schedule.pass = Some(Pass { cursor: cursor.clone(), ..pass }),
+            Err(error) => {
+                let error = self.catalog.with_names(&error.to_string());
+                let failure = format!("bucket {} cannot be listed: {error}", task.bucket.name);
+                task.schedule.pass = Some(pass);
+                task.schedule.fail(Some(failure), now);
+            }
+        }
+        let is_routine = kind == PassKind::Count && task.schedule.plan.is_none();
+        let rest = if is_routine { now.since(started).min(PAGE_REST_MAX) } else { Duration::ZERO };
+        let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
+        self.share(&routing, &task);
+        self.tasks.insert(routing, task);
+        Next::after(rest + Duration::from_millis(1 + busy)).telling(&next)
+    }
+
+    /// Shards that a plan waits for come first. First counts precede rewrites, so that the total is known early.
+    fn most_urgent(&self, now: Monotonic) -> Option<(Bytes, PassKind)> {
+        let due = self.tasks.iter().filter_map(|(routing, task)| {
+            let schedule = &task.schedule;
+            let kind = schedule.due(now, self.conditions.least(task).0)?;
+            let is_counted = schedule.status.census.is_some();
+            Some(((schedule.plan.is_none(), is_counted, kind == PassKind::Count), routing, kind))
+        });
+        due.min_by_key(|(rank, ..)| *rank).map(|(_, routing, kind)| (routing.clone(), kind))
+    }
+
+    /// Brings the set of shards, their policies and the conditions up to date, and reports the totals.
+    async fn review(&mut self, layout: &Layout) {
+        let now = self.now();
+        self.assign(layout, now);
+        let conditions = self.observe(layout).await;
+        if !conditions.up.is_subset(&self.conditions.up) {
+            self.tasks.values_mut().for_each(|task| task.schedule.retry(now));
+        }
+        self.conditions = conditions;
+        let spent = self.now().since(now).min(REVIEW_EVERY / 20);
+        self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_EVERY);
+        let written = std::mem::take(&mut *self.catalog.backlog.written.lock());
+        for (routing, written) in written {
+            let Some(task) = self.tasks.get_mut(&routing) else { continue };
+            if let Some(mismatch) = written.iter().filter_map(|it| judge(&task.policy, *it)).max() {
+                task.schedule
+                    .note_written(mismatch, self.catalog.coordinator.site().clock.monotonic());
+            }
+        }
+        self.catalog.backlog.shards.lock().retain(|routing, _| self.tasks.contains_key(routing));
+        self.tasks.iter().for_each(|(routing, task)| self.share(routing, task));
+        self.report();
+    }
+
+    fn assign(&mut self, layout: &Layout, now: Monotonic) {
+        let mut before = std::mem::take(&mut self.tasks);
+        // A member that is too old to read erasure codes would change what every class means.
+        if !matches!(self.catalog.coordinator.member_behind(), Ok(None)) {
+            return;
+        }
+        let (plan, placements) = (shrinking_plan(layout), self.catalog.classes.placements(layout));
+        // One timeout to assemble a body, and one to write its record.
+        let settle = self.catalog.coordinator.patience().answer * 2;
+        for bucket in self.catalog.directory.buckets() {
+            let policy =
+                Arc::new(self.catalog.encoding_policy(layout, &placements.target, &bucket));
+            if bucket.settings.codes.is_empty() && policy.widest().is_none() {
+                continue;
+            }
+            let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
+            for routing in self.catalog.shards_to_reencode(layout, &bucket) {
+                let known = before.remove(&routing);
+                let known =
+                    known.filter(|task| task.policy == policy && task.schedule.plan == plan);
+                let schedule =
+                    known.map_or_else(|| Schedule::new(plan, now, settle), |task| task.schedule);
+                let (bucket, policy) = (Arc::clone(&bucket), Arc::clone(&policy));
+                self.tasks.insert(routing, Task { bucket, policy, schedule });
+            }
+        }
+    }
+
+    async fn observe(&self, layout: &Layout) -> Conditions {
+        let members = layout.members().iter().map(|member| member.node);
+        let up: BTreeSet<NodeId> = members.filter(|node| self.catalog.is_node_up(*node)).collect();
+        let has_work = self.catalog.backlog.census(None).pending().objects > 0;
+        let halt = if self.tasks.is_empty() {
+            None
+        } else if self.repair.progress().paused {
+            Some("repair is paused: quorate repair resume")
+        } else if has_work
+            && self.catalog.blobs.used_percent().await.is_ok_and(|used| used >= USED_PERCENT_MAX)
+        {
+            Some("the disks of this node are nearly full: delete objects or add capacity")
+        } else {
+            None
+        };
+        let is_all_up = self.tasks.is_empty() || up.len() == layout.members().len();
+        let width = if is_all_up { LIST_LENGTH_MAX } else { usable_width(layout, &up) };
+        Conditions { halt, has_plan: layout.course().goal.is_some(), width, up }
+    }
+
+    /// Makes the status of a shard visible to the rest of the node.
+    fn share(&self, routing: &Bytes, task: &Task) {
+        let mut status = task.schedule.status.clone();
+        let (least, reason) = self.conditions.least(task);
+        let is_postponed = |(mismatch, amount): (&Mismatch, &Amount)| {
+            *mismatch >= Mismatch::Outdated
+                && amount.objects > 0
+                && least.is_none_or(|least| *mismatch < least)
+        };
+        if status.census.iter().flat_map(|census| &census.0).any(is_postponed) {
+            status.wait = status.wait.or(reason.map(str::to_owned));
+        }
+        self.catalog.backlog.shards.lock().insert(routing.clone(), status);
+    }
+
+    /// Updates the metrics and the gossip facts behind the health warnings.
+    fn report(&mut self) {
+        let census = self.catalog.backlog.census(None);
+        let gauge = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+        for (reason, mismatch) in [
+            ("outdated", Mismatch::Outdated),
+            ("zone_unsafe", Mismatch::ZoneUnsafe),
+            ("too_wide", Mismatch::TooWide),
+        ] {
+            PENDING.with_label_values(&[reason]).set(gauge(census.of(mismatch).objects));
+        }
+        PENDING_BYTES.set(gauge(census.pending().bytes));
+        let zone_unsafe = census.zone_unsafe();
+        ZONE_UNSAFE.set(gauge(zone_unsafe));
+        let state = self.state_for_plan().to_owned();
+        for (fact, value) in
+            [(facts::ZONE_UNSAFE, zone_unsafe.to_string()), (facts::REENCODING, state)]
+        {
+            if self.published.insert(fact, value.clone()).as_ref() != Some(&value) {
+                self.catalog.classes.publish(fact, value);
+            }
+        }
+    }
+
+    /// The value of [`facts::REENCODING`], by which other nodes tell a waiting plan from a stalled one.
+    fn state_for_plan(&self) -> &'static str {
+        let schedules = self.tasks.values().map(|task| &task.schedule);
+        let awaited: Vec<&Schedule> =
+            schedules.filter(|it| it.status.cleared_for != it.plan).collect();
+        if awaited.is_empty() {
+            ""
+        } else if self.conditions.halt.is_some()
+            || awaited.iter().all(|it| it.failures >= FAILURES_STUCK)
+        {
+            facts::REENCODING_STUCK
+        } else {
+            facts::REENCODING_ACTIVE
+        }
+    }
+
+    /// Continues `pass` with one page, and returns where it goes on.
+    async fn work(
+        &self,
+        layout: &Layout,
+        (routing, task): (&Bytes, &mut Task),
+        pass: &mut Pass,
+    ) -> Result<Option<Cursor>, CatalogError> {
+        let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
+        let level = level_of(layout, routing, task, pass.kind);
+        let shard = Shard { bucket: &bucket, routing, policy: &policy, level };
+        let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
+        let until = self.now() + STEP_MAX;
+        for body in bodies {
+            if self.now() >= until {
+                return Ok(Some(body.cursor));
+            }
+            let has_more = match pass.kind {
+                PassKind::Count => self.count(shard, &body, task, pass).await.map(|()| false),
+                PassKind::Rewrite => self.rewrite(shard, &body, task, pass).await,
+            };
+            match has_more {
+                Ok(true) => return Ok(Some(body.cursor)),
+                Ok(false) => {}
+                Err(error) => self.note_failure(&bucket, &body, &error, pass),
+            }
+        }
+        Ok(next)
+    }
+
+    fn note_failure(
+        &self,
+        bucket: &BucketRecord,
+        body: &Body,
+        error: &CatalogError,
+        pass: &mut Pass,
+    ) {
+        FAILURES.inc();
+        let error = self.catalog.with_names(&error.to_string());
+        let (bucket, key) = (&bucket.name, body.key.as_str());
+        if pass.failure.is_none() {
+            tracing::warn!(%bucket, key, %error, "re-encoding failed and will be retried");
+        }
+        pass.failure = Some(format!(
+            "{bucket}/{key} cannot be re-encoded ({error}): start all nodes, or restore or delete the object"
+        ));
+    }
+
+    async fn count(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+        task: &Task,
+        pass: &mut Pass,
+    ) -> Result<(), CatalogError> {
+        let (mut worst, mut bytes) = (None, 0);
+        for (mismatch, extent) in self.catalog.mismatches(shard, body).await? {
+            // Asking the nodes for their fragments is worth it only after a rewrite has failed.
+            if task.schedule.failures > 0
+                && self.catalog.is_unrecoverable(shard.bucket, extent).await?
+            {
+                continue;
+            }
+            worst = worst.max(Some(mismatch));
+            bytes += extent.length;
+        }
+        // A completion is counted as an object once it has one. Until then it matters only to a shrinking plan.
+        let is_completion = matches!(body.holder, Holder::Completion);
+        if let Some(mismatch) = worst.filter(|it| !is_completion || *it == Mismatch::TooWide) {
+            pass.found.add(mismatch, Amount::one(bytes));
+        }
+        Ok(())
+    }
+
+    /// Rewrites one batch of `body`, and returns whether the body has more.
+    async fn rewrite(
+        &self,
+        shard: Shard<'_>,
+        body: &Body,
+        task: &mut Task,
+        pass: &mut Pass,
+    ) -> Result<bool, CatalogError> {
+        let mismatches = self.catalog.mismatches(shard, body).await?;
+        let worst = mismatches.into_iter().map(|(mismatch, _)| mismatch).max();
+        let permitted = worst.zip(self.conditions.least(task).0);
+        let Some((worst, least)) = permitted.filter(|(worst, least)| worst >= least) else {
+            return Ok(false);
+        };
+        let permit = Permit { least, width: self.conditions.width };
+        let rewritten = Box::pin(self.catalog.rewrite_body(shard, body, permit)).await?;
+        let amount = rewritten.amount;
+        pass.has_rewritten |= amount.bytes > 0;
+        if let Some(census) = &mut task.schedule.status.census {
+            census.subtract(worst, amount);
+        }
+        *self.catalog.backlog.done.lock() += amount;
+        OBJECTS.inc_by(amount.objects);
+        BYTES.inc_by(amount.bytes);
+        Ok(rewritten.has_more)
+    }
+}
+
+/// The mismatch that a written record has, or may have.
+fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
+    match written {
+        Written::Extent(class, form) => policy.judge(class, form),
+        Written::Manifest(class) => policy.code(class).map(|_| Mismatch::Outdated),
+        Written::Part(code) => (!policy.fits(code)).then_some(Mismatch::TooWide),
+    }
+}
+
+/// The level at which a pass reads. A plan must not overlook a write that one replica holds alone, and a revision must
+/// not leave a replica with the old body, so both read all replicas unless the operator has given one up.
+fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Level {
+    let keepers = Keepers::of(layout, layout.partition_of(routing));
+    let replicas = keepers.owners(usize::from(task.bucket.n));
+    let has_lost = replicas.iter().any(|node| layout.course().lost.contains(node));
+    let is_strong = task.bucket.level == Level::Strong;
+    let needs_all = match kind {
+        PassKind::Count => task.schedule.plan.is_some(),
+        PassKind::Rewrite => !is_strong,
+    };
+    match (needs_all && !has_lost, is_strong) {
+        (true, _) => Level::All,
+        (false, true) => Level::Strong,
+        (false, false) => Level::Strict,
+    }
+}
+
+/// The most fragments that can be written while only the nodes `up` are up.
+fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
+    let width = |partition| {
+        let keepers = Keepers::of(layout, partition);
+        let nodes = keepers.owners(LIST_LENGTH_MAX);
+        nodes.iter().position(|node| !up.contains(node)).unwrap_or(LIST_LENGTH_MAX)
+    };
+    let mut widths: Vec<usize> = layout.partitions().iter().map(width).collect();
+    widths.sort_unstable_by(|one, other| other.cmp(one));
+    widths.get(widths.len() / PARTITIONS_PER_USABLE).copied().unwrap_or(0)
+}

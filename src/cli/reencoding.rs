@@ -1,0 +1,47 @@
+//! The part of `quorate transfers` that shows the re-encoding of stored objects.
+
+use crate::topology::Transfers;
+use crate::types::{ByteCount, ReencodingProgress};
+
+fn nodes(transfers: &Transfers) -> impl Iterator<Item = (&str, &ReencodingProgress)> {
+    let nodes = transfers.nodes.iter();
+    nodes.filter_map(|node| Some((node.name.as_str(), node.transfer.reencoding.as_ref()?)))
+}
+
+/// One line with the totals of all nodes; `None` if no work is left and no plan waits.
+pub(super) fn summary(transfers: &Transfers) -> Option<String> {
+    let sum = |field: fn(&ReencodingProgress) -> u64| {
+        nodes(transfers).map(|(_, progress)| field(progress)).fold(0, u64::saturating_add)
+    };
+    let (left, blocks_plan) = (sum(|it| it.objects_left), sum(|it| it.blocks_plan.into()) > 0);
+    if left == 0 && !blocks_plan {
+        return None;
+    }
+    let mut line = format!(
+        "Re-encoding: {left} objects ({}) left, {} ({}) done",
+        ByteCount(sum(|it| it.bytes_left)),
+        sum(|it| it.objects_done),
+        ByteCount(sum(|it| it.bytes_done)),
+    );
+    match sum(|it| it.shards_unchecked) {
+        0 if left == 0 => line.push_str(", verifying"),
+        0 => {}
+        shards => line.push_str(&format!(", {shards} index shards not checked yet")),
+    }
+    if blocks_plan {
+        line.push_str(". Nodes leave when this has finished");
+    }
+    Some(line)
+}
+
+/// The totals, and what each node waits for.
+pub(super) fn render(transfers: &Transfers) -> String {
+    let Some(summary) = summary(transfers) else { return String::new() };
+    let mut text = format!("{summary}.\n");
+    for (name, progress) in nodes(transfers) {
+        for wait in &progress.waits {
+            text.push_str(&format!("Re-encoding on {name} waits: {wait}\n"));
+        }
+    }
+    text
+}
