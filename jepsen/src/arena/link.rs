@@ -9,6 +9,8 @@ use crate::content::mix;
 pub struct Quality {
     /// Lost.
     pub loss: u64,
+    /// Whether every TCP packet is lost, while other protocols pass.
+    pub drops_tcp: bool,
     /// Delivered twice.
     pub duplicates: u64,
     /// Held back, so that later ones overtake them.

@@ -18,6 +18,12 @@ pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     Some((source, target))
 }
 
+/// Whether an IPv4 packet carries TCP.
+#[must_use]
+pub(super) fn is_tcp(packet: &[u8]) -> bool {
+    packet.get(9) == Some(&TCP)
+}
+
 /// Flips one bit of a UDP or TCP packet's payload, and sees to its checksum so that the receiver's
 /// kernel lets it through. Whether there was a payload to damage.
 pub(super) fn damage(packet: &mut [u8], draw: u64) -> bool {
@@ -62,7 +68,7 @@ fn sum(bytes: &[u8]) -> u16 {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use super::{damage, ends, sum};
+    use super::{damage, ends, is_tcp, sum};
 
     fn packet(protocol: u8, payload: &[u8]) -> Vec<u8> {
         let mut packet = vec![0; 28];
@@ -82,6 +88,12 @@ mod tests {
         assert_eq!(ends_of, Some((Ipv4Addr::new(10, 77, 0, 1), Ipv4Addr::new(10, 77, 0, 2))));
         assert_eq!(ends(&[0x60; 40]), None);
         assert_eq!(ends(&[0x45; 19]), None);
+    }
+
+    #[test]
+    fn tcp_is_recognized_by_its_protocol_number() {
+        assert!(is_tcp(&packet(6, b"x")));
+        assert!(!is_tcp(&packet(17, b"x")) && !is_tcp(&[]));
     }
 
     #[test]

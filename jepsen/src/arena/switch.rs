@@ -298,7 +298,8 @@ impl Shared {
             };
             let draws = rules.draws.entry((from, to));
             let draws = draws.or_insert_with(|| Draws::of(self.seed, from, to));
-            let arrivals = quality.arrivals(draws);
+            let is_dropped = quality.drops_tcp && packet::is_tcp(packet);
+            let arrivals = if is_dropped { Vec::new() } else { quality.arrivals(draws) };
             let figures = rules.figures((from, to));
             figures.lost += u64::from(arrivals.is_empty());
             figures.doubled += u64::from(arrivals.len() > 1);

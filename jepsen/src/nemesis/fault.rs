@@ -26,6 +26,8 @@ pub enum Kind {
     Loss,
     /// Links take long, and not always equally long.
     Delay,
+    /// Links drop every TCP packet and pass UDP.
+    TcpBlackhole,
     /// SIGKILL of one node.
     Kill,
     /// SIGKILL of several nodes.
@@ -61,7 +63,7 @@ pub enum Kind {
 }
 
 /// All kinds, with their names.
-const NAMES: [(Kind, &str); 23] = [
+const NAMES: [(Kind, &str); 24] = [
     (Kind::Halves, "halves"),
     (Kind::Ring, "ring"),
     (Kind::Bridge, "bridge"),
@@ -69,6 +71,7 @@ const NAMES: [(Kind, &str); 23] = [
     (Kind::Flap, "flap"),
     (Kind::Loss, "loss"),
     (Kind::Delay, "delay"),
+    (Kind::TcpBlackhole, "tcp-blackhole"),
     (Kind::Kill, "kill"),
     (Kind::KillSeveral, "kill-several"),
     (Kind::KillAll, "kill-all"),
@@ -261,6 +264,7 @@ impl Fault {
             Self::Links { links, quality, .. } => json!({
                 "links": links,
                 "loss_thousandths": quality.loss,
+                "drops_tcp": quality.drops_tcp,
                 "duplicates_thousandths": quality.duplicates,
                 "reorder_thousandths": quality.reorder,
                 "damage_thousandths": quality.damage,

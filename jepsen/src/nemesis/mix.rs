@@ -19,7 +19,7 @@ const LETTERS: [(char, &[Kind]); 7] = [
     ('m', &[Kind::Power, Kind::PowerAll, Kind::FullDisk]),
     ('p', &[Kind::Halves, Kind::Ring, Kind::Bridge, Kind::OneWay]),
     ('r', &[Kind::Add, Kind::Remove, Kind::Replace, Kind::Lose, Kind::Cancel]),
-    ('s', &[Kind::Loss, Kind::Delay, Kind::Flap]),
+    ('s', &[Kind::Loss, Kind::Delay, Kind::TcpBlackhole, Kind::Flap]),
     ('x', &[Kind::BitFlips, Kind::Truncate, Kind::Wipe]),
 ];
 

@@ -66,7 +66,8 @@ const fn lane_of(kind: Kind) -> u64 {
         | Kind::OneWay
         | Kind::Flap
         | Kind::Loss
-        | Kind::Delay => 1,
+        | Kind::Delay
+        | Kind::TcpBlackhole => 1,
         _ if kind.changes_members() => 3,
         _ => 2,
     }
@@ -155,6 +156,10 @@ impl Lane {
                 let quality = self.quality(kind);
                 Fault::Links { kind, links, quality }
             }
+            Kind::TcpBlackhole => {
+                let quality = Quality { drops_tcp: true, ..Quality::default() };
+                Fault::Links { kind, links: self.bad_links(), quality }
+            }
             Kind::Kill => Fault::Kill { nodes: vec![self.node()] },
             Kind::KillSeveral => Fault::Kill { nodes: self.some(2.min(self.nodes), minority + 1) },
             Kind::KillAll => Fault::Kill { nodes: all },
@@ -204,6 +209,7 @@ impl Lane {
         if kind == Kind::Loss {
             return Quality {
                 loss: 10 + self.next() % 190,
+                drops_tcp: false,
                 duplicates: self.next() % 100,
                 reorder: self.next() % 200,
                 damage: self.next() % 30,
