@@ -83,6 +83,7 @@ const MACHINE: &[&str] = &[
 const DOORS: &[&str] = &[
     "store/direct.rs",
     "store/folder.rs",
+    "store/page_cache.rs",
     "store/rocks.rs",
     "membership/identity.rs",
     "net/drivers.rs",

@@ -120,9 +120,8 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(lengths.iter().map(|length| rest.split_to(rest.len().min(*length))).collect())
     }
 
-    /// The `length` bytes from `position` on, if the system has all of them in memory. It waits for none that
-    /// are not, but it may order them from the disk, and that waits while the disk's queue is full. Async code may call it
-    /// where it can bear that.
+    /// The `length` bytes from `position` on, if the system has all of them in memory. It starts no disk I/O, so
+    /// async code may call it.
     fn read_cached(&self, _position: u64, _length: usize) -> Option<Bytes> {
         None
     }

@@ -17,6 +17,7 @@ use rustix::io::ReadWriteFlags;
 use super::direct::Direct;
 use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
+use super::page_cache::{self, DiskActivity};
 use super::scratch::Scratch;
 
 /// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
@@ -31,6 +32,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(50);
 pub struct FolderDisk {
     path: PathBuf,
     folder: File,
+    activity: Arc<DiskActivity>,
 }
 
 impl FolderDisk {
@@ -49,7 +51,7 @@ impl FolderDisk {
         rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
             .map_err(|error| StoreError::io("write into the data folder", path, &error.into()))?;
         with_patience(|| lock(&folder, path))?;
-        Ok(Self { path: path.to_owned(), folder })
+        Ok(Self { path: path.to_owned(), folder, activity: Arc::default() })
     }
 
     fn place(&self, name: &str) -> Result<PathBuf, StoreError> {
@@ -92,7 +94,8 @@ impl Disk for FolderDisk {
             .truncate(false)
             .open(&path)
             .map_err(|error| StoreError::io("open", &path, &error))?;
-        Ok(Arc::new(FolderFile { file, path }))
+        page_cache::disable_implicit_io(&file);
+        Ok(Arc::new(FolderFile { file, path, activity: Arc::clone(&self.activity) }))
     }
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
@@ -136,6 +139,7 @@ impl Mounts for FolderMounts {
 struct FolderFile {
     file: File,
     path: PathBuf,
+    activity: Arc<DiskActivity>,
 }
 
 impl FolderFile {
@@ -176,6 +180,7 @@ impl FolderFile {
 
 impl DiskFile for FolderFile {
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
+        let _operation = self.activity.begin();
         let is_large = buffers.iter().map(|buffer| buffer.len()).sum::<usize>() >= DIRECT_BYTES_MIN;
         let written = match is_large.then(|| Direct::beside(&self.file)).flatten() {
             Some(direct) => direct.write_at(position, buffers),
@@ -185,11 +190,14 @@ impl DiskFile for FolderFile {
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {
+        let _operation = self.activity.begin();
+        page_cache::read_ahead_of_scan(&self.file, position, buffer.len());
         self.read_some(position, buffer).map_err(|error| StoreError::io("read", &self.path, &error))
     }
 
     /// Reads into memory that was not filled with zeros first, which would touch every page twice.
     fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        let _operation = self.activity.begin();
         let mut buffer = Vec::with_capacity(length);
         while buffer.len() < length {
             let at = position + u64::try_from(buffer.len()).unwrap_or_default();
@@ -206,6 +214,7 @@ impl DiskFile for FolderFile {
 
     fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
         if lengths.len() > 1 {
+            let _operation = self.activity.begin();
             // The disk is asked for all of them at once. A file system that takes no advice is asked for each.
             let all = NonZeroU64::new(lengths.iter().sum::<usize>() as u64);
             let _taken = rustix::fs::fadvise(&self.file, position, all, Advice::WillNeed);
@@ -219,7 +228,11 @@ impl DiskFile for FolderFile {
     }
 
     /// `RWF_NOWAIT`, preadv2(2). Where a kernel or file system refuses it, or ends early, nothing is cached.
+    /// `page_cache.rs` explains why the flag alone does not prevent blocking.
     fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
+        if self.activity.is_stalled() || !page_cache::is_resident(&self.file, position, length) {
+            return None;
+        }
         let mut buffer = Scratch::new(length);
         let into = &mut [IoSliceMut::new(buffer.as_mut())];
         let read = rustix::io::preadv2(&self.file, into, position, ReadWriteFlags::NOWAIT);
@@ -227,6 +240,7 @@ impl DiskFile for FolderFile {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
+        let _operation = self.activity.begin();
         self.file.sync_data().map_err(|error| stopped(&self.path, &error))
     }
 

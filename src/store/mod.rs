@@ -22,6 +22,7 @@ mod descriptors;
 mod direct;
 mod folder;
 mod log_tail;
+mod page_cache;
 mod rocks;
 
 mod committer;

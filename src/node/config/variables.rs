@@ -18,13 +18,14 @@ use super::sections::Config;
 const PREFIX: &str = "QUORATE_";
 
 /// Variables of ours that are no settings of a section.
-const OTHERS: [&str; 11] = [
+const OTHERS: [&str; 12] = [
     "ADMIN_TOKEN",
     "ADMIN_URL",
     "BUCKETS",
     "BUCKETS_FILE",
     "CONFIG",
     "KV_URL",
+    "PAGE_CACHE_QUERIES",
     "REBUILD",
     "ROOT_ACCESS_KEY_ID",
     "ROOT_ACCESS_KEY_ID_FILE",

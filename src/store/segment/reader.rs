@@ -200,7 +200,7 @@ impl Reader {
     }
 }
 
-/// What the page cache has of an extent. See [`super::Disks::in_memory`] for when a read of it may wait all the same.
+/// What the page cache has of an extent. Reading it starts no disk I/O.
 pub struct InMemory {
     reader: Arc<Reader>,
     key: FragmentKey,

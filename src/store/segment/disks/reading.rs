@@ -49,8 +49,7 @@ impl Disks {
 
     /// What async code may read of an extent by itself.
     ///
-    /// A reader that misses may still wait for the system to find or to order blocks. So it gets nothing while many
-    /// reads wait for the disk, nor if there are several disks: the node must go on while one of these hangs.
+    /// It returns `None` while many reads wait for the disk, and on a node with several disks.
     #[must_use]
     pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<InMemory> {
         let Spread::One(log) = &self.inner.spread else { return None };

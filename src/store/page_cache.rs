@@ -1,0 +1,264 @@
+//! Guards for reads that run on a request thread, so that a hung disk cannot block that thread.
+//!
+//! `RWF_NOWAIT` does not wait for file data, but the call can still block in three ways:
+//! - *A miss starts readahead*, which reads the file system's block map and waits for a slot in the disk's queue.
+//!   [`is_resident`] finds misses without starting I/O.
+//! - *A hit on a page that earlier readahead marked starts more readahead.* [`disable_implicit_io`] turns the kernel's
+//!   readahead off, so this process sets no marks. Sequential scans request their next window explicitly.
+//! - *A read updates the access time*, which waits for the journal. [`disable_implicit_io`] turns that off too.
+//!
+//! Two cases remain: the kernel evicts a page in the microseconds between the check and the read, or another process
+//! read the file and left a mark. [`DiskActivity`] limits both to the first moments of a hang.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::num::NonZeroU64;
+use std::os::fd::AsRawFd;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
+
+use crate::env::{Clock, Monotonic, OsClock};
+
+/// A disk counts as stalled while one of its operations has been running for this long.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+/// Reads of at least this size into a caller's buffer are windows of a sequential scan.
+const SCAN_BYTES_MIN: usize = 512 << 10;
+/// The number of cachestat(2), which Linux has since 6.5. It is the same on x86-64 and AArch64.
+const SYS_CACHESTAT: libc::c_long = 451;
+
+#[expect(unsafe_code, reason = "sysconf is a foreign function")]
+static PAGE_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    // SAFETY: the call takes no pointer and only returns a number.
+    u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4_096)
+});
+
+/// Whether the process may call cachestat(2) and mincore(2). systemd's `@system-service` filter contains neither and
+/// kills a process that calls them, so a filtered unit has to declare that it allows them.
+static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
+    let is_set = |variable| std::env::var_os(variable).is_some();
+    let is_filtered = || {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        !status.lines().any(|line| line.split_whitespace().eq(["Seccomp:", "0"]))
+    };
+    let may_query =
+        is_set("QUORATE_PAGE_CACHE_QUERIES") || !is_set("INVOCATION_ID") || !is_filtered();
+    if !may_query {
+        tracing::warn!(
+            "the fast path for cached reads was disabled because the systemd unit filters system calls; install \
+             the quorate.service of this release"
+        );
+    }
+    may_query
+});
+
+/// Turns off readahead and access time updates for `file`. Both are best effort: `O_NOATIME` requires ownership of
+/// the file.
+pub(super) fn disable_implicit_io(file: &File) {
+    let _advised = fadvise(file, 0, None, Advice::Random);
+    let _set = fcntl_getfl(file).and_then(|flags| fcntl_setfl(file, flags | OFlags::NOATIME));
+}
+
+/// Requests a scan's window and the one after it from the disk. Explicit readahead marks no pages.
+pub(super) fn read_ahead_of_scan(file: &File, position: u64, length: usize) {
+    if length >= SCAN_BYTES_MIN {
+        let length = length as u64;
+        for start in [position, position.saturating_add(length)] {
+            let _advised = fadvise(file, start, NonZeroU64::new(length), Advice::WillNeed);
+        }
+    }
+}
+
+/// Whether every page of the range is in the page cache. It starts no I/O, and returns false if it cannot tell.
+pub(super) fn is_resident(file: &File, position: u64, length: usize) -> bool {
+    let Some(pages) = Pages::covering(position, length).filter(|_| *MAY_QUERY) else {
+        return false;
+    };
+    // mincore is slower, but works on older kernels and through overlayfs, where cachestat counts nothing.
+    pages.are_counted_by_cachestat(file) || pages.are_found_by_mincore(file)
+}
+
+/// A page-aligned range of a file.
+#[derive(Clone, Copy)]
+struct Pages {
+    offset: u64,
+    count: u64,
+}
+
+impl Pages {
+    fn covering(position: u64, length: usize) -> Option<Self> {
+        let first = position / *PAGE_BYTES;
+        let count = position.checked_add(length as u64)?.div_ceil(*PAGE_BYTES) - first;
+        (count > 0).then_some(Self { offset: first * *PAGE_BYTES, count })
+    }
+
+    #[expect(unsafe_code, reason = "no dependency wraps cachestat")]
+    fn are_counted_by_cachestat(self, file: &File) -> bool {
+        // `struct cachestat_range` is an offset and a length. The first field of `struct cachestat` is `nr_cache`.
+        let (range, mut counts) = ([self.offset, self.count * *PAGE_BYTES], [0_u64; 5]);
+        // SAFETY: the descriptor is open, and both arrays have the layout of the kernel's structs.
+        let status = unsafe {
+            libc::syscall(
+                SYS_CACHESTAT,
+                file.as_raw_fd(),
+                range.as_ptr(),
+                counts.as_mut_ptr(),
+                0_u32,
+            )
+        };
+        status == 0 && counts[0] == self.count
+    }
+
+    #[expect(unsafe_code, reason = "no dependency wraps mincore")]
+    fn are_found_by_mincore(self, file: &File) -> bool {
+        let (Ok(count), Ok(length), Ok(offset)) = (
+            usize::try_from(self.count),
+            usize::try_from(self.count * *PAGE_BYTES),
+            libc::off_t::try_from(self.offset),
+        ) else {
+            return false;
+        };
+        let mut states = vec![0_u8; count];
+        // SAFETY: the mapping is new, is never accessed, and is removed again. `states` has one byte per page of it.
+        let status = unsafe {
+            let (anywhere, descriptor) = (std::ptr::null_mut(), file.as_raw_fd());
+            let mapping =
+                libc::mmap(anywhere, length, libc::PROT_NONE, libc::MAP_SHARED, descriptor, offset);
+            if mapping == libc::MAP_FAILED {
+                return false;
+            }
+            let status = libc::mincore(mapping, length, states.as_mut_ptr());
+            libc::munmap(mapping, length);
+            status
+        };
+        status == 0 && states.iter().all(|state| state & 1 == 1)
+    }
+}
+
+/// The blocking operations that are in progress on one disk.
+pub(super) struct DiskActivity {
+    clock: OsClock,
+    operations: Mutex<Operations>,
+}
+
+#[derive(Default)]
+struct Operations {
+    /// Start times by sequence number, so the first entry is the oldest.
+    started: BTreeMap<u64, Monotonic>,
+    next: u64,
+}
+
+/// One operation, which is in progress until this is dropped.
+pub(super) struct Operation<'a> {
+    activity: &'a DiskActivity,
+    number: u64,
+}
+
+impl Default for DiskActivity {
+    fn default() -> Self {
+        Self { clock: OsClock::new(), operations: Mutex::default() }
+    }
+}
+
+impl DiskActivity {
+    /// Registers an operation that may wait for the disk.
+    pub(super) fn begin(&self) -> Operation<'_> {
+        let mut operations = self.operations.lock();
+        let number = operations.next;
+        operations.next += 1;
+        operations.started.insert(number, self.clock.monotonic());
+        Operation { activity: self, number }
+    }
+
+    /// Whether an operation has been in progress for [`STALLED_AFTER`].
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled_at(self.clock.monotonic())
+    }
+
+    fn is_stalled_at(&self, now: Monotonic) -> bool {
+        let operations = self.operations.lock();
+        operations.started.values().next().is_some_and(|oldest| now.since(*oldest) >= STALLED_AFTER)
+    }
+}
+
+impl Drop for Operation<'_> {
+    fn drop(&mut self) {
+        self.activity.operations.lock().started.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+    use std::os::unix::fs::MetadataExt;
+    use std::sync::Arc;
+
+    use super::{Clock, DiskActivity, Pages, STALLED_AFTER};
+    use crate::store::{Create, Disk, DiskFile, FolderDisk};
+
+    const CHUNK: usize = 256 << 10;
+    const CHUNKS: u64 = 64;
+
+    /// A file that is on the disk and not in the page cache, with a second handle to inspect it. `None` on a file
+    /// system that keeps everything in memory.
+    fn evicted_file(folder: &tempfile::TempDir) -> Option<(Arc<dyn DiskFile>, File)> {
+        let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[&vec![7; CHUNK * CHUNKS as usize]]).unwrap();
+        file.sync().unwrap();
+        file.uncache(0..CHUNK as u64 * CHUNKS);
+        let observer = File::open(folder.path().join("a")).unwrap();
+        cached_chunks(&observer).is_empty().then_some((file, observer))
+    }
+
+    /// The chunks whose first page is in the page cache, or is being read into it.
+    fn cached_chunks(file: &File) -> Vec<u64> {
+        let is_cached = |chunk: &u64| {
+            let page = Pages::covering(chunk * CHUNK as u64, 1).unwrap();
+            page.are_counted_by_cachestat(file) || page.are_found_by_mincore(file)
+        };
+        (0..CHUNKS).filter(is_cached).collect()
+    }
+
+    #[test]
+    fn a_cached_read_that_misses_starts_no_disk_io() {
+        let folder = tempfile::tempdir().unwrap();
+        let Some((file, observer)) = evicted_file(&folder) else { return };
+
+        assert_eq!(file.read_cached(0, CHUNK), None);
+
+        assert!(cached_chunks(&observer).is_empty());
+    }
+
+    #[test]
+    fn reads_start_no_readahead_and_do_not_update_the_access_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let Some((file, observer)) = evicted_file(&folder) else { return };
+        let accessed = || observer.metadata().map(|it| (it.atime(), it.atime_nsec())).unwrap();
+        let before = accessed();
+
+        for position in [0, CHUNK as u64] {
+            file.read_new(position, CHUNK).unwrap();
+            file.read_cached(position, CHUNK);
+        }
+
+        assert_eq!(accessed(), before);
+        assert_eq!(cached_chunks(&observer), [0, 1]);
+        assert!(Pages::covering(5, CHUNK).unwrap().are_found_by_mincore(&observer));
+        assert!(!Pages::covering(CHUNK as u64 + 1, CHUNK).unwrap().are_found_by_mincore(&observer));
+    }
+
+    #[test]
+    fn a_disk_is_stalled_until_its_oldest_operation_ends() {
+        let activity = DiskActivity::default();
+        let start = activity.clock.monotonic();
+        let hung = activity.begin();
+        let later = activity.clock.monotonic() + STALLED_AFTER;
+        drop(activity.begin());
+
+        assert!(!activity.is_stalled_at(start) && activity.is_stalled_at(later));
+        drop(hung);
+        assert!(!activity.is_stalled_at(later));
+    }
+}
