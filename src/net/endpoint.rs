@@ -23,7 +23,7 @@ use super::drivers::Drivers;
 use super::error::NetError;
 use super::identity::PeerIdentity;
 use super::purpose::Purpose;
-use super::verify::PeerVerifier;
+use super::verify::{DiallerVerifier, PeerVerifier};
 use crate::env::{Entropy, Tasks};
 
 /// What two nodes agree on before the first frame, and which of the two connections between a
@@ -256,7 +256,7 @@ fn server_config(identity: &PeerIdentity) -> Result<ServerConfig, NetError> {
     let mut tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(refused)?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(DiallerVerifier(verifier)))
         .with_single_cert(identity.chain.clone(), identity.key.clone_key())
         .map_err(refused)?;
     tls.alpn_protocols = Class::ALL.iter().map(|class| class.protocol().to_vec()).collect();

@@ -51,6 +51,13 @@ static PIPE_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
+static PIPE_FALLBACKS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_tcp_fallbacks_total",
+        "Transfers that resumed over QUIC because the peer stopped acknowledging TCP",
+    )
+});
+
 static PIPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_tcp_bytes_total",
@@ -98,6 +105,10 @@ pub(super) fn dialled(purpose: Purpose) {
 
 pub(super) fn pipe_dialled(result: &'static str) {
     PIPE_DIALS.with_label_values(&[result]).inc();
+}
+
+pub(super) fn pipe_fell_back() {
+    PIPE_FALLBACKS.inc();
 }
 
 pub(super) fn piped_out(bytes: usize) {

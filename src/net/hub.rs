@@ -30,6 +30,8 @@ use crate::types::NodeId;
 const STRANGERS_MAX: usize = 1_024;
 /// How often the same kind of failed handshake is logged.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(60);
+/// How long a secret mismatch is reported after the dial that found it. Missing peers are dialled more often.
+const MISMATCH_LIFETIME: Duration = Duration::from_secs(30);
 
 /// A gossip message as it came: from whom, from where, and its bytes.
 #[derive(Clone, Debug)]
@@ -57,6 +59,9 @@ pub(super) struct Hub {
     pub(super) gossip: mpsc::Sender<GossipPacket>,
     pub(super) directory: Mutex<Directory>,
     pub(super) complaints: Complaints,
+    pub(super) fallback_warnings: Complaints,
+    /// Addresses whose latest dial failed because the two nodes share no secret, with the time of that dial.
+    pub(super) mismatches: Mutex<BTreeMap<SocketAddr, Monotonic>>,
 }
 
 /// Who is reached where.
@@ -130,11 +135,35 @@ impl Hub {
         let connecting = making(class, || self.endpoint.connect_with(config, address, &name))
             .map_err(|error| error.to_string())?;
         let deadline = self.clock.monotonic() + self.limits.dial_timeout;
-        match timeout_at(&*self.clock, deadline, connecting).await {
+        let outcome = timeout_at(&*self.clock, deadline, connecting).await;
+        let failure = outcome.as_ref().and_then(|it| it.as_ref().err()).and_then(failed_handshake);
+        match failure {
+            Some(Failure::Strangers) => self.note_mismatch(address),
+            _ => self.clear_mismatch(address),
+        }
+        match outcome {
             Some(Ok(connection)) => self.adopt(connection, class),
             Some(Err(error)) => Err(self.complain(address, &error)),
             None => Err(format!("nobody answered at udp {address}")),
         }
+    }
+
+    fn note_mismatch(&self, address: SocketAddr) {
+        let (mut mismatches, now) = (self.mismatches.lock(), self.clock.monotonic());
+        mismatches.retain(|_, found| now.since(*found) < MISMATCH_LIFETIME);
+        mismatches.insert(address, now);
+    }
+
+    fn clear_mismatch(&self, address: SocketAddr) {
+        self.mismatches.lock().remove(&address);
+    }
+
+    /// Addresses that this node dialled recently and that share no secret with it. Incoming handshakes do not count,
+    /// because any host can send one.
+    pub(super) fn secret_mismatches(&self) -> Vec<SocketAddr> {
+        let (mismatches, now) = (self.mismatches.lock(), self.clock.monotonic());
+        let recent = mismatches.iter().filter(|(_, found)| now.since(**found) < MISMATCH_LIFETIME);
+        recent.map(|(address, _)| *address).collect()
     }
 
     /// Takes over a connection whose handshake is done.
@@ -149,6 +178,7 @@ impl Hub {
         };
         let peer = self.peer(node);
         let remote = canonical(connection.remote_address());
+        self.clear_mismatch(remote);
         if peer.address().is_none() {
             peer.learn(remote);
         }
@@ -261,7 +291,7 @@ pub(super) struct Complaints {
 }
 
 impl Complaints {
-    fn due(&self, now: Monotonic) -> bool {
+    pub(super) fn due(&self, now: Monotonic) -> bool {
         let mut last = self.last.lock();
         let due = last.is_none_or(|last| now.since(last) >= COMPLAINT_PAUSE);
         if due {

@@ -2,6 +2,10 @@
 //!
 //! Every node derives the same certificate authority from the secret and signs its own leaf
 //! with it, so nothing has to be issued, copied or renewed. The leaf names its node.
+//!
+//! During a rotation a node has two secrets. It trusts both authorities and presents two leaves for one key: first the
+//! leaf from the previous authority, which is the only one that older releases check, then the leaf from the current
+//! one. The key is derived from both secrets, so the previous secret alone cannot use the second leaf.
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,23 +46,39 @@ impl PeerIdentity {
     /// # Errors
     /// [`NetError::Identity`] if the certificate library refuses the derived keys: a bug.
     pub fn derive(secret: &ClusterSecret, node: NodeId) -> Result<Self, NetError> {
+        Self::derive_with_previous(secret, None, node)
+    }
+
+    /// The identity of `node` towards peers that have `secret`, `previous` or both.
+    ///
+    /// # Errors
+    /// As [`PeerIdentity::derive`].
+    pub fn derive_with_previous(
+        secret: &ClusterSecret,
+        previous: Option<&ClusterSecret>,
+        node: NodeId,
+    ) -> Result<Self, NetError> {
         let refused = |source: rcgen::Error| NetError::Identity { reason: source.to_string() };
-        let authority_key = key_pair(secret.derive("peer authority")).map_err(refused)?;
-        let leaf_seed = secret.derive(&format!("peer leaf {node}"));
+        let binding = previous.map(|previous| hex::encode(previous.derive("peer leaf binding")));
+        let leaf_seed = secret.derive(&format!("peer leaf {node}{}", binding.unwrap_or_default()));
         let leaf_key = key_pair(leaf_seed).map_err(refused)?;
-        let authority = authority_params();
-        let root = authority.self_signed(&authority_key).map_err(refused)?;
-        let issuer = Issuer::from_params(&authority, &authority_key);
-        let leaf = leaf_params(node)
-            .and_then(|params| params.signed_by(&leaf_key, &issuer))
-            .map_err(refused)?;
-        let mut roots = RootCertStore::empty();
-        roots
-            .add(root.der().clone())
-            .map_err(|source| NetError::Identity { reason: source.to_string() })?;
+        let (mut chain, mut roots) = (Vec::new(), RootCertStore::empty());
+        for signer in previous.into_iter().chain([secret]) {
+            let authority_key = key_pair(signer.derive("peer authority")).map_err(refused)?;
+            let authority = authority_params();
+            let root = authority.self_signed(&authority_key).map_err(refused)?;
+            let issuer = Issuer::from_params(&authority, &authority_key);
+            let leaf = leaf_params(node)
+                .and_then(|params| params.signed_by(&leaf_key, &issuer))
+                .map_err(refused)?;
+            chain.push(leaf.der().clone());
+            roots
+                .add(root.der().clone())
+                .map_err(|source| NetError::Identity { reason: source.to_string() })?;
+        }
         Ok(Self {
             node,
-            chain: vec![leaf.der().clone()],
+            chain,
             key: Arc::new(PrivatePkcs8KeyDer::from(pkcs8(leaf_seed)).into()),
             roots: Arc::new(roots),
             reset_seed: secret.derive(&format!("stateless reset {node}")),

@@ -85,6 +85,8 @@ impl QuicTransport {
             gossip,
             directory: Mutex::new(Directory::default()),
             complaints: Complaints::default(),
+            fallback_warnings: Complaints::default(),
+            mismatches: Mutex::default(),
         });
         let mut accepting =
             vec![hub.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&hub))))];
@@ -298,6 +300,10 @@ impl Transport for QuicTransport {
         let judge =
             |peer: Arc<Peer>| peer.silence.judge(peer.packets_heard(), self.hub.clock.monotonic());
         self.hub.known(peer).is_some_and(judge)
+    }
+
+    fn secret_mismatches(&self) -> Vec<SocketAddr> {
+        self.hub.secret_mismatches()
     }
 
     fn serve(&self, handler: Arc<dyn Handler>) {

@@ -239,8 +239,9 @@ impl Inlet {
             if let Some(number) = diverted_to(&self.chunk)
                 && let WayIn::Quic(stream) = replace(&mut self.way, WayIn::Broken)
             {
-                self.chunk = Bytes::new();
-                self.way = WayIn::Pipe(Box::new(PipeInlet::new(Arc::clone(link), stream, number)?));
+                let rest = std::mem::take(&mut self.chunk).split_off(DIVERSION_BYTES);
+                let inlet = PipeInlet::new(Arc::clone(link), stream, number, rest);
+                self.way = WayIn::Pipe(Box::new(inlet));
             }
         }
         self.take(length).await
@@ -276,7 +277,7 @@ impl Inlet {
                 Some(text) => self.chunk = text.freeze(),
                 None => return Ok(false),
             },
-            WayIn::Broken => return Err(PipeError::Closed.into()),
+            WayIn::Broken => return Err(PipeError::BrokenOff.into()),
         }
         Ok(true)
     }

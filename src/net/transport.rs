@@ -209,6 +209,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Those who wait for it ask every [`SILENCE_ASKED_EVERY`](super::SILENCE_ASKED_EVERY).
     fn is_silent(&self, peer: NodeId) -> bool;
 
+    /// Addresses of nodes that this node recently failed to connect to because they share no cluster secret with it.
+    fn secret_mismatches(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
     /// Serves peers' requests with `handler` from now on.
     fn serve(&self, handler: Arc<dyn Handler>);
 }

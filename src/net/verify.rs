@@ -1,4 +1,4 @@
-//! How a dialling node checks who answers.
+//! Verification of peer certificates, for both ends of a connection.
 
 use std::sync::Arc;
 
@@ -7,9 +7,14 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
 
 use super::identity::node_of;
+use crate::types::NodeId;
 
 /// The name to dial with when the node at an address is not known yet. Its certificate must
 /// still be the cluster's and name a node; which one is read from it afterwards.
@@ -29,6 +34,29 @@ impl PeerVerifier {
     }
 }
 
+/// Runs `verify` on the first certificate and, if that fails, on the second one of a peer that has two secrets.
+///
+/// The handshake proves the key of the first certificate, and the node id is read from it. The second one therefore
+/// counts only if it has the same key and names the same node.
+fn verify_either_leaf<T>(
+    first: &CertificateDer<'_>,
+    others: &[CertificateDer<'_>],
+    verify: impl Fn(&CertificateDer<'_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    verify(first).or_else(|error| match others {
+        [second] if subject_of(first).is_some_and(|it| Some(it) == subject_of(second)) => {
+            verify(second)
+        }
+        _ => Err(error),
+    })
+}
+
+/// The node and the public key that a certificate binds together.
+fn subject_of(certificate: &CertificateDer<'_>) -> Option<(NodeId, Vec<u8>)> {
+    let key = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
+    Some((node_of(certificate)?, key.to_vec()))
+}
+
 impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
@@ -39,13 +67,16 @@ impl ServerCertVerifier for PeerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let certificate = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.roots,
-            intermediates,
-            now,
-            self.algorithms.all,
-        )?;
+        verify_either_leaf(end_entity, intermediates, |leaf| {
+            let leaf = ParsedCertificate::try_from(leaf)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &self.roots,
+                &[],
+                now,
+                self.algorithms.all,
+            )
+        })?;
         if node_of(end_entity).is_none() {
             return Err(CertificateError::NotValidForName.into());
         }
@@ -75,5 +106,98 @@ impl ServerCertVerifier for PeerVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+/// Accepts a dialling peer if the wrapped verifier accepts either of its leaves.
+#[derive(Debug)]
+pub(super) struct DiallerVerifier(pub(super) Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for DiallerVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        verify_either_leaf(end_entity, intermediates, |leaf| {
+            self.0.verify_client_cert(leaf, &[], now)
+        })
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rustls::client::danger::ServerCertVerifier;
+    use rustls::pki_types::{CertificateDer, UnixTime};
+
+    use super::{ANY_NODE, PeerVerifier};
+    use crate::net::{ClusterSecret, PeerIdentity};
+    use crate::types::NodeId;
+
+    fn identity(current: &str, previous: Option<&str>) -> PeerIdentity {
+        let secret = |name: &str| ClusterSecret::parse(&name.repeat(8)).unwrap();
+        let (previous, node) = (previous.map(secret), NodeId::from_bytes([1; 16]));
+        PeerIdentity::derive_with_previous(&secret(current), previous.as_ref(), node).unwrap()
+    }
+
+    fn accepts(verifier: &PeerIdentity, chain: &[CertificateDer<'_>]) -> bool {
+        let provider = rustls::crypto::ring::default_provider();
+        let verifier = PeerVerifier::new(Arc::clone(&verifier.roots), &provider);
+        let name = ANY_NODE.try_into().unwrap();
+        verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now()).is_ok()
+    }
+
+    #[test]
+    fn nodes_accept_each_other_if_and_only_if_they_share_a_secret() {
+        let stages = [identity("old", None), identity("new", Some("old")), identity("new", None)];
+
+        for (one, verifier) in stages.iter().enumerate() {
+            for (other, peer) in stages.iter().enumerate() {
+                assert_eq!(
+                    accepts(verifier, &peer.chain),
+                    one.abs_diff(other) < 2,
+                    "{one} {other}"
+                );
+            }
+            assert!(!accepts(verifier, &identity("foreign", Some("another")).chain));
+        }
+    }
+
+    #[test]
+    fn a_second_leaf_does_not_vouch_for_a_different_key() {
+        let (retired, rotating) = (identity("old", None), identity("new", Some("old")));
+
+        let mixed = [retired.chain[0].clone(), rotating.chain[1].clone()];
+
+        assert!(!accepts(&identity("new", None), &mixed));
     }
 }

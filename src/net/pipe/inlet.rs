@@ -1,23 +1,25 @@
-//! The receiving end of a stream that was diverted into a pipe.
+//! The receiving end of a stream that was diverted into a pipe, and that may resume over QUIC.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{RecvStream, VarInt};
 use tokio::io::AsyncReadExt;
 
-use super::diversion::PipeError;
+use super::diversion::{PipeError, RESUMPTION_BYTES, resumed_at};
 use super::greeting::PipeNumber;
 use super::pool::Pipe;
 use super::record::{HEADER_BYTES, SPARE_BYTES, TAG_BYTES, length_in};
-use crate::env::{deadline_in, timeout_at};
+use crate::env::{Clock, deadline_in, timeout_at};
 use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::stream::code;
 
 /// Who has read all that it wants waits so long for the end, in order to keep the pipe.
 const END_AWAITED: Duration = Duration::from_secs(1);
+/// How long the receiver waits for TCP bytes that the sender saw acknowledged before it resumed over QUIC.
+const BUFFERED_AWAITED: Duration = Duration::from_secs(2);
 
 /// The receiving end.
 pub(in crate::net) struct PipeInlet {
@@ -28,7 +30,24 @@ pub(in crate::net) struct PipeInlet {
 }
 
 struct Reading {
+    clock: Arc<dyn Clock>,
+    quic: QuicRoute,
+    /// `None` once the connection has failed or is no longer needed.
+    tcp: Option<TcpRoute>,
+    /// Plaintext bytes returned since the diversion.
+    delivered: u64,
+}
+
+/// The stream after its diversion. It carries either nothing, or a resumption and the remaining plaintext.
+struct QuicRoute {
     stream: RecvStream,
+    /// Bytes that were read from the stream and not consumed yet.
+    buffered: Bytes,
+    /// The plaintext offset of the next byte, once the resumption was read.
+    offset: Option<u64>,
+}
+
+struct TcpRoute {
     pipe: Pipe,
     /// What has come of the next header.
     header: Vec<u8>,
@@ -37,16 +56,21 @@ struct Reading {
 }
 
 impl PipeInlet {
-    /// Goes on with `stream`, on which a diversion to that pipe was read.
+    /// Goes on with `stream`, on which a diversion to that pipe was read, followed by the bytes in `buffered`.
     pub(in crate::net) fn new(
         link: Arc<Link>,
         stream: RecvStream,
         to: PipeNumber,
-    ) -> Result<Self, PipeError> {
-        let mut pipe = link.pipes.take_inward(to).ok_or(PipeError::Closed)?;
-        pipe.records.begin(stream.id().into());
-        let reading = Reading { stream, pipe, header: Vec::new(), sealed: None };
-        Ok(Self { link, reading: Some(reading), has_ended_well: false })
+        buffered: Bytes,
+    ) -> Self {
+        // If the pipe is already closed, the sender notices that and resumes over QUIC.
+        let tcp = link.pipes.take_inward(to).map(|mut pipe| {
+            pipe.records.begin(stream.id().into());
+            TcpRoute { pipe, header: Vec::new(), sealed: None }
+        });
+        let quic = QuicRoute { stream, buffered, offset: None };
+        let reading = Reading { clock: Arc::clone(&link.hub.clock), quic, tcp, delivered: 0 };
+        Self { link, reading: Some(reading), has_ended_well: false }
     }
 
     /// The text of the next record; `None` after the last. If it is no longer than `wanted`, and `buffer` has room for
@@ -66,7 +90,6 @@ impl PipeInlet {
             self.reading = None;
         })?;
         self.link.peer.note_heard();
-        figures::piped_in(text.len());
         if !text.is_empty() {
             return Ok(Some(text));
         }
@@ -78,7 +101,7 @@ impl PipeInlet {
     /// Tells the peer that nothing more is read.
     pub(in crate::net) fn stop(mut self, code: VarInt) {
         if let Some(mut reading) = self.reading.take() {
-            let _ended_already = reading.stream.stop(code);
+            let _ended_already = reading.quic.stream.stop(code);
         }
     }
 }
@@ -86,7 +109,7 @@ impl PipeInlet {
 impl Drop for PipeInlet {
     /// Most readers know by what they have read that nothing follows, and do not ask for the end.
     fn drop(&mut self) {
-        let Some(mut reading) = self.reading.take() else { return };
+        let Some(mut reading) = self.reading.take().filter(|it| it.tcp.is_some()) else { return };
         let link = Arc::clone(&self.link);
         let awaiting = async move {
             let (clock, mut none) = (&*link.hub.clock, BytesMut::new());
@@ -101,13 +124,110 @@ impl Drop for PipeInlet {
 }
 
 impl Reading {
+    /// The next plaintext from either route. It is empty at a clean end.
     async fn text(&mut self, buffer: &mut BytesMut, wanted: usize) -> Result<BytesMut, PipeError> {
+        loop {
+            let is_resumed = self.quic.offset.is_some();
+            if self.quic.offset.is_some_and(|offset| offset <= self.delivered) {
+                self.tcp = None;
+                let text = self.quic.text_from(self.delivered).await?;
+                self.delivered += text.len() as u64;
+                return Ok(text);
+            }
+            // This kernel has acknowledged every byte before the offset of a resumption, so they are in the socket.
+            let record = match &mut self.tcp {
+                None if is_resumed => return Err(PipeError::Closed),
+                None => {
+                    self.quic.read_resumption().await?;
+                    continue;
+                }
+                Some(tcp) if is_resumed => tokio::select! {
+                    biased;
+                    record = tcp.record(buffer, wanted) => record?,
+                    // A proxy may have acknowledged bytes that it never delivers.
+                    () = self.clock.sleep(BUFFERED_AWAITED) => None,
+                },
+                Some(tcp) => tokio::select! {
+                    biased;
+                    record = tcp.record(buffer, wanted) => record?,
+                    resumed = self.quic.read_resumption() => {
+                        resumed?;
+                        continue;
+                    }
+                },
+            };
+            let Some(text) = record else {
+                self.tcp = None;
+                continue;
+            };
+            figures::piped_in(text.len());
+            self.delivered += text.len() as u64;
+            return Ok(text);
+        }
+    }
+
+    /// The pipe is idle here before the peer hears so, and uses it again.
+    fn drained(mut self, link: &Link) {
+        let Some(tcp) = self.tcp else { return };
+        link.pipes.keep_inward(tcp.pipe, link.hub.clock.monotonic());
+        // If the stream has ended, the peer has closed the pipe.
+        drop(self.quic.stream.stop(code::DRAINED));
+    }
+}
+
+impl QuicRoute {
+    /// Waits for a resumption. Any other event on the stream aborts the transfer.
+    async fn read_resumption(&mut self) -> Result<(), PipeError> {
+        while self.buffered.len() < RESUMPTION_BYTES {
+            let more = self.read().await?.ok_or(PipeError::BrokenOff)?;
+            self.buffered = [&self.buffered[..], &more].concat().into();
+        }
+        let resumption = self.buffered.split_to(RESUMPTION_BYTES);
+        self.offset = Some(resumed_at(&resumption).ok_or(PipeError::BrokenOff)?);
+        Ok(())
+    }
+
+    /// The next plaintext at offset `wanted`, skipping bytes that TCP delivered as well. It is empty at a clean end.
+    async fn text_from(&mut self, wanted: u64) -> Result<BytesMut, PipeError> {
+        loop {
+            let start = self.offset.unwrap_or(wanted);
+            let bytes = match std::mem::take(&mut self.buffered) {
+                bytes if !bytes.is_empty() => bytes,
+                _ => match self.read().await? {
+                    Some(bytes) => bytes,
+                    None if start == wanted => return Ok(BytesMut::new()),
+                    None => return Err(PipeError::BrokenOff),
+                },
+            };
+            self.offset = Some(start + bytes.len() as u64);
+            let duplicates = usize::try_from(wanted.saturating_sub(start)).unwrap_or(usize::MAX);
+            if duplicates < bytes.len() {
+                return Ok(BytesMut::from(&bytes[duplicates..]));
+            }
+        }
+    }
+
+    async fn read(&mut self) -> Result<Option<Bytes>, PipeError> {
+        let chunk = self.stream.read_chunk(usize::MAX, true).await;
+        Ok(chunk.map_err(|_| PipeError::BrokenOff)?.map(|chunk| chunk.bytes))
+    }
+}
+
+impl TcpRoute {
+    /// The plaintext of the next record; `None` if the connection was closed or has failed.
+    async fn record(
+        &mut self,
+        buffer: &mut BytesMut,
+        wanted: usize,
+    ) -> Result<Option<BytesMut>, PipeError> {
         let header = loop {
             if let Some(header) = self.header.first_chunk() {
                 break *header;
             }
             let lacking = HEADER_BYTES - self.header.len();
-            read(&mut self.pipe, &mut self.stream, (&mut self.header).limit(lacking)).await?;
+            if !read(&mut self.pipe, (&mut self.header).limit(lacking)).await {
+                return Ok(None);
+            }
         };
         let length = length_in(header)?;
         let room = length + SPARE_BYTES;
@@ -119,33 +239,20 @@ impl Reading {
         });
         while sealed.len() < length + TAG_BYTES {
             let lacking = room - sealed.len();
-            read(&mut self.pipe, &mut self.stream, (&mut *sealed).limit(lacking)).await?;
+            if !read(&mut self.pipe, (&mut *sealed).limit(lacking)).await {
+                return Ok(None);
+            }
         }
         let mut text = self.sealed.take().unwrap_or_default();
         self.header.clear();
         self.header.extend_from_slice(&text[length + TAG_BYTES..]);
         self.pipe.records.open(&mut text[..length + TAG_BYTES])?;
         text.truncate(length);
-        Ok(text)
-    }
-
-    /// The pipe is idle here before the peer hears so, and uses it again.
-    fn drained(mut self, link: &Link) {
-        link.pipes.keep_inward(self.pipe, link.hub.clock.monotonic());
-        // If the stream has ended, the peer has closed the pipe.
-        drop(self.stream.stop(code::DRAINED));
+        Ok(Some(text))
     }
 }
 
-/// Reads some bytes. Whatever happens on the stream after its diversion is a break.
-async fn read(
-    pipe: &mut Pipe,
-    stream: &mut RecvStream,
-    mut into: impl BufMut,
-) -> Result<(), PipeError> {
-    tokio::select! {
-        biased;
-        read = pipe.socket.read_buf(&mut into) => (read? > 0).then_some(()).ok_or(PipeError::BrokenOff),
-        _ = stream.read_chunk(1, true) => Err(PipeError::BrokenOff),
-    }
+/// Reads some bytes; false if the connection was closed or has failed.
+async fn read(pipe: &mut Pipe, mut into: impl BufMut) -> bool {
+    pipe.socket.read_buf(&mut into).await.is_ok_and(|length| length > 0)
 }

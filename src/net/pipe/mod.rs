@@ -10,21 +10,29 @@
 //!
 //! Any other end of the stream, on either side, closes the pipe.
 //!
+//! If the pipe fails, the sender writes a *resumption* on the stream: the offset up to which TCP acknowledged the
+//! plaintext, followed by the plaintext from there on. The receiver reads the pipe up to that offset and skips
+//! duplicates. A receiver of an older release treats a resumption as an aborted transfer.
+//!
 //! # Invariants
 //! 1. Nobody waits for a pipe. Who finds none idle writes to QUIC, while one is dialled for the next write.
-//! 2. A stream has ended well only if its sealed end was read.
+//! 2. A stream has ended well only if its sealed end was read, or if it was finished after a resumption.
 //! 3. No two pipes have the same key, and no record can be opened in another place than its own, or for another stream.
 //!
 //! # What can go wrong
 //! - *The TCP port is closed, or the peer is of a release without pipes.* Dials fail, ever more seldom.
 //! - *Large packets get lost and small ones do not.* The greeting is many packets long, so no such pipe is used.
-//! - *Somebody changes, repeats or cuts off what passes.* The transfer breaks, as it does when a peer dies.
+//! - *Somebody changes or repeats what passes.* The transfer breaks, as it does when a peer dies.
 //! - *Strangers at the port.* A few greetings are awaited at once, for a short time; others are turned away.
-//! - *TCP stops passing while UDP does.* Transfers that take a pipe stall. The first that has done so for some
-//!   seconds closes all idle pipes, and new ones go by QUIC.
+//! - *TCP stops passing while UDP does.* The kernel reports unanswered retransmissions within a second (`health.rs`).
+//!   Each affected transfer resumes over QUIC, and the first one closes all idle pipes.
+//! - *A TCP proxy acknowledges bytes and loses them.* The transfer fails. After a stall of some seconds it closes all
+//!   idle pipes, and new transfers use QUIC.
 
+mod backlog;
 mod diversion;
 mod greeting;
+mod health;
 mod inlet;
 mod outlet;
 mod pool;

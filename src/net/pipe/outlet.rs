@@ -1,20 +1,23 @@
-//! The sending end of a stream that was diverted into a pipe.
+//! The sending end of a stream that was diverted into a pipe. If TCP fails, the stream resumes over QUIC.
 
 use std::io::ErrorKind;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quinn::{SendStream, WriteError};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
+use tokio::sync::Mutex;
 
-use super::diversion::{DIVERSION_BYTES, PipeError, diversion_to};
+use super::backlog::Backlog;
+use super::diversion::{DIVERSION_BYTES, PipeError, diversion_to, resumption_at};
+use super::health::{PathState, path_state, unacknowledged};
 use super::pool::{Pipe, Pipes};
 use super::record::{SPARE_BYTES, TEXT_BYTES_MAX};
-use crate::env::{Monotonic, deadline_in, timeout_at};
+use crate::env::{Clock, Monotonic, TaskHandle, deadline_in, timeout_at};
 use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::stream::code;
@@ -22,13 +25,15 @@ use crate::net::stream::code;
 /// A write of so many bytes is worth a diversion.
 const DIVERTED_FROM: usize = 128 << 10;
 /// The kernels of both ends take less than this, also for a peer that is dead or stands still.
-const BUFFERED_MAX: usize = 2 << 20;
+const BUFFERED_MAX: u64 = 2 << 20;
 /// A pipe that is given up after nothing has moved for so long, or whose end is not drained by then, may be one of many
 /// through which nothing passes.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(4);
 /// A stream that was finished is broken off if the peer has not drained it in this time. Nobody waits as long for what
 /// comes of it.
 const DRAINED_WITHIN: Duration = Duration::from_secs(60);
+/// The interval at which a waiting or idle sender checks the TCP path.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An idle pipe that a stream is about to be diverted to.
 pub(in crate::net) struct Chosen(Pipe);
@@ -42,18 +47,49 @@ impl Chosen {
 
 /// The sending end. Dropping it breaks the stream off.
 pub(in crate::net) struct PipeOutlet {
+    link: Arc<Link>,
+    sender: Arc<Mutex<Sender>>,
+    /// Checks the path between writes: the caller may be waiting for a response to bytes that never arrived.
+    _watchdog: TaskHandle,
+}
+
+/// A diverted stream and its current route.
+struct Sender {
+    link: Arc<Link>,
+    /// Quinn finishes it when it is dropped. Before a resumption the peer takes that for a break. After a reset quinn
+    /// would remember for ever that `stopped` was awaited.
+    stream: SendStream,
+    /// `None` once the stream has resumed over QUIC or was drained.
+    tcp: Option<TcpRoute>,
+    /// Set from the resumption until the stream is finished. The peer would then take a plain drop for a clean end.
+    resets_on_drop: bool,
+}
+
+/// A stream's use of its pipe.
+struct TcpRoute {
     pipe: Pipe,
-    /// Quinn finishes it when it is dropped, which the peer takes for a break. After a reset quinn would remember
-    /// for ever that `stopped` was awaited.
-    _stream: SendStream,
     stopped: BoxFuture<'static, WriteError>,
+    backlog: Backlog,
+    /// The acknowledged byte count at the previous check, if that check found the path silent.
+    silent_at: Option<u64>,
     progress: Progress,
+}
+
+/// Why a stream cannot continue in its pipe.
+enum Interruption {
+    /// The path drops packets. The other pipes to this peer are probably affected too.
+    Silent,
+    /// This one connection was closed.
+    Closed,
+    /// The transfer itself has failed, so QUIC cannot continue it.
+    Fatal(PipeError),
 }
 
 /// How far a stream has come in its pipe.
 struct Progress {
     link: Arc<Link>,
-    sent: usize,
+    /// Bytes handed to the kernel.
+    sent: u64,
     moved: Monotonic,
 }
 
@@ -83,78 +119,223 @@ impl PipeOutlet {
             Ok(code) => code.map_or(WriteError::ClosedStream, WriteError::Stopped),
             Err(error) => error.into(),
         });
-        let progress = Progress { moved: link.hub.clock.monotonic(), sent: 0, link };
-        Self { pipe, _stream: stream, stopped: stopped.boxed(), progress }
+        let clock = Arc::clone(&link.hub.clock);
+        let tcp = TcpRoute {
+            pipe,
+            stopped: stopped.boxed(),
+            backlog: Backlog::default(),
+            silent_at: None,
+            progress: Progress { moved: clock.monotonic(), sent: 0, link: Arc::clone(&link) },
+        };
+        let sender =
+            Sender { link: Arc::clone(&link), stream, tcp: Some(tcp), resets_on_drop: false };
+        let sender = Arc::new(Mutex::new(sender));
+        let watching = watch_idle(Arc::downgrade(&sender), clock).boxed();
+        Self { _watchdog: link.hub.tasks.spawn_bulk("pipe watchdog", watching), link, sender }
     }
 
     /// Writes `chunks`; after an error, or a call that was dropped, nothing more may be written.
-    pub(in crate::net) async fn write(&mut self, chunks: &[Bytes]) -> Result<(), PipeError> {
-        let mut sealed = Vec::new();
-        for chunk in chunks {
-            for text in chunk.chunks(TEXT_BYTES_MAX) {
-                // One long record at a time, so that it is in the processor's cache when the kernel copies it.
-                if sealed.len() >= TEXT_BYTES_MAX {
-                    self.send(&sealed).await?;
-                    sealed.clear();
-                }
-                sealed.reserve_exact(text.len() + SPARE_BYTES);
-                self.pipe.records.seal(text, &mut sealed)?;
-                figures::piped_out(text.len());
-            }
-        }
-        self.send(&sealed).await
-    }
-
-    async fn send(&mut self, sealed: &[u8]) -> Result<(), PipeError> {
-        let (socket, progress) = (&mut self.pipe.socket, &mut self.progress);
-        let writing = async {
-            let taken = match socket.try_write(sealed) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
-                taken => taken?,
-            };
-            socket.write_all(&sealed[taken..]).await?;
-            progress.sent = progress.sent.saturating_add(sealed.len());
-            progress.moved = progress.link.hub.clock.monotonic();
-            if taken < sealed.len() && progress.sent > BUFFERED_MAX {
-                progress.link.peer.note_heard();
-            }
-            Ok(())
+    pub(in crate::net) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), PipeError> {
+        let mut guard = self.sender.lock().await;
+        let sender = &mut *guard;
+        let Some(tcp) = &mut sender.tcp else {
+            return Ok(sender.stream.write_all_chunks(chunks).await?);
         };
-        tokio::select! {
-            biased;
-            stopped = &mut self.stopped => Err(stopped.into()),
-            written = writing => written,
+        match tcp.write(chunks).await {
+            Ok(()) => Ok(()),
+            Err(interruption) => sender.resume(interruption).await,
         }
     }
 
     /// Ends the stream well, and keeps the pipe once the peer has drained it.
     pub(in crate::net) fn finish(self) {
-        let link = Arc::clone(&self.progress.link);
+        let link = Arc::clone(&self.link);
         let ending = async move {
-            let link = Arc::clone(&self.progress.link);
-            let (clock, mut end) = (&*link.hub.clock, pin!(self.end()));
+            // The whole outlet moves here, because the watchdog may be in the middle of a resumption.
+            let outlet = self;
+            let clock = &*outlet.link.hub.clock;
+            let mut end = pin!(async { outlet.sender.lock().await.end().await });
             if timeout_at(clock, deadline_in(clock, STALLED_AFTER), &mut end).await.is_none() {
-                link.pipes.close_outward();
+                outlet.link.pipes.close_outward();
                 timeout_at(clock, deadline_in(clock, DRAINED_WITHIN), end).await;
             }
         };
         link.spawn("pipe end", ending);
     }
+}
 
-    async fn end(mut self) -> Result<(), PipeError> {
+/// Resumes the stream over QUIC if its pipe fails while no write is in progress.
+async fn watch_idle(sender: Weak<Mutex<Sender>>, clock: Arc<dyn Clock>) {
+    loop {
+        clock.sleep(CHECK_INTERVAL).await;
+        let Some(shared) = sender.upgrade() else { return };
+        // A write in progress checks the path itself.
+        let Ok(mut idle) = shared.try_lock() else { continue };
+        let Some(tcp) = &mut idle.tcp else { return };
+        if let Err(interruption) = tcp.check() {
+            // Errors of a QUIC stream are permanent, so the next write reports this one.
+            drop(idle.resume(interruption).await);
+            return;
+        }
+    }
+}
+
+impl Sender {
+    /// Closes the pipe and resends its unacknowledged bytes on the QUIC stream, which carries the rest as well.
+    async fn resume(&mut self, interruption: Interruption) -> Result<(), PipeError> {
+        match interruption {
+            Interruption::Fatal(error) => return Err(error),
+            Interruption::Silent => Pipes::suspend(&self.link),
+            Interruption::Closed => {}
+        }
+        let Some(backlog) = self.tcp.take().map(|tcp| tcp.backlog) else { return Ok(()) };
+        self.resets_on_drop = true;
+        let mut chunks = vec![Bytes::copy_from_slice(&resumption_at(backlog.offset()))];
+        chunks.extend(backlog.into_records());
+        Ok(self.stream.write_all_chunks(&mut chunks).await?)
+    }
+
+    async fn end(&mut self) -> Result<(), PipeError> {
+        if let Some(tcp) = &mut self.tcp {
+            match tcp.end().await {
+                Ok(()) => {
+                    self.tcp.take().into_iter().for_each(TcpRoute::release);
+                    return Ok(());
+                }
+                Err(interruption) => self.resume(interruption).await?,
+            }
+        }
+        self.resets_on_drop = false;
+        self.stream.finish().map_err(|_closed| WriteError::ClosedStream.into())
+    }
+}
+
+impl Drop for Sender {
+    fn drop(&mut self) {
+        if self.resets_on_drop {
+            drop(self.stream.reset(code::BROKEN));
+        }
+    }
+}
+
+/// Splits chunks into the plaintexts of records.
+fn records_of(chunks: &[Bytes]) -> impl Iterator<Item = Bytes> + Send + '_ {
+    chunks.iter().flat_map(|chunk| chunk.chunks(TEXT_BYTES_MAX).map(|text| chunk.slice_ref(text)))
+}
+
+impl TcpRoute {
+    /// Writes `chunks`. They are all in the backlog before the first byte is sent, so a resumption covers them.
+    async fn write(&mut self, chunks: &[Bytes]) -> Result<(), Interruption> {
+        records_of(chunks).for_each(|text| self.backlog.push(text));
         let mut sealed = Vec::new();
-        self.pipe.records.seal(&[], &mut sealed)?;
+        for text in records_of(chunks) {
+            // One long record at a time, so that it is in the processor's cache when the kernel copies it.
+            if sealed.len() >= TEXT_BYTES_MAX {
+                self.send(&sealed).await?;
+                sealed.clear();
+            }
+            sealed.reserve_exact(text.len() + SPARE_BYTES);
+            self.seal(&text, &mut sealed)?;
+            figures::piped_out(text.len());
+        }
         self.send(&sealed).await?;
-        let stopped = tokio::select! {
-            biased;
-            stopped = &mut self.stopped => stopped,
-            // The peer writes nothing, so the pipe is closed.
-            _ = self.pipe.socket.read_u8() => return Err(PipeError::BrokenOff),
-        };
-        if stopped == WriteError::Stopped(code::DRAINED) {
-            self.progress.moved = self.progress.link.hub.clock.monotonic();
-            self.progress.link.pipes.keep_outward(self.pipe, self.progress.moved);
+        self.trim_backlog();
+        Ok(())
+    }
+
+    fn seal(&mut self, text: &[u8], sealed: &mut Vec<u8>) -> Result<(), Interruption> {
+        self.pipe.records.seal(text, sealed).map_err(|error| Interruption::Fatal(error.into()))
+    }
+
+    async fn send(&mut self, mut sealed: &[u8]) -> Result<(), Interruption> {
+        if let Some(stopped) = (&mut self.stopped).now_or_never() {
+            return Err(Interruption::Fatal(stopped.into()));
+        }
+        let mut has_waited = false;
+        while !sealed.is_empty() {
+            match self.pipe.socket.try_write(sealed) {
+                Ok(taken) => {
+                    sealed = &sealed[taken..];
+                    self.progress.sent += taken as u64;
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    has_waited = true;
+                    self.wait_until_writable().await?;
+                }
+                Err(_) => return Err(Interruption::Closed),
+            }
+        }
+        let progress = &mut self.progress;
+        progress.moved = progress.link.hub.clock.monotonic();
+        if has_waited && progress.sent > BUFFERED_MAX {
+            progress.link.peer.note_heard();
         }
         Ok(())
+    }
+
+    /// Waits until the socket accepts more bytes, or for one check interval.
+    async fn wait_until_writable(&mut self) -> Result<(), Interruption> {
+        let interval = self.progress.link.hub.clock.sleep(CHECK_INTERVAL);
+        tokio::select! {
+            biased;
+            stopped = &mut self.stopped => return Err(Interruption::Fatal(stopped.into())),
+            ready = self.pipe.socket.writable() => return ready.map_err(|_| Interruption::Closed),
+            () = interval => {}
+        }
+        self.check()
+    }
+
+    /// Drops acknowledged records, and returns the acknowledged byte count.
+    fn trim_backlog(&mut self) -> u64 {
+        // A kernel that does not report the count must not make the backlog grow without bound.
+        let pending = unacknowledged(&self.pipe.socket).unwrap_or(BUFFERED_MAX);
+        let acknowledged = self.progress.sent.saturating_sub(pending);
+        self.backlog.acknowledge(acknowledged);
+        acknowledged
+    }
+
+    /// Fails if the connection is closed, or if two consecutive checks find the path silent without any progress.
+    fn check(&mut self) -> Result<(), Interruption> {
+        match path_state(&self.pipe.socket) {
+            PathState::Closed => return Err(Interruption::Closed),
+            PathState::Working => {
+                self.trim_backlog();
+                self.silent_at = None;
+            }
+            PathState::Silent => {
+                let acknowledged = self.trim_backlog();
+                if self.silent_at.replace(acknowledged) == Some(acknowledged) {
+                    return Err(Interruption::Silent);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the final record and waits until the peer has read it.
+    async fn end(&mut self) -> Result<(), Interruption> {
+        let mut sealed = Vec::new();
+        self.seal(&[], &mut sealed)?;
+        self.send(&sealed).await?;
+        loop {
+            let interval = self.progress.link.hub.clock.sleep(CHECK_INTERVAL);
+            tokio::select! {
+                biased;
+                stopped = &mut self.stopped => return match stopped {
+                    WriteError::Stopped(code) if code == code::DRAINED => Ok(()),
+                    other => Err(Interruption::Fatal(other.into())),
+                },
+                // The peer writes nothing, so the pipe is closed.
+                _ = self.pipe.socket.read_u8() => return Err(Interruption::Closed),
+                () = interval => {}
+            }
+            self.check()?;
+        }
+    }
+
+    /// Returns a drained pipe to the pool.
+    fn release(mut self) {
+        self.progress.moved = self.progress.link.hub.clock.monotonic();
+        self.progress.link.pipes.keep_outward(self.pipe, self.progress.moved);
     }
 }

@@ -173,6 +173,16 @@ impl Pipes {
         self.state.lock().outward.clear();
     }
 
+    /// Stops using TCP towards a peer that no longer acknowledges it, until a new connection succeeds.
+    pub(super) fn suspend(link: &Link) {
+        figures::pipe_fell_back();
+        link.pipes.close_outward();
+        if link.hub.fallback_warnings.due(link.hub.clock.monotonic()) {
+            tracing::warn!(peer = %link.node(), "TCP to a peer stopped responding, and transfers resumed over \
+                QUIC; check the firewall rules for its peer port");
+        }
+    }
+
     /// The numbers of those that are idle: outward, then inward.
     #[cfg(test)]
     pub(super) fn idle(&self) -> [Vec<PipeNumber>; 2] {

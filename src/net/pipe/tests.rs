@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use super::outlet::STALLED_AFTER;
 use super::{accept, listen};
@@ -73,6 +73,9 @@ enum Deed {
 struct Relay {
     deed: Deed,
     seen: Vec<u8>,
+    /// Resets every open connection when notified.
+    hang_up: Arc<Notify>,
+    connections: usize,
 }
 
 struct Pair {
@@ -90,6 +93,8 @@ fn node(number: u8) -> Arc<QuicTransport> {
 
 async fn relay_one(mut from: TcpStream, to: SocketAddr, relay: Arc<Mutex<Relay>>) {
     let mut to = TcpStream::connect(to).await.unwrap();
+    let hang_up = Arc::clone(&relay.lock().hang_up);
+    relay.lock().connections += 1;
     let ((mut from_read, mut from_write), (mut to_read, mut to_write)) = (from.split(), to.split());
     let forth = async {
         let mut buffer = vec![0; 64 << 10];
@@ -114,7 +119,9 @@ async fn relay_one(mut from: TcpStream, to: SocketAddr, relay: Arc<Mutex<Relay>>
     tokio::select! {
         () = forth => (),
         _ = tokio::io::copy(&mut to_read, &mut from_write) => (),
+        () = hang_up.notified() => SockRef::from(from_write.as_ref()).set_linger(Some(Duration::ZERO)).unwrap(),
     }
+    relay.lock().connections -= 1;
     let deed = relay.lock().deed;
     match deed {
         Deed::Swallow => std::future::pending().await,
@@ -138,7 +145,7 @@ impl Pair {
         let listener = listen(LOOPBACK).unwrap();
         let (port, tasks) = (listener.local_addr().unwrap(), Arc::clone(&receiver.hub.tasks));
         tasks.spawn("accept", accept(Arc::clone(&receiver.hub), listener).boxed()).detach();
-        let relay = Arc::new(Mutex::new(Relay { deed, seen: Vec::new() }));
+        let relay = Arc::new(Mutex::new(Relay { deed, ..Relay::default() }));
         let mut pair = Self { sender, receiver, served, relay: Arc::clone(&relay), port };
         pair.open().await;
         let before = TcpListener::bind(LOOPBACK).await.unwrap();
@@ -311,11 +318,62 @@ async fn a_changed_bit_breaks_its_transfer_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_pipe_that_is_closed_between_two_pieces_is_not_the_end_of_its_transfer() {
+async fn a_transfer_whose_pipe_is_closed_before_its_last_record_ends_over_quic() {
     let mut pair = Pair::piped().await;
     let (mut from, mut to) = pair.under_way().await;
     pair.relay.lock().deed = Deed::Close;
 
+    from.sender.finish().await.unwrap();
+
+    assert_eq!(pair.in_time(to.receiver.next()).await.unwrap(), None);
+}
+
+/// A transfer that has delivered one chunk by TCP, and whose connection was then reset.
+async fn reset_midway() -> (Pair, BulkStream, BulkStream) {
+    let mut pair = Pair::piped().await;
+    let (from, to) = pair.under_way().await;
+    let hang_up = Arc::clone(&pair.relay.lock().hang_up);
+    hang_up.notify_waiters();
+    pair.until(|| pair.relay.lock().connections == 0).await;
+    (pair, from, to)
+}
+
+#[tokio::test]
+async fn a_transfer_whose_pipe_is_reset_delivers_the_rest_over_quic() {
+    let (pair, mut from, mut to) = reset_midway().await;
+
+    for (seed, length) in [CHUNK, 5, 1 << 20].into_iter().enumerate() {
+        let both = join(from.sender.send(pattern(length, seed)), to.receiver.next());
+        let (sent, got) = pair.in_time(both).await;
+        assert!((sent.unwrap(), got.unwrap()) == ((), Some(pattern(length, seed))));
+    }
+    from.sender.finish().await.unwrap();
+
+    assert_eq!(pair.in_time(to.receiver.next()).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_sender_that_is_dropped_after_it_resumed_over_quic_aborts_its_transfer() {
+    let (pair, mut from, mut to) = reset_midway().await;
+    let both = join(from.sender.send(pattern(CHUNK, 1)), to.receiver.next());
+    assert!(pair.in_time(both).await.1.unwrap().is_some());
+
+    drop(from);
+
+    assert!(matches!(pair.in_time(to.receiver.next()).await, Err(PeerError::Lost { .. })));
+}
+
+#[tokio::test]
+async fn bytes_that_a_proxy_acknowledged_and_lost_fail_the_transfer_instead_of_leaving_a_gap() {
+    let mut pair = Pair::piped().await;
+    let (mut from, mut to) = pair.under_way().await;
+    pair.relay.lock().deed = Deed::Swallow;
+    // The socket buffers hold less than this, so the relay acknowledges the first chunks.
+    for seed in 0..40 {
+        pair.in_time(from.sender.send(pattern(CHUNK, seed))).await.unwrap();
+    }
+
+    pair.relay.lock().deed = Deed::Close;
     from.sender.finish().await.unwrap();
 
     assert!(matches!(pair.in_time(to.receiver.next()).await, Err(PeerError::Lost { .. })));
