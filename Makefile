@@ -138,7 +138,8 @@ upgrade-test: build ## Upgrade clusters of the commits 7b597d4 and e5f7cb7 to th
 		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former-e5f7cb7 e5f7cb7
 	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
 		QUORATE_E5F7CB7_BIN=$(CARGO_TARGET_DIR)/former-e5f7cb7/release/quorate \
-		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py test_upgrade_s3.py
+		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py test_upgrade_s3.py \
+		test_secret_rotation.py::test_a_node_with_two_secrets_works_with_nodes_of_an_older_release
 
 install-test: deps ## Install the committed state with cargo, and have it store an object (PROGRAM=FILE: that program)
 	@eval "$$(config/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)

@@ -135,6 +135,16 @@ groups:
         for: 1h
         annotations:
           summary: "Re-encoding fails on this node and makes no progress: quorate transfers says why."
+      - alert: QuorateSecretMismatch
+        expr: quorate_peer_secret_mismatches > 0
+        for: 5m
+        annotations:
+          summary: "This node and {{ $value }} peers have different cluster secrets: quorate status."
+      - alert: QuorateSecretRotationUnfinished
+        expr: quorate_previous_secret_accepted > 0
+        for: 24h
+        annotations:
+          summary: "This node still accepts the previous cluster secret: quorate secret status."
       - alert: QuorateNoVote
         expr: quorate_strong_vote < 1
         for: 1h

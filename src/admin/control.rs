@@ -20,6 +20,7 @@ use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
+use super::secret::{SecretChange, SecretReport};
 use super::survey::{PartitionsReport, TrafficReport};
 use super::workers::WorkersReport;
 
@@ -145,6 +146,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Deletes a key generation, unless records depend on it.
     async fn retire(&self, _request: RetireRequest) -> Result<RetireReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this server does not retire key generations"))
+    }
+
+    /// Applies a step of a cluster secret rotation, if one is given, and reports the secrets of all members.
+    async fn secret(&self, _change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
+        Err(AdminError::new(ErrorKind::NotFound, "this node does not support secret rotation"))
     }
 
     /// Creates a credential.

@@ -18,6 +18,7 @@ mod object_health;
 mod rebuild;
 mod repair;
 mod router;
+mod secret;
 mod survey;
 mod workers;
 
@@ -53,5 +54,6 @@ pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, Unproven,
 };
 pub use router::{AdminToken, routes};
+pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use survey::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};

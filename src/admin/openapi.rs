@@ -10,6 +10,7 @@ const ROUTER: &str = concat!(
     include_str!("router.rs"),
     include_str!("rebuild.rs"),
     include_str!("disks.rs"),
+    include_str!("secret.rs"),
     include_str!("object_health.rs")
 );
 

@@ -27,13 +27,20 @@ use super::repair::{RepairReport, RepairRequest};
 
 /// The bearer token, as its hash: comparing hashes tells nothing about the token by its time.
 #[derive(Clone)]
-pub struct AdminToken([u8; 32]);
+pub struct AdminToken(Vec<[u8; 32]>);
 
 impl AdminToken {
     /// The token that callers must bear.
     #[must_use]
     pub fn new(token: &str) -> Self {
-        Self(hash(token.as_bytes()))
+        Self(vec![hash(token.as_bytes())])
+    }
+
+    /// Also accepts `token`.
+    #[must_use]
+    pub fn or(mut self, token: &str) -> Self {
+        self.0.push(hash(token.as_bytes()));
+        self
     }
 
     fn is_borne_by(&self, headers: &HeaderMap) -> bool {
@@ -42,7 +49,9 @@ impl AdminToken {
             .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
         let Some(borne) = borne else { return false };
         let borne = hash(borne);
-        self.0.iter().zip(borne).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+        self.0.iter().any(|token| {
+            token.iter().zip(borne).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+        })
     }
 }
 
@@ -90,6 +99,7 @@ pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
         .merge(super::rebuild::routes())
         .merge(super::disks::routes())
         .merge(super::object_health::routes())
+        .merge(super::secret::routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, demand_token));
@@ -107,7 +117,8 @@ async fn demand_token(State(token): State<AdminToken>, request: Request, next: N
         return next.run(request).await;
     }
     AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or wrong")
-        .next("give it with --token, or in QUORATE_ADMIN_TOKEN")
+        .next("give it with --token, or in QUORATE_ADMIN_TOKEN; a node without admin.token derives the token from its \
+             cluster.secret, so check that secret too")
         .into_response()
 }
 

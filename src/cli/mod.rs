@@ -34,6 +34,7 @@ mod reencoding;
 mod repair;
 mod report;
 mod ring;
+mod secret;
 mod server;
 mod status;
 mod table;
@@ -163,6 +164,9 @@ enum Command {
     /// Encrypt what is stored, and keep the keys for it
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
+    /// Rotate the cluster secret
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
     /// Prove that all copies agree, and repair what does not
     #[command(subcommand)]
     Repair(repair::RepairCommand),
@@ -223,9 +227,14 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
     let Cli { global, command } = cli;
     let output = global.output;
     let admin = || global.admin();
-    match command {
+    let lists_secrets = matches!(
+        command,
+        Command::Key(key::KeyCommand::List)
+            | Command::Encryption(encryption::EncryptionCommand::List { .. })
+    );
+    let report = match command {
         Command::Server(_) => anyhow::bail!("a node cannot run on the runtime of a client"),
-        Command::Health(args) => health::run(args, global.admin_url).await,
+        Command::Health(args) => health::run(args, global.admin_url.clone()).await,
         Command::Env(place) => place.settle()?.shell_lines().map(Report::text),
         Command::Cluster(command) => {
             let admin = admin()?.patient(cluster::patience(&command));
@@ -245,6 +254,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Loss(command) => loss::run(&admin()?, command, output).await,
         Command::Key(command) => key::run(&admin()?, command, output).await,
         Command::Encryption(command) => encryption::run(admin()?, command, output).await,
+        Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
         Command::Kv(command) => Box::pin(kv::run(command, output)).await,
         Command::Config(command) => config::run(command).await,
@@ -252,5 +262,9 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Check(command) => Box::pin(check::run(command, output)).await,
         Command::Completions(args) => Ok(manual::completions(&args)),
         Command::Manual(args) => manual::write(&args),
+    }?;
+    if lists_secrets {
+        secret::warn_of_sealed(&admin()?).await;
     }
+    Ok(report)
 }

@@ -19,6 +19,7 @@ use super::error::DirectoryError;
 use super::exchange::{FullTable, TableRows};
 use super::lock_rule::LockRule;
 use super::records::{BucketName, COPIES_MAX, Versioning};
+use super::secret_rotation::SecretState;
 use super::service::Directory;
 use super::settings::{Quota, SettingsChange};
 
@@ -80,6 +81,8 @@ pub(super) enum DirectoryRequest {
         access_key_id: String,
         secret: String,
     },
+    /// Report the fingerprints of the node's cluster secrets, and the rows that depend on them.
+    SecretState,
     Digest {
         table: TableId,
     },
@@ -134,6 +137,9 @@ pub(super) enum DirectoryReply {
     },
     Rows {
         rows: TableRows,
+    },
+    SecretState {
+        state: SecretState,
     },
     Failed {
         error: DirectoryError,
@@ -278,6 +284,9 @@ impl Directory {
             }
             DirectoryRequest::KeepRoot { access_key_id, secret } => {
                 self.decide_keep_root(access_key_id, secret).await?;
+            }
+            DirectoryRequest::SecretState => {
+                return Ok(DirectoryReply::SecretState { state: self.secret_state() });
             }
             DirectoryRequest::Digest { table } => {
                 let digest = self.sum_of(table).await?.digest;

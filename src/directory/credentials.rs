@@ -72,7 +72,12 @@ impl Directory {
         secret: &str,
     ) -> Result<CredentialRow, DirectoryError> {
         let site = self.coordinator.site();
-        let sealed = self.copy.secrets().seal(access_key_id, secret, &*site.entropy);
+        let sealed = self.copy.secrets().seal_under(
+            self.sealing_role(),
+            access_key_id,
+            secret,
+            &*site.entropy,
+        );
         let sealed_secret =
             sealed.map_err(|error| DirectoryError::Internal { reason: error.to_string() })?;
         let [first, second] = [(); 2].map(|()| hex::encode(site.entropy.next_id()));

@@ -20,8 +20,10 @@ use crate::types::BucketId;
 use super::full_copy::TABLES;
 use super::named_keys::is_key;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
+use super::root::ROOT;
 use super::rows::{BucketRow, BucketState, CredentialRow};
 use super::secret_box::SecretBox;
+use super::secret_rotation::MARKER;
 use super::settings::Quota;
 use super::shards::bucket_of;
 
@@ -95,7 +97,7 @@ impl LocalCopy {
             self.take_one(&mut tables, table, record);
         }
         if table == TableId::Credentials {
-            let mut living = tables.credentials.values().filter(|(row, _)| !row.deleted).peekable();
+            let mut living = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
             tables.is_locked = living.peek().is_some() && living.all(|(_, open)| open.is_none());
         }
     }
@@ -148,7 +150,15 @@ impl LocalCopy {
         if !row.deleted || !tables.owners.contains_key(&row.owner) {
             tables.owners.insert(row.owner.clone(), id.clone());
         }
+        let is_deleted_root = row.deleted && row.owner.0 == ROOT;
         tables.credentials.insert(id, (row, credential));
+        if is_deleted_root {
+            // A rotation leaves two root credentials. The remaining one acts for the owner.
+            let mut rows = tables.credentials.values().map(|(row, _)| row);
+            if let Some(root) = rows.find(|row| !row.deleted && row.owner.0 == ROOT) {
+                tables.owners.insert(root.owner.clone(), root.access_key_id.clone());
+            }
+        }
     }
 
     /// The bucket of that name. One that is being looked at whether it is empty is still there
@@ -250,11 +260,23 @@ impl LocalCopy {
         self.tables.read().credentials.get(access_key_id).map(|(row, _)| row.clone())
     }
 
+    /// The rows of all credentials and named keys that exist.
+    pub(super) fn live_rows(&self) -> Vec<CredentialRow> {
+        let tables = self.tables.read();
+        tables
+            .credentials
+            .values()
+            .map(|(row, _)| row)
+            .filter(|row| is_live(row))
+            .cloned()
+            .collect()
+    }
+
     /// The access key ids of credentials whose secrets cannot be opened.
     pub(super) fn sealed(&self) -> Vec<String> {
         let tables = self.tables.read();
         let sealed =
-            tables.credentials.iter().filter(|(_, (row, open))| !row.deleted && open.is_none());
+            tables.credentials.iter().filter(|(_, (row, open))| is_live(row) && open.is_none());
         sealed.map(|(id, _)| id.clone()).collect()
     }
 
@@ -274,6 +296,11 @@ impl LocalCopy {
         credentials.sort_by(|a, b| (&a.name, &a.access_key_id).cmp(&(&b.name, &b.access_key_id)));
         credentials
     }
+}
+
+/// Whether a row is an existing credential or named key.
+fn is_live(row: &CredentialRow) -> bool {
+    !row.deleted && row.access_key_id != MARKER
 }
 
 fn take_bucket(tables: &mut Tables, row: BucketRow) {

@@ -25,6 +25,7 @@ mod records;
 mod root;
 mod rows;
 mod secret_box;
+mod secret_rotation;
 mod service;
 pub mod settings;
 mod shards;
@@ -44,9 +45,11 @@ pub use records::{
 };
 pub use root::RootChange;
 pub use secret_box::{CannotOpen, SecretBox};
+pub use secret_rotation::{SealedRows, SecretState};
 pub use service::Directory;
 
 pub(crate) use changes::ask;
+pub(crate) use named_keys::is_key as is_named_key;
 pub(crate) use shards::{bucket_of, routing_of, shards};
 
 #[cfg(test)]

@@ -106,7 +106,7 @@ pub struct NamedKey {
 }
 
 /// Whether an id is that of a key, and not an access key id.
-pub(super) fn is_key(id: &str) -> bool {
+pub(crate) fn is_key(id: &str) -> bool {
     id.starts_with(PREFIX)
 }
 
@@ -133,7 +133,8 @@ impl Directory {
     /// Whether everything new is encrypted, whatever its writers and buckets say.
     #[must_use]
     pub fn encrypts_all(&self) -> bool {
-        self.copy.kept(ENCRYPTS_ALL).is_some()
+        // The row counts even if it cannot be opened: a missing secret must not turn encryption off.
+        self.copy.credential_row(ENCRYPTS_ALL).is_some_and(|row| !row.deleted)
     }
 
     /// Has everything new encrypted from now on.

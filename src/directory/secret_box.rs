@@ -5,9 +5,25 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 
 use crate::env::Entropy;
 
-/// Encrypts and decrypts the secrets of credentials.
+/// Encrypts and decrypts the secrets of credentials. During a rotation it has the keys of two cluster secrets.
 pub struct SecretBox {
+    current: SealingKey,
+    previous: Option<SealingKey>,
+}
+
+/// One of the two cluster secrets of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SecretRole {
+    /// `cluster.secret`.
+    Current,
+    /// `cluster.previous_secret`.
+    Previous,
+}
+
+struct SealingKey {
     key: LessSafeKey,
+    /// Identifies the cluster secret to operators without revealing it.
+    fingerprint: String,
 }
 
 /// A secret that cannot be opened: it was sealed under another cluster secret, or is damaged.
@@ -21,14 +37,37 @@ impl SecretBox {
     /// # Errors
     /// Never for the fixed lengths used here; the library's signature allows it.
     pub fn new(cluster_secret: &[u8]) -> Result<Self, CannotOpen> {
-        Salt::new(HKDF_SHA256, b"quorate")
-            .extract(cluster_secret)
-            .expand(&[b"credential secrets v1"], &AES_256_GCM)
-            .map(|material| Self { key: LessSafeKey::new(UnboundKey::from(material)) })
-            .map_err(|_| CannotOpen)
+        Ok(Self { current: SealingKey::derive(cluster_secret)?, previous: None })
     }
 
-    /// Seals `secret` for the credential `id`, with a nonce of its own in front.
+    /// The same box, which also opens what was sealed under `previous_secret`.
+    ///
+    /// # Errors
+    /// As [`SecretBox::new`].
+    pub fn with_previous(self, previous_secret: &[u8]) -> Result<Self, CannotOpen> {
+        Ok(Self { previous: Some(SealingKey::derive(previous_secret)?), ..self })
+    }
+
+    fn key(&self, role: SecretRole) -> Option<&SealingKey> {
+        match role {
+            SecretRole::Current => Some(&self.current),
+            SecretRole::Previous => self.previous.as_ref(),
+        }
+    }
+
+    /// The fingerprint of that secret, if the box has it.
+    pub(super) fn fingerprint(&self, role: SecretRole) -> Option<String> {
+        self.key(role).map(|key| key.fingerprint.clone())
+    }
+
+    /// The secret that opens `sealed`, if either does.
+    pub(super) fn role_of(&self, id: &str, sealed: &[u8]) -> Option<SecretRole> {
+        let opens =
+            |role: &SecretRole| self.key(*role).is_some_and(|key| key.open(id, sealed).is_ok());
+        [SecretRole::Current, SecretRole::Previous].into_iter().find(opens)
+    }
+
+    /// Seals `secret` for the credential `id` under the current cluster secret, with a nonce of its own in front.
     ///
     /// # Errors
     /// Only if the secret is longer than the cipher allows (64 GiB).
@@ -38,10 +77,23 @@ impl SecretBox {
         secret: &str,
         entropy: &dyn Entropy,
     ) -> Result<Vec<u8>, CannotOpen> {
+        self.seal_under(SecretRole::Current, id, secret, entropy)
+    }
+
+    /// As [`SecretBox::seal`], under either cluster secret.
+    pub(super) fn seal_under(
+        &self,
+        role: SecretRole,
+        id: &str,
+        secret: &str,
+        entropy: &dyn Entropy,
+    ) -> Result<Vec<u8>, CannotOpen> {
         let mut nonce = [0; NONCE_LEN];
         nonce.copy_from_slice(&entropy.next_id()[..NONCE_LEN]);
         let mut sealed = secret.as_bytes().to_vec();
-        self.key
+        self.key(role)
+            .ok_or(CannotOpen)?
+            .key
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
                 Aad::from(id.as_bytes()),
@@ -56,6 +108,27 @@ impl SecretBox {
     /// # Errors
     /// [`CannotOpen`] if the key, the id or the bytes are others.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<String, CannotOpen> {
+        let previous = |error: CannotOpen| self.previous.as_ref().ok_or(error)?.open(id, sealed);
+        self.current.open(id, sealed).or_else(previous)
+    }
+}
+
+impl SealingKey {
+    fn derive(cluster_secret: &[u8]) -> Result<Self, CannotOpen> {
+        let extracted = Salt::new(HKDF_SHA256, b"quorate").extract(cluster_secret);
+        let material =
+            extracted.expand(&[b"credential secrets v1"], &AES_256_GCM).map_err(|_| CannotOpen)?;
+        let mut digest = [0; 32];
+        let filled =
+            extracted.expand(&[b"fingerprint"], HKDF_SHA256).and_then(|it| it.fill(&mut digest));
+        filled.map_err(|_| CannotOpen)?;
+        Ok(Self {
+            key: LessSafeKey::new(UnboundKey::from(material)),
+            fingerprint: hex::encode(&digest[..6]),
+        })
+    }
+
+    fn open(&self, id: &str, sealed: &[u8]) -> Result<String, CannotOpen> {
         let (nonce, sealed) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(CannotOpen)?;
         let mut bytes = sealed.to_vec();
         let opened = self

@@ -151,6 +151,12 @@ impl Directory {
         self.copy.credentials()
     }
 
+    /// Whether there are credentials, and this node's secrets open none of them.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.copy.is_locked()
+    }
+
     /// The access key ids of credentials that were sealed under another `cluster.secret` than this node has:
     /// nobody can sign with them.
     #[must_use]

@@ -56,7 +56,7 @@ const STRAYED_MAX: usize = 1_024;
 /// How a node takes part in gossip.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
-    /// Only nodes with the same name gossip with each other.
+    /// Sent with each round. Older releases gossip only with nodes that send the same name.
     pub cluster_id: String,
     /// This node.
     pub node: NodeId,
@@ -133,7 +133,11 @@ impl ChitchatGossip {
         tasks: Arc<dyn Tasks>,
     ) -> Result<Arc<Self>, GossipError> {
         let inbox = transport.take_gossip().ok_or(GossipError::Taken)?;
-        let road = Road { transport: Arc::clone(&transport), inbox: Mutex::new(Some(inbox)) };
+        let road = Road {
+            transport: Arc::clone(&transport),
+            inbox: Mutex::new(Some(inbox)),
+            cluster_id: config.cluster_id.clone(),
+        };
         let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &road)
             .await
             .map_err(|source| GossipError::Start { reason: source.to_string() })?;
@@ -159,6 +163,12 @@ impl ChitchatGossip {
         let end = tell_end(Arc::clone(&shared), handle.termination_watcher());
         let watcher = tasks.spawn("gossip's end", Box::pin(end));
         Ok(Arc::new(Self { shared, _tasks: [driver, watcher], handle }))
+    }
+
+    /// Starts a gossip round with the node at `address`, which need not be known yet.
+    pub fn contact(&self, address: SocketAddr) {
+        // This fails only if gossip has ended, and then the node stops.
+        drop(self.handle.gossip(address));
     }
 
     /// Why gossip ended, once it has: from then on this node does not hear who lives, and must
@@ -414,19 +424,22 @@ fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<
 struct Road {
     transport: Arc<QuicTransport>,
     inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
+    cluster_id: String,
 }
 
 #[async_trait]
 impl GossipRoad for Road {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().take().context("gossip is open already")?;
-        Ok(Box::new(RoadEnd { transport: Arc::clone(&self.transport), inbox }))
+        let cluster_id = self.cluster_id.clone();
+        Ok(Box::new(RoadEnd { transport: Arc::clone(&self.transport), inbox, cluster_id }))
     }
 }
 
 struct RoadEnd {
     transport: Arc<QuicTransport>,
     inbox: mpsc::Receiver<GossipPacket>,
+    cluster_id: String,
 }
 
 #[async_trait]
@@ -441,6 +454,12 @@ impl Socket for RoadEnd {
             let packet = self.inbox.recv().await.context("the transport has stopped")?;
             let mut bytes = &packet.message[..];
             match ChitchatMessage::deserialize(&mut bytes) {
+                // The name is derived from the cluster secret, so it differs between nodes during a rotation. The
+                // TLS handshake has already proven that the sender shares a secret with this node.
+                Ok(ChitchatMessage::Syn { digest, .. }) => {
+                    let cluster_id = self.cluster_id.clone();
+                    return Ok((packet.address, ChitchatMessage::Syn { cluster_id, digest }));
+                }
                 Ok(message) => return Ok((packet.address, message)),
                 Err(error) => {
                     tracing::warn!(peer = %packet.peer, %error, "gossip that cannot be read");

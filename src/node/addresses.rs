@@ -11,11 +11,12 @@
 //! - *Nobody says where this node is*, for a container has another address at each start. It is where it
 //!   reaches its peers from, or else where its machine's own name leads.
 //! - *A peer is not in the DNS yet, or moves.* It does not keep this node from starting: it will
-//!   call, or gossip will name it, which also looks the configured names up again every minute.
+//!   call, or `discovery.rs` will find it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use anyhow::{Context, ensure};
+use futures_util::future::join_all;
 use rustix::system::uname;
 
 use super::config::{Config, HostPort};
@@ -31,8 +32,9 @@ pub(super) async fn addresses(
 ) -> anyhow::Result<(SocketAddr, Vec<SocketAddr>)> {
     let listen = config.peer.listen;
     let mut peers = Vec::new();
-    for peer in &config.cluster.peers {
-        match resolve(peer, listen).await {
+    let lookups = join_all(config.cluster.peers.iter().map(|peer| resolve(peer, listen))).await;
+    for (peer, lookup) in config.cluster.peers.iter().zip(lookups) {
+        match lookup {
             Ok(address) => peers.push(address),
             // It must not keep the others from starting.
             Err(error) => tracing::warn!(%peer, %error, "a configured peer cannot be resolved"),
@@ -110,7 +112,7 @@ fn preferred(found: impl Iterator<Item = SocketAddr>, listen: SocketAddr) -> Opt
 }
 
 /// Whether a socket that is bound to `from` can send to `to`, as far as families go.
-fn reaches(from: IpAddr, to: IpAddr) -> bool {
+pub(super) fn reaches(from: IpAddr, to: IpAddr) -> bool {
     match from {
         IpAddr::V4(_) => to.is_ipv4(),
         // Bound to everything, it speaks IPv4 too.

@@ -6,7 +6,8 @@
 //! - *More nodes are up than expected.* Nobody founds anything: some would be left out. A moment passes between
 //!   the last that came and the founding, so that one more is noticed.
 //! - *There is a cluster already.* The node waits until an operator adds it, and says so once.
-//! - *The others are away when a node starts again.* It asks nobody for what it has, and is ready.
+//! - *The others are away when a node starts again.* It asks nobody for what it has; `peer_readiness.rs` decides
+//!   whether it is ready.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

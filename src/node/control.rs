@@ -17,6 +17,7 @@ use crate::admin::{
     TrafficReport, WorkersReport,
 };
 use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
+use crate::admin::{SecretChange, SecretReport};
 use crate::catalog::{CatalogError, OwnerHolds};
 use crate::causality::Stamp;
 use crate::directory::settings::{BucketSettings, Quota, Rights, SettingsChange};
@@ -31,6 +32,8 @@ use crate::s3::Health;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
+use super::peer_readiness::PeerReadiness;
+use super::secret_rotation::Secrets;
 use super::start::Node;
 use super::traffic::Traffic;
 
@@ -48,6 +51,8 @@ pub(super) struct Control {
     pub(super) has_begun: AtomicBool,
     pub(super) started: Monotonic,
     pub(super) traffic: Traffic,
+    pub(super) secrets: Secrets,
+    pub(super) peers: Arc<PeerReadiness>,
 }
 
 /// What owners have: the names of their buckets, and grants for those of others.
@@ -123,7 +128,8 @@ impl Control {
     /// Who restarts one node after the other must not go on before this one counts in majorities again. If its peers
     /// are away it serves what it can without.
     fn awaits_vote(&self) -> Option<String> {
-        let is_new = self.node.seams.clock.monotonic().since(self.started) < VOTE_AWAITED;
+        let since = self.peers.connected().unwrap_or(self.started);
+        let is_new = self.node.seams.clock.monotonic().since(since) < VOTE_AWAITED;
         let awaits = is_new && !*self.node.membership.confirmed().borrow();
         awaits.then(|| {
             "the other members have not yet vouched for this node's data folder".to_owned()
@@ -203,6 +209,7 @@ impl Control {
     }
 
     fn credential(&self, access_key_id: &str) -> Result<Arc<Credential>, AdminError> {
+        self.node.check_secret()?;
         self.node.directory.credential(access_key_id).ok_or_else(|| {
             let message = format!("there is no key with the access key id '{access_key_id}'");
             AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
@@ -286,8 +293,11 @@ impl ClusterControl for Control {
 
     fn unready(&self) -> Option<String> {
         let begins = || !self.has_begun.load(Ordering::Relaxed);
+        let has_sloppy_bucket =
+            || self.node.directory.buckets().iter().any(|it| it.level.is_sloppy());
         let reason = "the root credential and the first buckets are being made";
         self.obstacle()
+            .or_else(|| self.peers.obstacle(self.node.seams.clock.monotonic(), has_sloppy_bucket))
             .or_else(|| begins().then(|| reason.to_owned()))
             .or_else(|| self.awaits_vote())
     }
@@ -490,7 +500,14 @@ impl ClusterControl for Control {
         &self,
         change: Option<EncryptionChange>,
     ) -> Result<EncryptionReport, AdminError> {
+        if change.is_none() {
+            self.node.check_secret()?;
+        }
         self.change_encryption(change).await
+    }
+
+    async fn secret(&self, change: Option<SecretChange>) -> Result<SecretReport, AdminError> {
+        self.change_secret(change).await
     }
 
     async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError> {
@@ -524,6 +541,7 @@ impl ClusterControl for Control {
     }
 
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
+        self.node.check_secret()?;
         let (credentials, belongings) = (self.node.directory.credentials(), self.belongings());
         Ok(credentials.iter().map(|credential| belongings.key_info(credential)).collect())
     }

@@ -22,7 +22,9 @@ impl Node {
         peers: &[PeerState],
         nodes: &[NodeStatus],
     ) -> Vec<Finding> {
-        let mut findings: Vec<Finding> = nodes.iter().filter_map(rebuilding).collect();
+        // A wrong secret comes first, because it causes other findings.
+        let mut findings = self.secret_findings();
+        findings.extend(nodes.iter().filter_map(rebuilding));
         findings.extend(nodes.iter().filter_map(voteless));
         findings.extend(disks::findings(peers));
         let is_told = |node: &&NodeStatus| {
@@ -37,7 +39,6 @@ impl Node {
         );
         findings.extend(self.clock_findings(nodes));
         findings.extend(alike_finding(peers));
-        findings.extend(self.sealed_finding());
         findings.extend(self.certificate_finding());
         findings.extend(super::vault_health::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
@@ -76,23 +77,6 @@ impl Node {
             summary: format!("the certificate that node {} shows {fault}", self.settings.name),
             next: "renew the files of s3.tls_cert and s3.tls_key, and send the node a SIGHUP"
                 .to_owned(),
-        })
-    }
-
-    /// Credentials that this node cannot open.
-    fn sealed_finding(&self) -> Option<Finding> {
-        let sealed = self.directory.sealed_credentials();
-        let next = "start the nodes with the cluster.secret that they had; if it is lost, create these \
-                    credentials anew (quorate key create), and delete the old ones";
-        (!sealed.is_empty()).then(|| Finding {
-            code: "CREDENTIALS_SEALED".to_owned(),
-            level: if self.directory.unready().is_some() { HealthLevel::Critical } else { HealthLevel::Warn },
-            summary: format!(
-                "{} credentials were sealed under another cluster.secret, and nobody can sign with them: {}",
-                sealed.len(),
-                some_of(&sealed)
-            ),
-            next: next.to_owned(),
         })
     }
 

@@ -22,14 +22,13 @@ use crate::env::{Clock, Entropy, Tasks, blocking, deadline_in};
 use crate::membership::{
     FormerMember, Identity, Past, Recollection, is_rebuild_approved, past_of, who_was,
 };
-use crate::net::{
-    ClusterSecret, LinkFacts, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, Transport,
-};
+use crate::net::{LinkFacts, QuicConfig, QuicLimits, QuicTransport, Transport};
 use crate::store::{Disk, FolderDisk};
 use crate::types::{DiskId, NodeId};
 
 use super::addresses::addresses;
 use super::config::Config;
+use super::secret_rotation::Secrets;
 use super::start::Seams;
 
 /// How long one peer is waited for. At the first start of a cluster nobody answers.
@@ -72,7 +71,7 @@ pub(super) struct Outside {
 /// alive, or disagree about it: a person must look.
 pub(super) async fn recall(
     config: &Config,
-    secret: &ClusterSecret,
+    secret: &Secrets,
     outside: &Outside,
     empty: EmptyFolder,
 ) -> anyhow::Result<Option<FormerMember>> {
@@ -137,14 +136,14 @@ async fn identity_in(folder: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<Op
 /// A transport under an id that nobody will ever see again, on a port of its own.
 fn provisional(
     config: &Config,
-    secret: &ClusterSecret,
+    secret: &Secrets,
     outside: &Outside,
 ) -> anyhow::Result<Arc<QuicTransport>> {
     let nobody = NodeId::from_bytes(outside.entropy.next_id());
     Ok(QuicTransport::bind(
         QuicConfig {
             listen: SocketAddr::new(config.peer.listen.ip(), 0),
-            identity: PeerIdentity::derive(secret, nobody)?,
+            identity: secret.identity(nobody)?,
             limits: QuicLimits { dial_timeout: ANSWER_MAX, ..QuicLimits::default() },
         },
         Arc::clone(&outside.clock),

@@ -14,7 +14,7 @@ use prometheus::IntGauge;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::admin::{AdminToken, routes};
+use crate::admin::routes;
 use crate::blob::UpkeepSettings;
 use crate::catalog::{CatalogLimits, CollectionSettings};
 use crate::console::Api;
@@ -22,7 +22,7 @@ use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
 use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
 use crate::kv::{KvConfig, KvFront};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
-use crate::net::{ClusterSecret, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, Transport};
+use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
 use crate::replication::{HintLimits, Patience, RepairSettings};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
@@ -38,10 +38,13 @@ use super::certificates;
 use super::config::{Beginning, Config, Kept};
 use super::console::{self, Apis, Served};
 use super::control::Control;
+use super::discovery::Discovery;
 use super::founding::warn_of_changes;
 use super::memory::usual_block_cache;
+use super::peer_readiness::PeerReadiness;
 use super::preflight::try_claims;
 use super::rejoin::{EmptyFolder, Outside, re_enter, recall};
+use super::secret_rotation::Secrets;
 use super::sizes;
 use super::start::{Foundation, Node, NodeSettings, Seams};
 use super::traffic::Traffic;
@@ -53,6 +56,8 @@ const BYTES_PER_BODY: u64 = 2 << 20;
 const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The row of this node's own facts that keeps the address that peers were told.
 const ADVERTISED: &[u8] = b"advertised";
+/// The label of the key that seals credentials and encryption keys.
+const STORED_SECRETS: &str = "stored secrets";
 /// With fewer a node is of no use.
 const CONNECTIONS_MIN: usize = 16;
 /// This part of the connections is for operators, whatever clients do.
@@ -116,8 +121,7 @@ impl Running {
         let outside =
             Outside { clock: Arc::new(OsClock::new()), entropy: Arc::new(OsEntropy::new()), tasks };
         STARTED.set(i64::try_from(outside.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
-        let secret = config.cluster.secret.as_ref().context("cluster.secret is missing")?;
-        let secret = ClusterSecret::parse(secret.reveal())?;
+        let secret = Secrets::of(&config, beginning.root.as_ref())?;
 
         let former = recall(&config, &secret, &outside, empty).await?;
         let connections = connections(&config)?;
@@ -128,7 +132,9 @@ impl Running {
             re_enter(&seams, &config.node.name, member).await?;
         }
         let certificate = certificates::open(&config)?;
-        let foundation = Foundation::lay(seams.clone()).await.context("the node cannot start")?;
+        let mut foundation =
+            Foundation::lay(seams.clone()).await.context("the node cannot start")?;
+        foundation.previous_secret = secret.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
         warn_of_changes(&config.node, &foundation);
         let (transport, gossip) = join(&config, &secret, &foundation).await?;
         let node = Node::start(
@@ -143,7 +149,7 @@ impl Running {
             node.workers.start([keeper.watcher()]);
             node.catalog.rely_on_keeper(keeper);
         }
-        let control = control(&config, &node)?;
+        let control = control(&config, &node, secret, Discovery::start(&config, &node, &gossip))?;
         let servers = listen(&config, &control, certificate.as_ref(), connections).await?;
         if let Some(certificate) = certificate.clone() {
             // It is set here alone.
@@ -268,11 +274,11 @@ fn told_before(meta: &dyn MetaStore) -> Option<SocketAddr> {
 /// Binds the peer port and starts gossip on it.
 async fn join(
     config: &Config,
-    secret: &ClusterSecret,
+    secret: &Secrets,
     foundation: &Foundation,
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
     let seams = &foundation.seams;
-    let identity = PeerIdentity::derive(secret, foundation.identity.node)?;
+    let identity = secret.identity(foundation.identity.node)?;
     let limits = QuicLimits { pipes: pipes(config), ..QuicLimits::default() };
     let transport = QuicTransport::bind(
         QuicConfig { listen: config.peer.listen, identity, limits },
@@ -299,7 +305,7 @@ async fn join(
     let gossip = ChitchatGossip::start(
         Arc::clone(&transport),
         GossipConfig {
-            cluster_id: hex::encode(&secret.derive("gossip")[..8]),
+            cluster_id: secret.gossip_name(),
             node: foundation.identity.node,
             boot: foundation.identity.boot,
             advertise,
@@ -318,14 +324,14 @@ fn bodies_max(config: &Config) -> usize {
     usize::try_from(bodies).unwrap_or(usize::MAX)
 }
 
-fn settings(config: &Config, secret: &ClusterSecret) -> NodeSettings {
+fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
     NodeSettings {
         name: config.node.name.clone(),
         zone: Zone::new(config.node.zone.clone()),
         capacity: config.node.capacity,
         capacity_is_limit: config.node.capacity_is_limit,
         disks: super::disks::folders(&config.node),
-        secret: secret.derive("stored secrets"),
+        secret: secret.current.derive(STORED_SECRETS),
         limits: CatalogLimits {
             inline_max: config.store.inline_max,
             attached_max: config.store.attached_max,
@@ -355,7 +361,12 @@ fn settings(config: &Config, secret: &ClusterSecret) -> NodeSettings {
 }
 
 /// What the admin API asks.
-fn control(config: &Config, node: &Arc<Node>) -> anyhow::Result<Arc<Control>> {
+fn control(
+    config: &Config,
+    node: &Arc<Node>,
+    secrets: Secrets,
+    peers: Arc<PeerReadiness>,
+) -> anyhow::Result<Arc<Control>> {
     let others =
         config.cluster.peers.iter().filter(|peer| Some(*peer) != config.peer.advertise.as_ref());
     Ok(Arc::new(Control {
@@ -366,6 +377,8 @@ fn control(config: &Config, node: &Arc<Node>) -> anyhow::Result<Arc<Control>> {
         has_begun: AtomicBool::new(false),
         started: node.seams.clock.monotonic(),
         traffic: Traffic::of(node),
+        secrets,
+        peers,
     }))
 }
 
@@ -391,7 +404,8 @@ async fn listen(
     let health = Arc::clone(control) as Arc<dyn Health>;
     let s3 = open_clients_ports(&mut ports, config, (&control.node, health), certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
-    let admin = router(routes(Arc::clone(control) as Arc<_>, AdminToken::new(token.reveal())));
+    let admin =
+        router(routes(Arc::clone(control) as Arc<_>, control.secrets.admin_token(token.reveal())));
     let apis = Apis { admin: Api::new(admin), admin_token: token.reveal(), s3 };
     let Served { with_admin, alone } = console::served(config, &control.node, apis);
     if let (Some(address), Some(tls)) = (config.console.tls_listen, certificate) {

@@ -135,6 +135,8 @@ pub struct Foundation {
     pub holder: Arc<LayoutHolder>,
     /// What it knows from earlier.
     pub memory: Memory,
+    /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster secret.
+    pub(super) previous_secret: Option<[u8; 32]>,
 }
 
 impl Foundation {
@@ -163,7 +165,7 @@ impl Foundation {
         );
         let memory =
             Memory::open(&seams.meta, &identity, &*seams.entropy, Arc::clone(&site.clocks))?;
-        Ok(Self { seams, identity, site, holder, memory })
+        Ok(Self { seams, identity, site, holder, memory, previous_secret: None })
     }
 }
 
@@ -379,7 +381,10 @@ impl OwnCopies {
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         let segments = open_segments(settings, seams, identity).await?;
         let standings = OwnStandings::open(&rows, site, identity.folder(), holder).await?;
-        let secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
+        let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
+        if let Some(previous) = &foundation.previous_secret {
+            secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
+        }
         let directory = LocalCopy::open(&rows, secrets)?;
         let heads = HeadCompanion::new(rows.clone(), Arc::clone(site), Arc::clone(&directory));
         let extents = ExtentCompanion::open(segments.clone(), rows.clone())?;

@@ -87,6 +87,7 @@ impl Config {
             ),
             (secret, _) => check_secret(faults, "cluster.secret", secret.as_ref()),
         }
+        check_previous_secret(faults, &self.cluster);
         check_secret(faults, "admin.token", self.admin.token.as_ref());
         if self.admin.token.as_ref().is_some_and(|it| it.reveal().contains(char::is_control)) {
             faults
@@ -237,6 +238,20 @@ impl Config {
             let reason = "must be twice limits.request_deadline at least";
             faults.add("repair.purge_lag", reason);
         }
+    }
+}
+
+fn check_previous_secret(faults: &mut Faults, cluster: &super::sections::Cluster) {
+    let Some(previous) = &cluster.previous_secret else { return };
+    check_secret(faults, "cluster.previous_secret", Some(previous));
+    if cluster
+        .secret
+        .as_ref()
+        .is_some_and(|secret| secret.reveal().trim() == previous.reveal().trim())
+    {
+        let reason =
+            "equals cluster.secret: set cluster.secret to the new secret, or remove this key";
+        faults.add("cluster.previous_secret", reason);
     }
 }
 

@@ -59,10 +59,19 @@ pub enum KeptError {
     /// Another secret is given than the folder was made with.
     #[error(
         "the data folder '{}' was made with a secret of its own, which opens its credentials: \
-         leave cluster.secret (QUORATE_CLUSTER__SECRET) out",
+         leave cluster.secret (QUORATE_CLUSTER__SECRET) out; to replace that secret, also set \
+         cluster.previous_secret to the cluster_secret in its node.toml",
         .0.display()
     )]
     OtherSecret(PathBuf),
+    /// A new secret was requested, and the node runs with one that is not stored as its own.
+    #[error(
+        "cannot generate a secret: the node does not run with the cluster_secret in '{}'. If a new one was just \
+         generated, restart the node. If cluster.secret is configured, change it there and set the old one as \
+         cluster.previous_secret",
+        .0.display()
+    )]
+    NotGenerated(PathBuf),
 }
 
 /// What a node drew for itself. Shows no secret.
@@ -73,6 +82,9 @@ pub struct Kept {
     name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster_secret: Option<String>,
+    /// Set between `quorate secret generate` and `quorate secret drop`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    previous_cluster_secret: Option<String>,
     // These were drawn by earlier releases; now they follow from the cluster's secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     admin_token: Option<String>,
@@ -108,8 +120,13 @@ impl Config {
         if self.node.name.is_empty() {
             self.node.name = kept.name.get_or_insert_with(|| valid_name(machine)).clone();
         }
+        let stored_previous = kept.previous_cluster_secret.clone().map(Secret::new);
+        self.cluster.previous_secret = self.cluster.previous_secret.take().or(stored_previous);
+        let is_previous = |own: &str| {
+            self.cluster.previous_secret.as_ref().is_some_and(|it| it.reveal().trim() == own)
+        };
         let secret = match (&self.cluster.secret, &kept.cluster_secret) {
-            (Some(given), Some(own)) if given.reveal().trim() != own => {
+            (Some(given), Some(own)) if given.reveal().trim() != own && !is_previous(own) => {
                 return Err(KeptError::OtherSecret(folder));
             }
             (Some(given), _) => Some(given.clone()),
@@ -118,7 +135,7 @@ impl Config {
                 if folder.join(IDENTITY_FILE).exists() {
                     return Err(KeptError::Foreign(folder));
                 }
-                let drawn = hex::encode(entropy.next_id()) + &hex::encode(entropy.next_id());
+                let drawn = generate_secret(entropy);
                 kept.cluster_secret = Some(drawn.clone());
                 Some(Secret::new(drawn))
             }
@@ -127,7 +144,7 @@ impl Config {
         let keys = secret.as_ref().and_then(|secret| ClusterSecret::parse(secret.reveal()).ok());
         self.cluster.secret = secret;
         if self.admin.token.is_none() {
-            let drawn = keys.as_ref().map(|keys| hex::encode(keys.derive("admin token")));
+            let drawn = keys.as_ref().map(derived_admin_token);
             self.admin.token = kept.admin_token.clone().or(drawn).map(Secret::new);
         }
         let root = match (&kept.access_key_id, &kept.secret_access_key) {
@@ -161,6 +178,48 @@ impl Kept {
         self.cluster_secret.is_some()
     }
 
+    /// Whether `folder` stores `secret`.
+    pub(in crate::node) fn stores(
+        folder: &Path,
+        secret: &ClusterSecret,
+    ) -> Result<bool, KeptError> {
+        let kept = Self::read(folder)?;
+        Ok([kept.cluster_secret, kept.previous_cluster_secret]
+            .iter()
+            .flatten()
+            .any(|text| is_text_of(text, secret)))
+    }
+
+    /// Generates a new secret in `folder`, and stores `current` as the previous one.
+    pub(in crate::node) fn replace_secret(
+        folder: &Path,
+        current: &ClusterSecret,
+        entropy: &dyn Entropy,
+    ) -> Result<(), KeptError> {
+        let mut kept = Self::read(folder)?;
+        if !kept.cluster_secret.as_ref().is_some_and(|text| is_text_of(text, current)) {
+            return Err(KeptError::NotGenerated(folder.join(FILE)));
+        }
+        kept.previous_cluster_secret = kept.cluster_secret.replace(generate_secret(entropy));
+        kept.keep(folder)
+    }
+
+    /// Removes `secret` from `folder`, and returns whether it was stored there.
+    pub(in crate::node) fn remove_secret(
+        folder: &Path,
+        secret: &ClusterSecret,
+    ) -> Result<bool, KeptError> {
+        let before = Self::read(folder)?;
+        let mut kept = before.clone();
+        for stored in [&mut kept.cluster_secret, &mut kept.previous_cluster_secret] {
+            stored.take_if(|text| is_text_of(text, secret));
+        }
+        if kept == before {
+            return Ok(false);
+        }
+        kept.keep(folder).map(|()| true)
+    }
+
     /// Keeps it in `folder`, which is this process's own.
     ///
     /// # Errors
@@ -181,6 +240,20 @@ impl Kept {
         });
         written.map_err(failed)
     }
+}
+
+fn generate_secret(entropy: &dyn Entropy) -> String {
+    hex::encode(entropy.next_id()) + &hex::encode(entropy.next_id())
+}
+
+/// The admin token of a node that has no `admin.token`.
+pub(in crate::node) fn derived_admin_token(secret: &ClusterSecret) -> String {
+    hex::encode(secret.derive("admin token"))
+}
+
+fn is_text_of(text: &str, secret: &ClusterSecret) -> bool {
+    ClusterSecret::parse(text)
+        .is_ok_and(|parsed| parsed.derive("comparison") == secret.derive("comparison"))
 }
 
 fn is_absent(error: &io::Error) -> bool {

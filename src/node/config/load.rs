@@ -122,6 +122,8 @@ impl Config {
     fn read_secrets(&mut self) -> Result<(), ConfigError> {
         let Self { cluster, admin, vault, .. } = self;
         read_secret("cluster", "secret", &mut cluster.secret, cluster.secret_file.as_deref())?;
+        let previous_file = cluster.previous_secret_file.as_deref();
+        read_secret("cluster", "previous_secret", &mut cluster.previous_secret, previous_file)?;
         read_secret("vault", "token", &mut vault.token, vault.token_file.as_deref())?;
         read_secret("admin", "token", &mut admin.token, admin.token_file.as_deref())
     }

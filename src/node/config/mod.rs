@@ -28,6 +28,7 @@ mod tests;
 pub use check::Fault;
 pub use classes::Classes;
 pub use fileless::{Fileless, Starter};
+pub(super) use kept::derived_admin_token;
 pub use kept::{Completed, Kept, KeptError};
 pub use load::ConfigError;
 pub use minio::{

@@ -111,7 +111,7 @@ impl RootCredential {
     }
 
     /// The one that follows from a cluster's secret: 20 and 40 characters, as S3 clients expect them.
-    pub(super) fn derive(keys: &ClusterSecret) -> Self {
+    pub(in crate::node) fn derive(keys: &ClusterSecret) -> Self {
         let id = hex::encode_upper(&keys.derive("root access key id")[..9]);
         let secret = hex::encode(&keys.derive("root secret access key")[..20]);
         Self::own(&format!("QK{id}"), &secret)

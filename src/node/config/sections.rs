@@ -89,6 +89,10 @@ pub struct Cluster {
     pub secret: Option<Secret>,
     /// A file that holds the secret.
     pub secret_file: Option<PathBuf>,
+    /// The secret that a rotation replaces. It is still accepted; from `previous_secret_file` once loaded.
+    pub previous_secret: Option<Secret>,
+    /// A file that holds the previous secret.
+    pub previous_secret_file: Option<PathBuf>,
     /// Peers to be found at first; gossip finds the rest.
     #[serde(deserialize_with = "list")]
     pub peers: Vec<HostPort>,
@@ -109,6 +113,8 @@ impl Default for Cluster {
         Self {
             secret: None,
             secret_file: None,
+            previous_secret: None,
+            previous_secret_file: None,
             peers: Vec::new(),
             expect: 0,
             partitions: PartitionCount::DEFAULT.get(),

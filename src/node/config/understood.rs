@@ -31,6 +31,7 @@ impl Config {
             ("node.disks", list(&node.disks.iter().map(|disk| disk.display()).collect::<Vec<_>>())),
             ("node.capacity_is_limit", node.capacity_is_limit.to_string()),
             ("cluster.secret_file", file(cluster.secret_file.as_ref())),
+            ("cluster.previous_secret_file", file(cluster.previous_secret_file.as_ref())),
             ("cluster.peers", list(&cluster.peers)),
             ("cluster.expect", cluster.expect.to_string()),
             ("cluster.partitions", cluster.partitions.to_string()),
@@ -119,7 +120,8 @@ mod tests {
             for key in keys_of(section).unwrap() {
                 let setting = format!("{section}.{key}");
                 let is_secret =
-                    ["cluster.secret", "admin.token", "vault.token"].contains(&&*setting);
+                    ["cluster.secret", "cluster.previous_secret", "admin.token", "vault.token"]
+                        .contains(&&*setting);
                 // What is said of all classes is one line.
                 let is_shown = shown.contains(&&*setting) || shown.contains(section);
                 assert_eq!(is_shown, !is_secret, "{setting}");

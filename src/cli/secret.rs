@@ -1,0 +1,134 @@
+//! `quorate secret`: rotation of the cluster secret.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use clap::Subcommand;
+
+use crate::admin::{CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport};
+use crate::directory::{SealedRows, SecretState};
+
+use super::Output;
+use super::client::AdminClient;
+use super::report::{Exit, Report};
+use super::table::Table;
+
+const PATH: &str = "/v1/secret";
+
+#[derive(Subcommand, Clone, Copy, Debug)]
+pub(super) enum SecretCommand {
+    /// Show each node's secrets and what depends on the previous one (exit code 3: do not drop it yet)
+    Status,
+    /// Seal all credentials and encryption keys under the new secret, once every member has it
+    Rewrap,
+    /// Replace the secret that a single node generated itself; the old one becomes the previous secret
+    Generate,
+    /// Remove the previous secret from the node's data directory, if nothing depends on it
+    Drop,
+}
+
+/// Runs `quorate secret`.
+pub(super) async fn run(
+    admin: &AdminClient,
+    command: SecretCommand,
+    output: Output,
+) -> anyhow::Result<Report> {
+    let report: SecretReport = match command {
+        SecretCommand::Status => admin.get(PATH).await?,
+        SecretCommand::Rewrap => rewrap(admin).await?,
+        SecretCommand::Generate => admin.post(PATH, &SecretChange::Generate).await?,
+        SecretCommand::Drop => admin.post(PATH, &SecretChange::DropPrevious).await?,
+    };
+    let exit = match (command, report.stage) {
+        (SecretCommand::Generate, _)
+        | (_, RotationStage::Idle | RotationStage::SafeToDrop)
+        | (SecretCommand::Rewrap, RotationStage::PreviousRootExists) => Exit::Ok,
+        _ => Exit::Warn,
+    };
+    Ok(Report::of(output, &report, render)?.exit(exit))
+}
+
+/// Requests batches until nothing is left or a batch makes no progress.
+async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
+    let mut rewrapped = 0;
+    loop {
+        let report: SecretReport = admin.post(PATH, &SecretChange::Rewrap).await?;
+        rewrapped += report.rewrapped;
+        if report.rewrapped == 0 || report.stage != RotationStage::NeedsRewrap {
+            return Ok(SecretReport { rewrapped, ..report });
+        }
+    }
+}
+
+/// Warns on stderr that a list omits the credentials and keys that the node cannot open.
+pub(super) async fn warn_of_sealed(admin: &AdminClient) {
+    // The list itself has succeeded, so a failure here is not reported.
+    let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { return };
+    for finding in status.health.findings.iter().filter(|it| it.code == CREDENTIALS_SEALED) {
+        drop(writeln!(
+            std::io::stderr(),
+            "warning: the list may be incomplete: {}",
+            finding.summary
+        ));
+    }
+}
+
+fn render(report: &SecretReport) -> String {
+    let mut text = match report.rewrapped {
+        0 => String::new(),
+        count => format!("Rewrapped {count} credentials and encryption keys.\n\n"),
+    };
+    let mut table = Table::new(&[
+        "Node",
+        "Secret",
+        "Previous",
+        "Seals under",
+        ">Under previous",
+        ">Unreadable",
+    ]);
+    for node in &report.nodes {
+        let cells = node.state.as_ref().map_or_else(|| ["?"; 5].map(str::to_owned), cells);
+        table.row([node.name.clone()].into_iter().chain(cells));
+    }
+    text.push_str(&table.render());
+    text.push('\n');
+    for node in &report.nodes {
+        text.extend(
+            node.error.iter().map(|error| format!("{} did not report: {error}\n", node.name)),
+        );
+    }
+    text.push_str(&list("Sealed under the previous secret", report, |state| &state.under_previous));
+    text.push_str(&list("Sealed under an unknown secret", report, |state| &state.unreadable));
+    text.extend(
+        report
+            .previous_root
+            .iter()
+            .map(|id| format!("Derived from the previous secret: root credential {id}\n")),
+    );
+    text.push_str(&format!("{}\n", report.summary));
+    if !report.next.is_empty() {
+        text.push_str(&format!("Next: {}\n", report.next));
+    }
+    text
+}
+
+fn cells(state: &SecretState) -> [String; 5] {
+    [
+        state.current.clone(),
+        state.previous.clone().unwrap_or_else(|| "-".to_owned()),
+        if state.seals_under_previous { "previous" } else { "secret" }.to_owned(),
+        state.under_previous.count.to_string(),
+        state.unreadable.count.to_string(),
+    ]
+}
+
+/// One line with the ids that any node reports in `rows`; empty if there are none.
+fn list(title: &str, report: &SecretReport, rows: fn(&SecretState) -> &SealedRows) -> String {
+    let sets = || report.nodes.iter().filter_map(|node| node.state.as_ref()).map(rows);
+    let ids: BTreeSet<&str> = sets().flat_map(|rows| &rows.ids).map(String::as_str).collect();
+    let more = if sets().any(|rows| rows.count > rows.ids.len() as u64) { " and more" } else { "" };
+    match ids.is_empty() {
+        true => String::new(),
+        false => format!("{title}: {}{more}\n", ids.into_iter().collect::<Vec<_>>().join(", ")),
+    }
+}

@@ -1,0 +1,205 @@
+//! Peer discovery: while members are missing, resolves the configured peers again and dials them.
+//!
+//! Gossip resolves names once a minute. That is too slow when all nodes restart with new addresses and DNS follows a
+//! few seconds later, as in Kubernetes.
+//!
+//! # Invariants
+//! 1. A complete cluster causes no lookups. Otherwise each name backs off separately, and one slow lookup does not
+//!    delay another.
+//! 2. Nothing here waits for readiness, so an unready node still finds its peers and is found by them.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use prometheus::{IntCounterVec, IntGauge};
+use tokio::sync::mpsc;
+
+use crate::env::{Monotonic, deadline_in, metrics};
+use crate::membership::{ChitchatGossip, Liveness};
+use crate::types::NodeId;
+
+use super::addresses::reaches;
+use super::config::{Config, HostPort};
+use super::peer_readiness::{PeerReadiness, Visibility};
+use super::start::Node;
+
+/// The interval at which the node checks for missing members. It is also the first retry delay.
+const TICK: Duration = Duration::from_millis(200);
+/// The longest retry delay while the node cannot serve some partitions.
+const URGENT_DELAY_MAX: Duration = Duration::from_secs(1);
+/// The longest retry delay while a member is missing and all partitions are served.
+const DELAY_MAX: Duration = Duration::from_secs(5);
+/// The retry delay of a name that led only to nodes that are up. It may gain addresses, as a headless service does.
+const FOUND_DELAY: Duration = Duration::from_secs(30);
+/// The most lookups in progress at once. Each occupies a thread until the resolver responds.
+const LOOKUPS_MAX: usize = 16;
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+static LOOKUPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_lookups_total",
+        "Lookups of cluster.peers while members are missing; result is ok or failed.",
+        &["result"],
+    )
+});
+
+static MISMATCHES: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_peer_secret_mismatches",
+        "Peers that this node cannot connect to because they have a different cluster.secret.",
+    )
+});
+
+/// One entry of `cluster.peers`.
+struct Seed {
+    host: HostPort,
+    /// The result of the latest lookup.
+    addresses: Vec<SocketAddr>,
+    /// When the latest attempt began; `None` if there was none since members went missing.
+    tried: Option<Monotonic>,
+    attempts: u32,
+    is_in_progress: bool,
+}
+
+impl Seed {
+    fn is_due(&self, now: Monotonic, up: &BTreeSet<SocketAddr>, visibility: Visibility) -> bool {
+        let is_found =
+            !self.addresses.is_empty() && self.addresses.iter().all(|it| up.contains(it));
+        let backoff = TICK * 2_u32.pow(self.attempts.saturating_sub(1).min(8));
+        let delay = match visibility.lacks_quorums() {
+            true => backoff.min(URGENT_DELAY_MAX),
+            false if is_found => FOUND_DELAY,
+            false => backoff.min(DELAY_MAX),
+        };
+        !self.is_in_progress && self.tried.is_none_or(|tried| now.since(tried) >= delay)
+    }
+}
+
+/// The background task that looks for missing members.
+#[derive(Clone)]
+pub(super) struct Discovery {
+    node: Arc<Node>,
+    gossip: Arc<ChitchatGossip>,
+    /// The address of the peer port, whose family decides which addresses are reachable.
+    listen: IpAddr,
+}
+
+impl Discovery {
+    /// Starts the task, and returns the readiness state that it maintains.
+    pub(super) fn start(
+        config: &Config,
+        node: &Arc<Node>,
+        gossip: &Arc<ChitchatGossip>,
+    ) -> Arc<PeerReadiness> {
+        let hosts = config.cluster.peers.clone();
+        let readiness = Arc::new(PeerReadiness::new(&hosts, node.seams.clock.monotonic()));
+        let discovery = Self {
+            node: Arc::clone(node),
+            gossip: Arc::clone(gossip),
+            listen: config.peer.listen.ip(),
+        };
+        node.seams
+            .tasks
+            .spawn("peer discovery", discovery.run(hosts, Arc::clone(&readiness)).boxed())
+            .detach();
+        readiness
+    }
+
+    async fn run(self, hosts: Vec<HostPort>, readiness: Arc<PeerReadiness>) {
+        let seed = |host| Seed {
+            host,
+            addresses: Vec::new(),
+            tried: None,
+            attempts: 0,
+            is_in_progress: false,
+        };
+        let mut seeds: Vec<Seed> = hosts.into_iter().map(seed).collect();
+        let (finished, mut results) = mpsc::channel::<(usize, Vec<SocketAddr>)>(LOOKUPS_MAX);
+        let (clock, mut changes) =
+            (&self.node.seams.clock, self.node.membership.gossip().changes());
+        let (mut up, mut visibility, mut version) = (BTreeSet::new(), Visibility::default(), None);
+        changes.mark_changed();
+        loop {
+            while let Ok((index, addresses)) = results.try_recv() {
+                seeds[index].addresses = addresses;
+                seeds[index].is_in_progress = false;
+            }
+            let layout = self.node.membership.holder().current();
+            let layout_version = layout.as_ref().map(|layout| layout.version());
+            if changes.has_changed().unwrap_or(false) || layout_version != version {
+                changes.mark_unchanged();
+                let mut peers = self.node.peers();
+                peers.retain(|peer| peer.liveness == Liveness::Up);
+                let nodes: BTreeSet<NodeId> = peers.iter().map(|peer| peer.node).collect();
+                up = peers.iter().map(|peer| peer.peer_address).collect();
+                (visibility, version) = (Visibility::of(layout.as_deref(), &nodes), layout_version);
+            }
+            readiness.observe(visibility, clock.monotonic());
+            let mismatches = self.node.coordinator.transport().secret_mismatches().len();
+            MISMATCHES.set(i64::try_from(mismatches).unwrap_or(i64::MAX));
+            if visibility.is_complete() {
+                seeds.iter_mut().for_each(|seed| (seed.tried, seed.attempts) = (None, 0));
+            } else {
+                self.start_attempts(&mut seeds, &up, visibility, &finished);
+            }
+            clock.sleep(TICK).await;
+        }
+    }
+
+    /// Starts an attempt for the seeds that are due, those that have waited longest first.
+    fn start_attempts(
+        &self,
+        seeds: &mut [Seed],
+        up: &BTreeSet<SocketAddr>,
+        visibility: Visibility,
+        finished: &mpsc::Sender<(usize, Vec<SocketAddr>)>,
+    ) {
+        let now = self.node.seams.clock.monotonic();
+        let in_progress = seeds.iter().filter(|seed| seed.is_in_progress).count();
+        let mut due: Vec<_> = seeds
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, seed)| seed.is_due(now, up, visibility))
+            .collect();
+        due.sort_by_key(|(_, seed)| seed.tried);
+        for (index, seed) in due.into_iter().take(LOOKUPS_MAX.saturating_sub(in_progress)) {
+            (seed.tried, seed.attempts, seed.is_in_progress) =
+                (Some(now), seed.attempts.saturating_add(1), true);
+            let (discovery, host, up, finished) =
+                (self.clone(), seed.host.clone(), up.clone(), finished.clone());
+            let attempt = async move {
+                let addresses = discovery.find(&host, &up).await;
+                drop(finished.send((index, addresses)).await);
+            };
+            self.node.seams.tasks.spawn("peer lookup", attempt.boxed()).detach();
+        }
+    }
+
+    /// Resolves `host`, introduces this node to each of its addresses that is not `up`, and returns the addresses.
+    async fn find(&self, host: &HostPort, up: &BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
+        let found = tokio::net::lookup_host(host.to_string()).await;
+        LOOKUPS.with_label_values(&[if found.is_ok() { "ok" } else { "failed" }]).inc();
+        let addresses: Vec<SocketAddr> = found
+            .into_iter()
+            .flatten()
+            .filter(|address| reaches(self.listen, address.ip()))
+            .collect();
+        let missing = addresses.iter().filter(|address| !up.contains(address));
+        join_all(missing.map(|address| self.introduce(*address)).collect::<Vec<_>>()).await;
+        addresses
+    }
+
+    /// Connects first, because gossip drops a message for which there is no connection.
+    async fn introduce(&self, address: SocketAddr) {
+        let (coordinator, clock) = (&self.node.coordinator, &*self.node.seams.clock);
+        let peer =
+            coordinator.transport().identify(address, deadline_in(clock, DIAL_TIMEOUT)).await;
+        if peer.is_ok_and(|peer| peer != coordinator.site().node) {
+            self.gossip.contact(address);
+        }
+    }
+}

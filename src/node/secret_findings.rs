@@ -1,0 +1,93 @@
+//! Health findings and admin errors for a wrong `cluster.secret`.
+//!
+//! There are two kinds of evidence: stored credentials that this node cannot open, and peers whose TLS handshake fails
+//! because they share no secret with this node.
+
+use std::net::SocketAddr;
+
+use crate::admin::{AdminError, CREDENTIALS_SEALED, ErrorKind, Finding, HealthLevel};
+use crate::directory::is_named_key;
+use crate::membership::Liveness;
+
+use super::findings::some_of;
+use super::start::Node;
+
+impl Node {
+    /// Findings about this node's secret and those of its peers.
+    pub(super) fn secret_findings(&self) -> Vec<Finding> {
+        self.sealed_finding().into_iter().chain(self.mismatch_finding()).collect()
+    }
+
+    /// Fails if this node has the wrong secret. Its lists of credentials and keys would look empty.
+    pub(super) fn check_secret(&self) -> Result<(), AdminError> {
+        let findings = if self.has_wrong_secret() { self.secret_findings() } else { Vec::new() };
+        findings.into_iter().next().map_or(Ok(()), |finding| {
+            Err(AdminError::new(ErrorKind::Conflict, finding.summary).next(finding.next))
+        })
+    }
+
+    /// Whether this node opens none of its credentials, or has none and is rejected by every peer that it reaches.
+    fn has_wrong_secret(&self) -> bool {
+        let is_alone =
+            || self.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() <= 1;
+        let is_rejected = || !self.coordinator.transport().secret_mismatches().is_empty();
+        self.directory.is_locked()
+            || (is_rejected() && is_alone() && self.directory.credentials().is_empty())
+    }
+
+    fn sealed_finding(&self) -> Option<Finding> {
+        let sealed = self.directory.sealed_credentials();
+        let keys = sealed.iter().filter(|id| is_named_key(id)).count();
+        let (name, is_locked) = (&self.settings.name, self.directory.is_locked());
+        let cause = match is_locked {
+            true => format!("node {name} has the wrong cluster.secret"),
+            false => format!("node {name} lacks an earlier cluster.secret"),
+        };
+        (!sealed.is_empty()).then(|| Finding {
+            code: CREDENTIALS_SEALED.to_owned(),
+            // Objects under a key that cannot be opened are unreadable.
+            level: if is_locked || keys > 0 { HealthLevel::Critical } else { HealthLevel::Warn },
+            summary: format!(
+                "{cause}: it cannot open {} credentials and {keys} encryption keys, which were sealed under another \
+                 cluster.secret: {}",
+                sealed.len() - keys,
+                some_of(&sealed)
+            ),
+            next: "start the nodes with the cluster.secret that they had, or set that one as \
+                   cluster.previous_secret to rotate it; if it is lost, create new credentials (quorate key create) \
+                   and delete the ones that 'quorate secret status' lists"
+                .to_owned(),
+        })
+    }
+
+    fn mismatch_finding(&self) -> Option<Finding> {
+        let known = self.membership.memory().book.all();
+        let describe = |address: &SocketAddr| match known.iter().find(|it| it.address == *address) {
+            Some(peer) => format!("node {} ({address})", peer.name),
+            None => format!("the node at {address}"),
+        };
+        let peers: Vec<String> =
+            self.coordinator.transport().secret_mismatches().iter().map(describe).collect();
+        if peers.is_empty() {
+            return None;
+        }
+        let (own, peers) = (&self.settings.name, some_of(&peers));
+        let (level, summary, culprit) = match self.has_wrong_secret() {
+            true => (
+                HealthLevel::Critical,
+                format!("node {own} has the wrong cluster.secret, so its peers reject it: {peers}"),
+                format!("node {own}"),
+            ),
+            false => (
+                HealthLevel::Warn,
+                format!("node {own} rejects peers that have a different cluster.secret: {peers}"),
+                "these peers".to_owned(),
+            ),
+        };
+        let next = format!(
+            "restart {culprit} with the cluster.secret of the other members; during a rotation also set the old one \
+             as cluster.previous_secret"
+        );
+        Some(Finding { code: "SECRET_MISMATCH".to_owned(), level, summary, next })
+    }
+}

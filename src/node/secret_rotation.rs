@@ -1,0 +1,272 @@
+//! The operator's side of a cluster secret rotation: the report across all members, and the guards of each step.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock};
+
+use anyhow::Context;
+use futures_util::future::join_all;
+use prometheus::IntGauge;
+
+use crate::admin::{
+    AdminError, AdminToken, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport,
+};
+use crate::directory::SecretState;
+use crate::env::{blocking, metrics};
+use crate::net::{ClusterSecret, NetError, PeerIdentity};
+use crate::types::NodeId;
+
+use super::config::{Config, Kept, KeptError, RootCredential, Secret, derived_admin_token};
+use super::control::Control;
+
+static HAS_PREVIOUS: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_previous_secret_accepted",
+        "1 while the node accepts cluster.previous_secret, otherwise 0.",
+    )
+});
+
+/// The cluster secrets of a running node.
+#[derive(Clone)]
+pub(super) struct Secrets {
+    pub(super) current: ClusterSecret,
+    pub(super) previous: Option<ClusterSecret>,
+    /// The root credential derived from the previous secret, unless the operator configured it explicitly.
+    previous_root: Option<RootCredential>,
+    data_dir: PathBuf,
+}
+
+impl Secrets {
+    /// Parses the secrets of a complete configuration. `root` is the root credential that the node maintains.
+    pub(super) fn of(config: &Config, root: Option<&RootCredential>) -> anyhow::Result<Self> {
+        let parse = |secret: &Secret| ClusterSecret::parse(secret.reveal());
+        let current = parse(config.cluster.secret.as_ref().context("cluster.secret is missing")?)?;
+        let previous = config.cluster.previous_secret.as_ref().map(parse).transpose()?;
+        HAS_PREVIOUS.set(i64::from(previous.is_some()));
+        let is_unused =
+            |it: &RootCredential| root.is_none_or(|root| root.access_key_id != it.access_key_id);
+        let previous_root = previous.as_ref().map(RootCredential::derive).filter(is_unused);
+        Ok(Self { current, previous, previous_root, data_dir: config.node.data_dir.clone() })
+    }
+
+    /// The certificates of `node`.
+    pub(super) fn identity(&self, node: NodeId) -> Result<PeerIdentity, NetError> {
+        PeerIdentity::derive_with_previous(&self.current, self.previous.as_ref(), node)
+    }
+
+    /// The cluster name for gossip. Nodes of older releases check it, and they have only the previous secret.
+    pub(super) fn gossip_name(&self) -> String {
+        hex::encode(&self.previous.as_ref().unwrap_or(&self.current).derive("gossip")[..8])
+    }
+
+    /// The tokens that the admin API accepts. A token derived from the previous secret is valid as long as that secret.
+    pub(super) fn admin_token(&self, token: &str) -> AdminToken {
+        let is_derived = token == derived_admin_token(&self.current);
+        match self.previous.as_ref().filter(|_| is_derived) {
+            Some(previous) => AdminToken::new(token).or(&derived_admin_token(previous)),
+            None => AdminToken::new(token),
+        }
+    }
+}
+
+/// The names of the members whose state matches.
+fn names_where(nodes: &[NodeSecret], matches: impl Fn(Option<&SecretState>) -> bool) -> String {
+    let matching = nodes.iter().filter(|node| matches(node.state.as_ref()));
+    matching.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+/// The first obstacle to dropping the previous secret, in the order in which an operator has to remove them.
+fn stage_of(nodes: &[NodeSecret], previous_root: Option<&str>) -> RotationStage {
+    let states: Vec<&SecretState> = nodes.iter().filter_map(|node| node.state.as_ref()).collect();
+    let secrets: BTreeSet<&str> = states.iter().map(|state| state.current.as_str()).collect();
+    let any = |matches: fn(&SecretState) -> bool| states.iter().any(|state| matches(state));
+    if states.len() < nodes.len() {
+        RotationStage::Unknown
+    } else if secrets.len() > 1 {
+        RotationStage::Restarting
+    } else if any(|state| state.unreadable.count > 0) {
+        RotationStage::Unreadable
+    } else if any(|state| state.seals_under_previous || state.under_previous.count > 0) {
+        RotationStage::NeedsRewrap
+    } else if previous_root.is_some() {
+        RotationStage::PreviousRootExists
+    } else if any(|state| state.previous.is_some()) {
+        RotationStage::SafeToDrop
+    } else {
+        RotationStage::Idle
+    }
+}
+
+/// Builds the report. `is_stored` is whether this node's data directory holds the previous secret.
+fn report_of(
+    nodes: Vec<NodeSecret>,
+    previous_root: Option<String>,
+    is_stored: bool,
+) -> SecretReport {
+    const KEEP: &str = "Do not drop the previous secret";
+    let stage = stage_of(&nodes, previous_root.as_deref());
+    let root = previous_root.as_deref().unwrap_or_default();
+    let (summary, next) = match stage {
+        RotationStage::Idle => ("All members have the same secret. No rotation is in progress.".to_owned(), String::new()),
+        RotationStage::Unknown => (
+            format!("{KEEP}: {} did not report.", names_where(&nodes, |state| state.is_none())),
+            "start or upgrade these nodes, or remove them from the cluster; 'quorate status' shows wrong secrets"
+                .to_owned(),
+        ),
+        RotationStage::Restarting => (
+            format!("{KEEP}: the members do not all have the same cluster.secret."),
+            "restart the remaining nodes one at a time, with the new cluster.secret and the old one as \
+             cluster.previous_secret"
+                .to_owned(),
+        ),
+        RotationStage::Unreadable => (
+            format!(
+                "{KEEP}: {} cannot open some credentials or keys with the configured secrets.",
+                names_where(&nodes, |state| state.is_some_and(|state| state.unreadable.count > 0))
+            ),
+            "set cluster.previous_secret on these nodes to the secret that sealed them, and restart the nodes"
+                .to_owned(),
+        ),
+        RotationStage::NeedsRewrap => (
+            format!("{KEEP}: credentials and encryption keys are still sealed under it."),
+            "quorate secret rewrap".to_owned(),
+        ),
+        RotationStage::PreviousRootExists => (
+            format!("{KEEP} yet: the root credential {root} is derived from it, and still works."),
+            format!("give clients the new root credential from 'quorate env', then run: quorate key delete {root}"),
+        ),
+        RotationStage::SafeToDrop => (
+            "It is safe to drop the previous secret: nothing depends on it.".to_owned(),
+            format!(
+                "{}remove cluster.previous_secret where it is set, and restart {} one at a time",
+                if is_stored { "run 'quorate secret drop', " } else { "" },
+                names_where(&nodes, |state| state.is_some_and(|state| state.previous.is_some()))
+            ),
+        ),
+    };
+    SecretReport { stage, summary, next, nodes, previous_root, rewrapped: 0 }
+}
+
+/// The rejection of a step that the report's stage does not allow.
+fn too_early(step: &str, report: &SecretReport) -> AdminError {
+    AdminError::new(ErrorKind::Conflict, format!("cannot {step}. {}", report.summary))
+        .next(&report.next)
+}
+
+impl Control {
+    /// Applies `change`, if any, and reports the state of all members.
+    pub(super) async fn change_secret(
+        &self,
+        change: Option<SecretChange>,
+    ) -> Result<SecretReport, AdminError> {
+        let report = self.secret_report().await?;
+        match change {
+            None => Ok(report),
+            Some(SecretChange::Rewrap) => self.rewrap_secrets(report).await,
+            Some(SecretChange::Generate) => self.generate_secret(report).await,
+            Some(SecretChange::DropPrevious) => self.drop_previous_secret(report).await,
+        }
+    }
+
+    async fn secret_report(&self) -> Result<SecretReport, AdminError> {
+        let (layout, names) = (self.layout_in_force()?, &self.node.names());
+        let members = layout.members().iter().map(|member| member.node);
+        let members = members.filter(|node| !layout.course().lost.contains(node));
+        let queries = members.map(|node| async move {
+            let name = names.get(&node).cloned().unwrap_or_else(|| node.short());
+            match self.node.directory.secret_state_of(node).await {
+                Ok(state) => NodeSecret { name, state: Some(state), error: None },
+                Err(error) => {
+                    let error = Some(self.node.catalog.with_names(&error.to_string()));
+                    NodeSecret { name, state: None, error }
+                }
+            }
+        });
+        let mut nodes = join_all(queries.collect::<Vec<_>>()).await;
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        let root = self.secrets.previous_root.as_ref().map(|root| root.access_key_id.clone());
+        let root = root.filter(|id| self.node.directory.credential(id).is_some());
+        let is_stored = self.with_stored_secrets(|secrets| match &secrets.previous {
+            Some(previous) => Kept::stores(&secrets.data_dir, previous),
+            None => Ok(false),
+        });
+        Ok(report_of(nodes, root, is_stored.await?))
+    }
+
+    async fn rewrap_secrets(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
+        match report.stage {
+            RotationStage::NeedsRewrap => {}
+            RotationStage::Unknown | RotationStage::Restarting | RotationStage::Unreadable => {
+                return Err(too_early("rewrap", &report));
+            }
+            RotationStage::Idle | RotationStage::PreviousRootExists | RotationStage::SafeToDrop => {
+                return Ok(report);
+            }
+        }
+        let rewrapped =
+            self.node.directory.rewrap_secrets().await.map_err(|error| self.refusal(error))?;
+        tracing::info!(
+            rewrapped,
+            "credentials and keys were rewrapped under the current cluster secret"
+        );
+        Ok(SecretReport { rewrapped, ..self.secret_report().await? })
+    }
+
+    async fn generate_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
+        if report.nodes.len() > 1 {
+            let message = "cannot generate a secret: the cluster has several members, which must all be given it";
+            let next = "make one with 'openssl rand -hex 32', set it as cluster.secret, and set the old one as \
+                        cluster.previous_secret";
+            return Err(AdminError::new(ErrorKind::Conflict, message).next(next));
+        }
+        if report.stage != RotationStage::Idle {
+            return Err(too_early("start another rotation before this one is finished", &report));
+        }
+        let entropy = Arc::clone(&self.node.seams.entropy);
+        let generate =
+            move |it: &Secrets| Kept::replace_secret(&it.data_dir, &it.current, &*entropy);
+        self.with_stored_secrets(generate).await?;
+        Ok(SecretReport {
+            stage: RotationStage::Restarting,
+            summary: "A new secret was saved in the data directory. The node does not use it yet."
+                .to_owned(),
+            next: "restart the node, then run: quorate secret rewrap".to_owned(),
+            ..report
+        })
+    }
+
+    async fn drop_previous_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
+        if report.stage != RotationStage::SafeToDrop {
+            return Err(too_early("drop the previous secret", &report));
+        }
+        let removed = self.with_stored_secrets(|secrets| match &secrets.previous {
+            Some(previous) => Kept::remove_secret(&secrets.data_dir, previous),
+            None => Ok(false),
+        });
+        let removed = removed.await?;
+        let report = self.secret_report().await?;
+        if !removed {
+            let message =
+                "cannot drop the previous secret: this node's data directory does not store it";
+            return Err(AdminError::new(ErrorKind::Conflict, message).next(report.next));
+        }
+        let summary = "The previous secret was removed from the data directory. The node accepts it until it restarts.";
+        Ok(SecretReport { summary: summary.to_owned(), ..report })
+    }
+
+    /// Runs `work`, which accesses the secrets in the data directory, on a blocking thread.
+    async fn with_stored_secrets<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Secrets) -> Result<T, KeptError> + Send + 'static,
+    ) -> Result<T, AdminError> {
+        let secrets = self.secrets.clone();
+        match blocking(&self.node.seams.tasks, move || work(&secrets)).await {
+            Some(Ok(value)) => Ok(value),
+            Some(Err(error @ (KeptError::File { .. } | KeptError::Damaged { .. }))) => {
+                Err(self.failure(ErrorKind::Internal, &error))
+            }
+            Some(Err(error)) => Err(self.failure(ErrorKind::Conflict, &error)),
+            None => Err(AdminError::new(ErrorKind::Unavailable, "the node is stopping")),
+        }
+    }
+}
