@@ -96,7 +96,10 @@ impl SegmentFiles {
         self.disk.remove(&number.file_name())?;
         let mut open = self.open.lock();
         open.removed.insert(number);
-        open.files.remove(&number);
+        let file = open.files.remove(&number);
+        // Closing a removed file frees its blocks and can wait for the disk. Request threads take this lock.
+        drop(open);
+        drop(file);
         Ok(())
     }
 }
