@@ -106,13 +106,16 @@ async fn resolve(host: &HostPort, listen: SocketAddr) -> anyhow::Result<SocketAd
 }
 
 /// Picks among the addresses of one name: a routable one before an unroutable one, and IPv4 before IPv6.
-fn preferred(found: impl Iterator<Item = SocketAddr>, listen: SocketAddr) -> Option<SocketAddr> {
+pub(super) fn preferred(
+    found: impl Iterator<Item = SocketAddr>,
+    listen: SocketAddr,
+) -> Option<SocketAddr> {
     let usable = found.filter(|address| reaches(listen.ip(), address.ip()));
     usable.min_by_key(|address| (way_to(*address).is_err(), address.is_ipv6()))
 }
 
 /// Whether a socket that is bound to `from` can send to `to`, as far as families go.
-pub(super) fn reaches(from: IpAddr, to: IpAddr) -> bool {
+fn reaches(from: IpAddr, to: IpAddr) -> bool {
     match from {
         IpAddr::V4(_) => to.is_ipv4(),
         // Bound to everything, it speaks IPv4 too.

@@ -9,7 +9,7 @@
 //! 2. Nothing here waits for readiness, so an unready node still finds its peers and is found by them.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::env::{Monotonic, deadline_in, metrics};
 use crate::membership::{ChitchatGossip, Liveness};
 use crate::types::NodeId;
 
-use super::addresses::reaches;
+use super::addresses::preferred;
 use super::config::{Config, HostPort};
 use super::peer_readiness::{PeerReadiness, Visibility};
 use super::start::Node;
@@ -85,7 +85,7 @@ pub(super) struct Discovery {
     node: Arc<Node>,
     gossip: Arc<ChitchatGossip>,
     /// The address of the peer port, whose family decides which addresses are reachable.
-    listen: IpAddr,
+    listen: SocketAddr,
 }
 
 impl Discovery {
@@ -97,11 +97,8 @@ impl Discovery {
     ) -> Arc<PeerReadiness> {
         let hosts = config.cluster.peers.clone();
         let readiness = Arc::new(PeerReadiness::new(&hosts, node.seams.clock.monotonic()));
-        let discovery = Self {
-            node: Arc::clone(node),
-            gossip: Arc::clone(gossip),
-            listen: config.peer.listen.ip(),
-        };
+        let discovery =
+            Self { node: Arc::clone(node), gossip: Arc::clone(gossip), listen: config.peer.listen };
         node.seams
             .tasks
             .spawn("peer discovery", discovery.run(hosts, Arc::clone(&readiness)).boxed())
@@ -183,11 +180,10 @@ impl Discovery {
     async fn find(&self, host: &HostPort, up: &BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
         let found = tokio::net::lookup_host(host.to_string()).await;
         LOOKUPS.with_label_values(&[if found.is_ok() { "ok" } else { "failed" }]).inc();
-        let addresses: Vec<SocketAddr> = found
-            .into_iter()
-            .flatten()
-            .filter(|address| reaches(self.listen, address.ip()))
-            .collect();
+        let mut addresses: Vec<SocketAddr> = found.into_iter().flatten().collect();
+        // A dual-stack node is dialled in one family only.
+        let family = preferred(addresses.iter().copied(), self.listen).map(|it| it.is_ipv4());
+        addresses.retain(|address| Some(address.is_ipv4()) == family);
         let missing = addresses.iter().filter(|address| !up.contains(address));
         join_all(missing.map(|address| self.introduce(*address)).collect::<Vec<_>>()).await;
         addresses

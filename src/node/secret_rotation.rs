@@ -97,11 +97,11 @@ fn stage_of(nodes: &[NodeSecret], previous_root: Option<&str>) -> RotationStage 
     }
 }
 
-/// Builds the report. `is_stored` is whether this node's data directory holds the previous secret.
+/// Builds the report. `first_step` is prepended to the advice for dropping the previous secret.
 fn report_of(
     nodes: Vec<NodeSecret>,
     previous_root: Option<String>,
-    is_stored: bool,
+    first_step: &str,
 ) -> SecretReport {
     const KEEP: &str = "Do not drop the previous secret";
     let stage = stage_of(&nodes, previous_root.as_deref());
@@ -138,8 +138,7 @@ fn report_of(
         RotationStage::SafeToDrop => (
             "It is safe to drop the previous secret: nothing depends on it.".to_owned(),
             format!(
-                "{}remove cluster.previous_secret where it is set, and restart {} one at a time",
-                if is_stored { "run 'quorate secret drop', " } else { "" },
+                "{first_step}remove cluster.previous_secret where it is set, and restart {} one at a time",
                 names_where(&nodes, |state| state.is_some_and(|state| state.previous.is_some()))
             ),
         ),
@@ -190,7 +189,8 @@ impl Control {
             Some(previous) => Kept::stores(&secrets.data_dir, previous),
             None => Ok(false),
         });
-        Ok(report_of(nodes, root, is_stored.await?))
+        let first_step = if is_stored.await? { "run 'quorate secret drop', " } else { "" };
+        Ok(report_of(nodes, root, first_step))
     }
 
     async fn rewrap_secrets(&self, report: SecretReport) -> Result<SecretReport, AdminError> {

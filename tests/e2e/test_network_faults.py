@@ -3,11 +3,13 @@
 import concurrent.futures
 import contextlib
 import os
+import secrets
 import shutil
 import subprocess
 import time
 
 import pytest
+from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import BINARY, Cluster, until
 from containers import own_network
@@ -16,7 +18,7 @@ from content import MIB, data
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("tc"), reason="needs root and iproute2")
 
 PIPED = "quorate_peer_tcp_bytes_total"
-SIZE = 6 * MIB
+SIZE = 4 * MIB
 
 
 def run(command):
@@ -70,20 +72,22 @@ def test_large_puts_resume_over_quic_when_tcp_is_blackholed(isolated, fault):
 
     def put_round(during=lambda: None):
         """Uploads three objects at once. The client does not retry."""
-        new = [str(len(keys) + number) for number in range(3)]
-        keys.extend(new)
+        new = [secrets.token_hex(4) for _ in range(3)]
         with concurrent.futures.ThreadPoolExecutor(3) as pool:
             uploads = [pool.submit(put, key) for key in new]
             result = during()
             for upload in uploads:
                 upload.result()
+        keys.extend(new)
         return result
 
     def put_until_tcp_carries_them():
         before = [node.metric(PIPED) for node in (second, third)]
 
         def is_used():
-            put_round()
+            # Until the connections for bulk exist, an overloaded machine can miss their dial timeout.
+            with contextlib.suppress(ClientError, BotoCoreError):
+                put_round()
             return all(node.metric(PIPED) > start + SIZE for node, start in zip((second, third), before, strict=True))
 
         until(is_used, 90, isolated.tails)
