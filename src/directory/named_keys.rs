@@ -270,6 +270,10 @@ impl Directory {
     /// # Errors
     /// [`DirectoryError::NoSuchCredential`], or [`DirectoryError::Refused`] for the current generation.
     pub fn check_retirable(&self, name: &KeyName, generation: u32) -> Result<(), DirectoryError> {
+        // A generation whose cluster secret is lost serves no write, and retiring it is the only way to remove it.
+        if !self.is_locked() && self.sealed_credentials().contains(&id_of(name, generation)) {
+            return Ok(());
+        }
         self.named_key(name, generation).ok_or(DirectoryError::NoSuchCredential)?;
         if self.newest_key(name).is_some_and(|newest| newest.generation > generation) {
             return Ok(());

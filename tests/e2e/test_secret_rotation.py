@@ -205,8 +205,9 @@ def test_a_wrong_previous_secret_is_never_reported_as_safe_to_drop(new_cluster):
     cluster = new_cluster(1)
     (node,) = cluster.nodes
     Stored(cluster)
+    new = secrets.token_hex(32)
 
-    restart(node, secrets.token_hex(32), "a mistyped previous secret")
+    restart(node, new, "a mistyped previous secret")
 
     assert secret_status(node)["stage"] == "unreadable"
     assert node.cli("secret", "rewrap", check=False).returncode == 1
@@ -215,6 +216,12 @@ def test_a_wrong_previous_secret_is_never_reported_as_safe_to_drop(new_cluster):
     listed = node.cli("key", "list")
     assert "replacement" in listed.stdout and "1 credentials and 1 encryption keys" in listed.stderr
     assert node.cli("status", check=False).returncode == 4, "objects under the sealed key are unreadable"
+
+    restart(node, new)
+    node.wait("ready")
+    node.cli("key", "delete", cluster.key[0])
+    node.cli("encryption", "retire", "finance", "1")
+    assert secret_status(node)["stage"] == "idle"
 
 
 @pytest.fixture
