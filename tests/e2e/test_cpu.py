@@ -7,12 +7,14 @@ import platform
 import subprocess
 
 import pytest
+from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster import BINARY, clean_environment
+from cluster import BINARY, Cluster, clean_environment, until
 from content import MIB, data
 
 pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="concerns x86-64 binaries")
-CODE = '[classes.STANDARD_IA]\ncode = "2+1"\n'
+CONFIG = '[classes.STANDARD_IA]\ncode = "2+1"\n[limits]\nrequest_deadline = "120s"\n'
+PATIENCE_SECONDS = 300
 
 
 def emulated(directory, cpu):
@@ -23,36 +25,55 @@ def emulated(directory, cpu):
 
 
 @pytest.mark.parametrize(("cpu", "lacks"), [("qemu64", "sse4.2"), ("Nehalem", "pclmulqdq")])
-def test_a_binary_for_a_newer_cpu_names_the_missing_feature(tmp_path, cpu, lacks, new_cluster):
+def test_a_binary_for_a_newer_cpu_names_the_missing_feature(tmp_path, cpu, lacks):
     binary = emulated(tmp_path, cpu)
     run = subprocess.run([binary, "--version"], env=clean_environment(), capture_output=True, text=True, timeout=60)
 
     if run.returncode == 0:
-        store_coded_object(new_cluster, binary)
+        check_erasure_coding(binary)
     else:
         assert run.returncode == 1 and lacks in run.stderr and "this CPU lacks" in run.stderr
 
 
 @pytest.mark.lengthy
-def test_erasure_coding_works_without_avx2(tmp_path, new_cluster):
-    store_coded_object(new_cluster, emulated(tmp_path, "Westmere"))
+def test_erasure_coding_works_without_avx2(tmp_path):
+    check_erasure_coding(emulated(tmp_path, "Westmere"))
 
 
-def store_coded_object(new_cluster, binary):
+def check_erasure_coding(binary):
     """One node with this binary encodes an object, and decodes it without each of the other nodes."""
-    cluster = new_cluster(3, more_config=CODE)
-    old, *others = cluster.nodes
-    others[0].s3().create_bucket(Bucket="coded")
-    old.stop()
-    old.binary = binary
-    old.start(wait=None)
-    old.wait("ready", patience=180)
-    body = data("cpu", 2 * MIB + 3)
+    cluster = Cluster(3, more_config=CONFIG)
+    for node in cluster.nodes:
+        node.variables["QUORATE_CLUSTER__PARTITIONS"] = "16"
+    try:
+        old, *others = cluster.start().nodes
+        others[0].s3().create_bucket(Bucket="coded")
+        old.stop()
+        old.binary = binary
+        old.start(wait=None)
+        old.wait("ready", patience=PATIENCE_SECONDS)
+        s3, body = old.s3(read_timeout=PATIENCE_SECONDS), data("cpu", MIB + 3)
 
-    old.s3().put_object(Bucket="coded", Key="k", Body=body, StorageClass="STANDARD_IA")
+        def is_stored_coded():
+            s3.put_object(Bucket="coded", Key="k", Body=body, StorageClass="STANDARD_IA")
+            return "2+1" in others[0].cli("object", "bytes", "coded", "k", check=False).stdout
 
-    assert "2+1" in others[0].cli("object", "bytes", "coded", "k").stdout
-    for other in others:
-        other.stop()
-        assert old.s3().get_object(Bucket="coded", Key="k")["Body"].read() == body
-        other.start(wait="ready")
+        retry_while_alive(old, is_stored_coded)
+        for other in others:
+            other.stop()
+            retry_while_alive(old, lambda: s3.get_object(Bucket="coded", Key="k")["Body"].read() == body)
+            other.start(wait="ready")
+    finally:
+        cluster.close()
+
+
+def retry_while_alive(node, condition):
+    """An emulated node is slow enough to miss heartbeats and deadlines, so only its death is final."""
+
+    def holds():
+        try:
+            return condition()
+        except (BotoCoreError, ClientError):
+            return False
+
+    until(holds, PATIENCE_SECONDS, node.tail, node.must_be_alive)
