@@ -19,6 +19,8 @@ secrets:
   clusterSecret: ""
   rootAccessKeyId: ""
   rootSecretAccessKey: ""
+  # The old cluster secret, only during a rotation. In your own secret, its key is previous-cluster-secret.
+  previousClusterSecret: ""
 
 # Each node's disk. Its size is also the node's capacity, unless `environment` says another.
 disk:

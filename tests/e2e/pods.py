@@ -105,13 +105,15 @@ class Pod:
             found.update(objects["ConfigMap"]["data"])
         for variable in self.container["env"]:
             match variable:
-                case {"valueFrom": {"secretKeyRef": {"name": name, "key": key}}}:
+                case {"valueFrom": {"secretKeyRef": {"name": name, "key": key} as reference}}:
                     assert name == objects["Secret"]["metadata"]["name"]
+                    if reference.get("optional") and key not in objects["Secret"]["stringData"]:
+                        continue
                     value = objects["Secret"]["stringData"][key]
                 case {"valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}:
                     value = self.address
                 case _:
-                    value = re.sub(r"\$\((\w+)\)", lambda reference: found[reference[1]], variable["value"])
+                    value = re.sub(r"\$\((\w+)\)", lambda match: found[match[1]], variable["value"])
             found[variable["name"]] = value
         return found
 

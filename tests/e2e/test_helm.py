@@ -10,7 +10,7 @@ import pytest
 from cluster import until
 from containers import own_network
 from content import KIB, MIB, data
-from pods import PATIENCE_SECONDS, Release, helm, render
+from pods import PATIENCE_SECONDS, SECRETS, Release, helm, render
 from test_start import Bare
 
 BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
@@ -156,6 +156,28 @@ def test_a_cluster_grows_shrinks_and_grows_again_under_the_same_name(install):
         assert members(first) == ["quorate-0", "quorate-1", "quorate-2"]
         check_objects(first)
     first.execute_until_success("status")
+
+
+@needs_root
+@pytest.mark.lengthy
+def test_the_cluster_secret_is_rotated_with_two_rolling_restarts(install):
+    release = install(nodes=3, ip_version=4)
+    first = release.pods[0]
+    rotated = {**SECRETS, "clusterSecret": "the new secret of this test"}
+
+    def roll_out(secrets):
+        release.upgrade(nodes=3, secrets=secrets, **SMALL)
+        for pod in reversed(release.pods):
+            pod.recreate()
+            pod.wait()
+            check_objects(pod)
+
+    roll_out({**rotated, "previousClusterSecret": SECRETS["clusterSecret"]})
+    first.execute_until_success("secret", "rewrap")
+    assert "safe to drop the previous secret" in first.execute_until_success("secret", "status")
+    roll_out(rotated)
+
+    assert "No rotation is in progress" in first.execute_until_success("secret", "status")
 
 
 @needs_root

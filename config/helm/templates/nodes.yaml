@@ -67,6 +67,10 @@ spec:
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_CLUSTER__SECRET" "secret" $secret "key" "cluster-secret") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_ACCESS_KEY_ID" "secret" $secret "key" "root-access-key-id") | nindent 12 }}
             {{- include "quorate.secretVariable" (dict "name" "QUORATE_ROOT_SECRET_ACCESS_KEY" "secret" $secret "key" "root-secret-access-key") | nindent 12 }}
+            # Set only while the key exists, which is during a rotation of the cluster secret.
+            - name: QUORATE_CLUSTER__PREVIOUS_SECRET
+              valueFrom:
+                secretKeyRef: { name: {{ $secret }}, key: previous-cluster-secret, optional: true }
             {{- range .Values.extraEnv }}{{ $_ := unset $usual .name }}{{ end }}
             {{- range $variable, $value := merge (dict) (.Values.environment | default dict) $usual }}
             - { name: {{ $variable }}, value: {{ include "quorate.text" $value | quote }} }
