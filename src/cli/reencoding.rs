@@ -1,7 +1,7 @@
 //! The part of `quorate transfers` that shows the re-encoding of stored objects.
 
 use crate::topology::Transfers;
-use crate::types::{ByteCount, ReencodingProgress};
+use crate::types::{ByteCount, ReencodingProgress, counted};
 
 fn nodes(transfers: &Transfers) -> impl Iterator<Item = (&str, &ReencodingProgress)> {
     let nodes = transfers.nodes.iter();
@@ -18,7 +18,8 @@ pub(super) fn summary(transfers: &Transfers) -> Option<String> {
         return None;
     }
     let mut line = format!(
-        "Re-encoding: {left} objects ({}) left, {} ({}) done",
+        "Re-encoding: {} ({}) left, {} ({}) done",
+        counted(left, "object"),
         ByteCount(sum(|it| it.bytes_left)),
         sum(|it| it.objects_done),
         ByteCount(sum(|it| it.bytes_done)),
@@ -26,7 +27,7 @@ pub(super) fn summary(transfers: &Transfers) -> Option<String> {
     match sum(|it| it.shards_unchecked) {
         0 if left == 0 => line.push_str(", verifying"),
         0 => {}
-        shards => line.push_str(&format!(", {shards} index shards not checked yet")),
+        shards => line.push_str(&format!(", {} not checked yet", counted(shards, "index shard"))),
     }
     if blocks_plan {
         line.push_str(". Nodes leave when this has finished");

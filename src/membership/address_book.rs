@@ -12,7 +12,7 @@ use crate::codec::{Format, decode_format, encode_format};
 use crate::store::{Batch, Durability, Family, KeyRange, MetaStore, StoreError, Visit};
 use crate::types::NodeId;
 
-use super::bootstrap::facts;
+use super::facts;
 use super::gossip::PeerState;
 use super::lives::{LifeSign, Remembered};
 

@@ -10,8 +10,9 @@ use crate::codec::decode_format;
 use crate::ring::Layout;
 use crate::types::NodeId;
 
-use super::bootstrap::{LOOK_AGAIN, Membership, MembershipReply, MembershipRequest, facts};
+use super::bootstrap::{LOOK_AGAIN, Membership, MembershipReply, MembershipRequest};
 use super::bootstrap_error::BootstrapError;
+use super::facts;
 use super::gossip::Liveness;
 
 impl Membership {

@@ -14,6 +14,7 @@ mod bootstrap;
 mod bootstrap_error;
 mod chitchat_gossip;
 mod clocks;
+pub mod facts;
 mod following;
 mod gossip;
 mod identity;
@@ -27,7 +28,7 @@ mod rounds;
 
 pub use address_book::{Acquaintance, AddressBook, OwnSigns};
 pub use alike::{Alike, alike};
-pub use bootstrap::{MEMBERSHIP_SERVICE, Membership, MembershipSeams, facts, member_of, own_facts};
+pub use bootstrap::{MEMBERSHIP_SERVICE, Membership, MembershipSeams, member_of, own_facts};
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
 pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, Clocks};

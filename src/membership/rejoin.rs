@@ -19,7 +19,8 @@ use crate::store::{MetaStore, StoreError};
 use crate::types::{ClusterId, NodeId};
 
 use super::address_book::{Acquaintance, OwnSigns};
-use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_member, facts};
+use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_member};
+use super::facts;
 use super::gossip::Liveness;
 
 /// Starts that a re-entering node leaves out above the highest that any peer remembers, so that

@@ -13,8 +13,9 @@ use crate::env::{Next, Step, UnixMillis, Worker, blocking, deadline_in};
 use crate::store::StoreError;
 use crate::types::NodeId;
 
-use super::bootstrap::{Membership, MembershipReply, MembershipRequest, facts};
+use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
 use super::clocks::{CLOCK_OFFSET_MAX, ahead_by};
+use super::facts;
 use super::gossip::{Liveness, PeerState};
 use super::lives::{Awakening, LifeSign, Remembered, check_folder};
 

@@ -5,7 +5,7 @@ use crate::catalog::{Catalog, ClassFault};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::ring::Layout;
 use crate::topology::Reencoder;
-use crate::types::ReencodingProgress;
+use crate::types::{ReencodingProgress, counted};
 
 use super::start::Node;
 
@@ -42,7 +42,8 @@ impl Node {
             code: "OBJECTS_ZONE_UNSAFE".to_owned(),
             level: HealthLevel::Warn,
             summary: format!(
-                "{objects} object(s) are stored with an erasure code that does not survive the loss of a zone"
+                "{} would not survive the loss of a zone, because one zone holds too many fragments",
+                counted(objects, "erasure-coded object")
             ),
             next,
         })

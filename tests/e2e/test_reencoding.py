@@ -129,6 +129,7 @@ def store_every_kind(cluster):
     return reads
 
 
+@pytest.mark.lengthy
 def test_shrinking_from_six_nodes_to_three_reencodes_everything_first(zoned):
     cluster = zoned("abcabc")
     first = cluster.nodes[0]
@@ -222,7 +223,7 @@ def test_a_zone_unsafe_code_raises_warnings_whose_advice_works(zoned):
     def summary():
         return findings(first).get("OBJECTS_ZONE_UNSAFE", {}).get("summary", "")
 
-    until(lambda: summary().startswith("4 object"), PATIENCE, lambda: first.cli("status").stdout)
+    until(lambda: summary().startswith("4 erasure-coded objects"), PATIENCE, lambda: first.cli("status").stdout)
     for code in ("CLASS_ZONE_UNSAFE", "OBJECTS_ZONE_UNSAFE"):
         assert f'set code = "copies" in [classes.{COLD}]' in findings(first)[code]["next"]
 
