@@ -26,6 +26,7 @@ const LISTED_MAX = 1000;
 const acknowledge = () => ask({
   title: 'Acknowledge data loss',
   text: 'This clears DATA_LOST for the listed buckets. It restores nothing and deletes nothing.',
+  isDangerous: false,
   action: 'Acknowledge',
   line: () => 'quorate loss acknowledge',
   run: () => admin('POST', 'losses/acknowledge', {}),
