@@ -86,8 +86,8 @@ impl Node {
                 let is_full = |peer: &PeerState| {
                     peer.liveness == Liveness::Up && told(peer) == DiskState::Full
                 };
-                let is_urgent = state == DiskState::Full || node.peers().iter().any(is_full);
-                node.blobs.segments().set_reclaim_urgent(is_urgent);
+                let full_nodes = node.peers().into_iter().filter(is_full).count();
+                node.blobs.segments().set_full_nodes(full_nodes);
                 Some(Next::after(LOOK_EVERY))
             }
             .boxed()

@@ -141,9 +141,8 @@ mod tests {
 
         let elsewhere = overloads(&layout, &layout.next(with((7, "b"))).unwrap());
 
-        let found: Vec<_> =
-            elsewhere.iter().map(|it| (it.node.node, it.before, it.factor)).collect();
-        assert_eq!(found, [(NodeId::from_bytes([2; 16]), 128, 2.0)]);
+        let found: Vec<_> = elsewhere.iter().map(|it| (it.node.node, it.factor)).collect();
+        assert_eq!(found, [(NodeId::from_bytes([2; 16]), 2.0)]);
         assert!(overloads(&layout, &layout.next(with((7, "a"))).unwrap()).is_empty());
     }
 

@@ -93,12 +93,12 @@ impl Disks {
         rejections.pop()
     }
 
-    /// Sets whether garbage collection and compaction should free space as early as they safely can.
-    pub fn set_reclaim_urgent(&self, is_urgent: bool) {
-        self.inner.is_reclaim_urgent.store(is_urgent, Ordering::Relaxed);
+    /// Records how many nodes of the cluster are full.
+    pub fn set_full_nodes(&self, count: usize) {
+        self.inner.is_reclaim_urgent.store(count > 0, Ordering::Relaxed);
     }
 
-    /// The value last given to [`Disks::set_reclaim_urgent`].
+    /// Whether a node is full, so that garbage collection and compaction should free space as early as they safely can.
     #[must_use]
     pub fn is_reclaim_urgent(&self) -> bool {
         self.inner.is_reclaim_urgent.load(Ordering::Relaxed)
