@@ -153,7 +153,7 @@ mod tests {
         let zones = zone_sizes.iter().enumerate().flat_map(|(zone, size)| vec![zone; *size]);
         let member = |(number, zone): (u8, usize)| Member {
             node: NodeId::from_bytes([number; 16]),
-            zone: Zone::new(&format!("zone-{zone}")),
+            zone: Zone::new(format!("zone-{zone}")),
             capacity: Capacity(100),
             tags: Vec::new(),
         };

@@ -138,6 +138,7 @@ impl Pages {
 }
 
 /// The blocking operations that are in progress on one disk.
+#[derive(Default)]
 pub(super) struct DiskActivity {
     clock: OsClock,
     operations: Mutex<Operations>,
@@ -154,12 +155,6 @@ struct Operations {
 pub(super) struct Operation<'a> {
     activity: &'a DiskActivity,
     number: u64,
-}
-
-impl Default for DiskActivity {
-    fn default() -> Self {
-        Self { clock: OsClock::new(), operations: Mutex::default() }
-    }
 }
 
 impl DiskActivity {

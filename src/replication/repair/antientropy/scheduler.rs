@@ -19,6 +19,7 @@ use super::agenda::{Due, Outcome, Redundancy};
 use super::figures;
 use super::inventory::{Inventory, Known, PartitionRedundancy};
 use super::message::{Ask, Command, RepairReply};
+use super::proof::Proof;
 use super::service::{Repair, Scope, unexpected};
 
 /// Tours that one node drives at once.
@@ -35,6 +36,9 @@ const SPREAD_MAX: Duration = Duration::from_secs(2);
 
 /// How long nothing more must have come to a partition before it is compared.
 const QUIET: Duration = Duration::from_secs(2);
+
+/// How long a proof that omits replicas is accepted while all replicas are up.
+const PARTIAL_PROOF_MAX_AGE: Duration = Duration::from_secs(10);
 
 /// How long the others may take to tell what they know.
 const INVENTORY_PATIENCE: Duration = Duration::from_secs(1);
@@ -83,9 +87,15 @@ impl Repair {
 
     fn redundancy(&self, partition: Partition, now_millis: u64) -> Redundancy {
         let age = |at: HybridTime| Duration::from_millis(now_millis.saturating_sub(at.millis()));
+        // Another replica may have run a round without a node that this one never saw down. No return announces that.
+        let is_outdated = |proof: &Proof| {
+            !proof.is_full()
+                && age(proof.at) >= PARTIAL_PROOF_MAX_AGE
+                && proof.owners.iter().all(|replica| self.is_up(*replica))
+        };
         self.proofs.look(partition, |proven| Redundancy {
             copies: proven.map_or(0, |proven| proven.last.copies.len()),
-            age: proven.map(|proven| age(proven.last.at)),
+            age: proven.filter(|it| !is_outdated(&it.last)).map(|proven| age(proven.last.at)),
         })
     }
 
