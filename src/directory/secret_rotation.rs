@@ -78,7 +78,10 @@ impl Directory {
         }
         let of_marker = self.copy.credential_row(MARKER).and_then(|row| self.role_of(&row));
         let of_rows = || self.copy.live_rows().iter().find_map(|row| self.role_of(row));
-        of_marker.or_else(of_rows).unwrap_or(SecretRole::Previous)
+        // Without any row, peers may still have only the previous secret. If rows exist and neither secret opens
+        // one, the previous secret is not the cluster's, and nothing may come to depend on it.
+        let fallback = if self.is_locked() { SecretRole::Current } else { SecretRole::Previous };
+        of_marker.or_else(of_rows).unwrap_or(fallback)
     }
 
     /// This node's secrets, and what depends on them.
