@@ -135,8 +135,8 @@ install_vault() {
     command -v vault >/dev/null && return 0
     echo "e2e: installing Vault into $folder"
     mkdir -p "$E2E_SDKS"
-    micromamba create -y -p "$folder" -c conda-forge vault=2 >"$folder.log" 2>&1 ||
-        echo "e2e: micromamba cannot install Vault (see $folder.log); its tests are skipped"
+    "$ROOT/config/conda-install.sh" "$folder" vault=2 >"$folder.log" 2>&1 ||
+        echo "e2e: Vault cannot be installed (see $folder.log); its tests are skipped"
 }
 
 # Debian's packages of the proxies are unpacked and not installed, so that nothing is started.

@@ -521,6 +521,7 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
 
     for path, operation in reads.items():
         query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
+        query = "?state=degraded" if path == "/v1/objects" else query
         answer = ask(cluster.nodes[0], path.format(name=bucket, id=cluster.key[0]) + query, cluster.token)
 
         # Nothing is staged, so there is no plan.
@@ -528,6 +529,29 @@ def test_the_admin_api_answers_as_its_document_says(cluster, s3, bucket):
         told = operation["responses"].get(str(answer.status), document["components"]["responses"]["Refusal"])
         schema = {**told["content"]["application/json"]["schema"], "components": document["components"]}
         OAS31Validator(schema).validate(json.loads(answer.data))
+
+
+def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab, new_cluster, tmp_path):
+    cluster = new_cluster(2)
+    node, client = cluster.nodes[0], cluster.nodes[0].s3()
+    node.cli("bucket", "create", "single", "--n", "1", "--owner", cluster.key[0])
+    for number in range(48):
+        client.put_object(Bucket="single", Key=f"{MARKUP}{number}", Body=data("k", MIB + 1))
+    cluster.nodes[1].kill()
+    cluster.nodes[1].data_dir.rename(tmp_path / "lost")
+    cluster.nodes[1].start(rebuild=True)
+    until(lambda: "OBJECTS_LOST" in node.cli("status", check=False).stdout, 180, lambda: "no object is lost")
+    until(lambda: "REBUILDING" not in node.cli("status", check=False).stdout, 180, lambda: "still rebuilding")
+    tab = new_tab(node.admin_url).as_operator(cluster.token)
+
+    tab.follow("Integrity")
+    tab.press("List lost")
+    expect(tab.row("Objects that are lost", MARKUP).first).to_contain_text("0 of 1 replicas")
+    tab.press("Acknowledge")
+    tab.confirm("Acknowledge")
+
+    expect(tab.row("Data loss", "single")).to_contain_text("yes")
+    assert "DATA_LOST" not in node.cli("status", check=False).stdout
 
 
 @pytest.mark.lengthy
@@ -751,7 +775,8 @@ def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket
     look("sign-in", "Admin token")
     tab.as_operator(cluster.token)
     for page, text in {
-        "cluster": "quorate status", "ring": "copies agree", "layout": "Members", "repair": "Workers", "buckets": "bucket list",
+        "cluster": "quorate status", "ring": "copies agree", "layout": "Members", "repair": "Workers", "integrity": "Data loss",
+        "buckets": "bucket list",
         "objects": "aws s3 ls", "object": "quorate locate", "settings": "Origins", "credentials": "key list",
     }.items():
         tab.go(at(page, bucket=bucket, key=key, setting="cors"))

@@ -1,7 +1,6 @@
 """Status, `object list` and `loss` agree with what a real S3 client can read."""
 
 import json
-import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,21 +9,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
 from content import KIB, MIB, data
+from membership import destroy, findings, small_cluster, wait_for  # noqa: F401 - small_cluster is a fixture
 
 PATIENCE = 180
 CODED = '[classes.STANDARD_IA]\ncode = "4+2"\n'
-# Few partitions keep rebuilds and plans short.
-VARIABLES = {"QUORATE_CLUSTER__PARTITIONS": "64"}
 ODD_KEY = "größe\n<b>&?"
-
-
-@pytest.fixture
-def small_cluster(new_cluster, monkeypatch):
-    import cluster
-
-    original = cluster.clean_environment
-    monkeypatch.setattr(cluster, "clean_environment", lambda **more: original(**{**VARIABLES, **more}))
-    return new_cluster
 
 
 def report(node, *arguments):
@@ -32,11 +21,11 @@ def report(node, *arguments):
 
 
 def codes(node):
-    return {finding["code"] for finding in report(node, "status")["health"]["findings"]}
+    return set(findings(node))
 
 
 def await_codes(node, condition):
-    until(lambda: condition(codes(node)), PATIENCE, lambda: node.cli("status", check=False).stdout)
+    wait_for(node, lambda: condition(codes(node)))
 
 
 def listed(node, state):
@@ -62,15 +51,6 @@ def create_bucket(cluster, name, n):
     first = cluster.nodes[0]
     first.cli("bucket", "create", name, "--n", str(n), "--owner", cluster.key[0])
     return first.s3()
-
-
-def rebuild_empty(nodes):
-    for node in nodes:
-        node.kill()
-        shutil.rmtree(node.data_dir)
-        node.data_dir.mkdir()
-    for node in nodes:
-        node.start(rebuild=True)
 
 
 def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_cluster):
@@ -114,7 +94,8 @@ def test_the_recovery_procedure_restores_every_object_and_clears_the_findings(sm
     for key, body in objects.items():
         client.put_object(Bucket="single", Key=key, Body=body)
 
-    rebuild_empty(cluster.nodes[2:])
+    destroy(cluster.nodes[2])
+    cluster.nodes[2].start(rebuild=True)
     await_codes(first, lambda found: "DATA_LOST" in found and not found & {"REBUILDING", "NO_VOTE", "NODE_DOWN"})
 
     failed = statuses(client, "single", objects)
