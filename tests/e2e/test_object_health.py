@@ -1,4 +1,5 @@
 """Status, `object list` and `loss` agree with what a real S3 client can read."""
+# ruff: noqa: F811 - the imported fixture is also an argument
 
 import json
 import threading
