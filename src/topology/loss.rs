@@ -64,6 +64,10 @@ impl Scheme {
             Self::Replicas { level, .. } => (level.writes(replicas), 1),
             Self::Erasure(code) => (needed_for(code, Level::Strong), code.data()),
         };
+        if replicas < needed {
+            // A bucket lists every code that it ever used. No readable object has one that needs more nodes than exist.
+            return None;
+        }
         if replicas < gone + needed {
             return Some(Severity::Everything);
         }
@@ -231,6 +235,11 @@ mod tests {
         assert_eq!(worst(6, &[1], &[], scheme), None);
         assert_eq!(worst(6, &[1, 2], &[], scheme), Some(Severity::RecentWrites));
         assert_eq!(worst(6, &[1, 2, 3], &[], scheme), Some(Severity::Everything));
+    }
+
+    #[test]
+    fn a_code_from_before_the_cluster_shrank_is_not_at_risk() {
+        assert_eq!(worst(3, &[1], &[], Scheme::Erasure("4+2".parse().unwrap())), None);
     }
 
     #[test]
