@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::blob::{ExtentRef, Share};
+use crate::blob::{Availability, ExtentRef, RoutedExtent, Share};
 use crate::catalog::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::{object_row, upload_part_of, upload_row};
@@ -285,7 +285,14 @@ impl Catalog {
                 Share::Unknown(_) | Share::Copy => return Ok(false),
             }
         }
+        if fragments.len() >= code.data() {
+            return Ok(false);
+        }
+        // A node also reports no fragment if it cannot read the disk that stores it. The probe tells these cases apart.
+        let probed = [RoutedExtent { extent, routing }];
+        let health =
+            self.blobs.extent_health(&probed, usize::from(bucket.n), Level::Strict).await?;
         let has_moved = self.coordinator.layout()?.epoch(partition) != layout.epoch(partition);
-        Ok(!has_moved && fragments.len() < code.data())
+        Ok(!has_moved && health.iter().all(|it| it.availability == Availability::Lost))
     }
 }
