@@ -213,7 +213,12 @@ impl Reencoder {
     fn assign(&mut self, layout: &Layout, now: Monotonic) {
         let mut before = std::mem::take(&mut self.tasks);
         // A member that is too old to read erasure codes would change what every class means.
-        if !matches!(self.catalog.coordinator.member_behind(), Ok(None)) {
+        // One that was given up does not count: a new node may never have seen which release it ran.
+        let is_behind = |node: NodeId| {
+            let is_gone = layout.course().lost.contains(&node) && !self.catalog.is_node_up(node);
+            !is_gone && !self.catalog.coordinator.peers().knows_kept(node)
+        };
+        if layout.members().iter().any(|member| is_behind(member.node)) {
             return;
         }
         let (plan, placements) = (shrinking_plan(layout), self.catalog.classes.placements(layout));
