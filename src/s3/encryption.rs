@@ -130,7 +130,7 @@ fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     match (method, key_id) {
         (None, None) => Ok(None),
         (Some(NAMED_KEY), None) => Ok(Some(NewEncryption::Named(None))),
-        (Some(NAMED_KEY), Some(id)) => Ok(Some(NewEncryption::Named(Some(key_name(id)?)))),
+        (Some(NAMED_KEY), Some(id)) => Ok(Some(NewEncryption::Named(kms::key_for_write(id)?))),
         (Some(OWN_KEY), None) => Ok(Some(NewEncryption::Cluster)),
         (Some(OWN_KEY) | None, Some(id)) => {
             let message = "Server Side Encryption with AWS KMS managed key requires HTTP header \
@@ -210,7 +210,7 @@ fn choose(
         (None, Some(DefaultKey::Cluster), _) => NewEncryption::Cluster,
         (None, Some(DefaultKey::Named(id)), _) => {
             attributes.key_id.clone_from(id);
-            NewEncryption::Named(id.as_deref().map(key_name).transpose()?)
+            NewEncryption::Named(id.as_deref().map(kms::key_for_write).transpose()?.flatten())
         }
         (None, None, Some(name)) => {
             // As at AWS, the source's context is not copied.

@@ -56,6 +56,16 @@ pub(super) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     name.unwrap_or(resource).parse().map_err(|_| invalid())
 }
 
+/// The key that a write with this key id uses. The alias of the managed key yields `None`, as a write without a key id
+/// does, so that the cluster's default key is created if it does not exist yet.
+///
+/// # Errors
+/// As [`key_name`].
+pub(super) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
+    let name = key_name(id)?;
+    Ok((arn_resource(id).unwrap_or(id) != MANAGED_ALIAS).then_some(name))
+}
+
 /// Decodes an encryption context into its pairs.
 ///
 /// # Errors

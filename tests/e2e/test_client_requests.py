@@ -151,6 +151,22 @@ def test_every_response_has_the_key_id_as_it_was_sent(cluster, s3, bucket, key_i
     assert f"key {name}," in cluster.nodes[0].cli("object", "history", bucket, "k").stdout
 
 
+@pytest.mark.parametrize("named_by", ["request", "rule"])
+def test_the_managed_alias_works_before_the_cluster_has_a_default_key(new_cluster, named_by):
+    s3, here = new_cluster(1).nodes[0].s3(), {"Bucket": "first", "Key": "k"}
+    s3.create_bucket(Bucket="first")
+    options = {"SSEKMSKeyId": "alias/aws/s3", **KMS}
+    if named_by == "rule":
+        default = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "alias/aws/s3"}
+        set_rule(s3, "first", {"ApplyServerSideEncryptionByDefault": default})
+        options = {}
+
+    s3.put_object(Body=b"text", **here, **options)
+
+    got = s3.get_object(**here)
+    assert (got["Body"].read(), got["SSEKMSKeyId"]) == (b"text", "alias/aws/s3")
+
+
 def test_the_buckets_rule_supplies_the_key_id_and_the_bucket_key_flag(s3, bucket):
     here = {"Bucket": bucket, "Key": "k", "Body": b"text"}
     default = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "alias/clients"}
