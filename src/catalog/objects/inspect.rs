@@ -9,7 +9,9 @@ use futures_util::future::join_all;
 
 use crate::blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
 use crate::catalog::error::CatalogError;
-use crate::catalog::rows::{BodyPlace, LiveObject, ObjectRow, VersionId, VersionRow, version_of};
+use crate::catalog::rows::{
+    BodyPlace, Lineup, LiveObject, ObjectRow, Place, VersionId, VersionRow, version_of,
+};
 use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
@@ -296,16 +298,40 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Drops unreadable versions that a quorum shows to be overwritten or deleted.
+    /// Drops unreadable versions that a quorum shows to be overwritten or deleted, and unused version rows that lack
+    /// bytes.
     async fn without_stale(&self, bucket: &BucketRecord, all: Vec<Inspected>) -> Vec<Inspected> {
         let mut is_stale = Vec::with_capacity(all.len());
         for batch in all.chunks(CONFIRM_CONCURRENCY) {
             let reads = batch.iter().map(|version| async {
-                !version.is_readable() && self.is_superseded(bucket, &version.stored).await
+                let is_unreadable = !version.is_readable();
+                let lacks_bytes =
+                    is_unreadable || version.extents.iter().any(|(_, it)| it.has_missing_bytes);
+                (is_unreadable && self.is_superseded(bucket, &version.stored).await)
+                    || (lacks_bytes && self.is_unused_row(bucket, &version.stored).await)
             });
             is_stale.extend(join_all(reads).await);
         }
         all.into_iter().zip(is_stale).filter(|(_, is_stale)| !is_stale).map(|(it, _)| it).collect()
+    }
+
+    /// Whether `stored` is a version row that no GET reads: a copy of the current version, which an interrupted PUT
+    /// leaves and re-encoding does not update, or a replaced `null` version. Without a quorum the row counts as used.
+    async fn is_unused_row(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
+        if stored.row.table != TableId::Versions {
+            return false;
+        }
+        let Some((sort, name)) = version_of(&stored.row.sort) else { return false };
+        let row = RowKey { table: TableId::Objects, routing: stored.row.routing.clone(), sort };
+        let n = usize::from(bucket.n);
+        let Ok(read) = self.coordinator.read(&row, n, Level::Strict, Want::Record).await else {
+            return false;
+        };
+        let head = read.record.and_then(|record| decode_format::<ObjectRow>(&record).ok());
+        head.as_ref().and_then(Lineup::of).is_some_and(|lineup| {
+            let is_copy = lineup.place == Place::Head && lineup.name == name;
+            is_copy || (stored.version == Some(VersionId::Null) && lineup.null() != Some(name))
+        })
     }
 
     /// Whether a quorum has other metadata than `stored`. Without a quorum the listed replica is trusted.
