@@ -35,7 +35,7 @@ static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
-/// The gossip fact with the number of referenced extents that a node failed to fetch.
+/// The gossip fact that is not empty while a node fails to fetch extents that objects refer to.
 const UNFETCHABLE_FACT: &str = "unfetchable";
 
 /// How often the scanner checks whether a scan is due. It is also the shortest pause between unrequested scans.
@@ -54,12 +54,13 @@ const UNTHROTTLED_TIME: Duration = SCAN_WAIT;
 /// How often unchanged loss records are forwarded again, in case the receiver was rebuilt.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Signs that bytes may have been lost or restored. A change makes a clean result out of date.
+/// Signs that bytes may have been lost or restored. They change seldom, and each change starts a scan at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Conditions {
-    layout: Option<LayoutVersion>,
-    /// For each node: its boot count, and what it gossips about serving, rebuilding, its disk and failed fetches.
-    nodes: Vec<(NodeId, u32, [Option<String>; 4])>,
+    /// The version that began the last plan, and whether that plan is still running.
+    plan: (Option<LayoutVersion>, bool),
+    /// For each node: its boot count, and whether it serves, is being rebuilt, and fails to fetch referenced extents.
+    nodes: Vec<(NodeId, u32, [bool; 3])>,
 }
 
 struct FinishedScan {
@@ -133,11 +134,11 @@ impl ScanState {
 
     /// Whether a scan should start. After a scan with problems the pause is at least `least_pause`.
     fn is_due(&self, conditions: &Conditions, least_pause: Duration, now: Monotonic) -> bool {
-        let Some(last) = &self.finished else { return true };
-        let is_stable = self.down.is_empty()
-            && self.result.is_clean()
-            && self.evidence == Evidence::None
-            && last.conditions == *conditions;
+        let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
+            return true;
+        };
+        let is_stable =
+            self.down.is_empty() && self.result.is_clean() && self.evidence == Evidence::None;
         let pause = match is_stable {
             true => ROUTINE_PAUSE.max(last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR)),
             false => least_pause.max(last.duration.saturating_mul(PAUSE_FACTOR)),
@@ -149,8 +150,8 @@ impl ScanState {
 /// The state of the worker.
 struct Scanner {
     monitor: Arc<ObjectMonitor>,
-    /// The value of [`UNFETCHABLE_FACT`] that was last published.
-    published: usize,
+    /// Whether [`UNFETCHABLE_FACT`] is set.
+    has_unfetchable: bool,
     /// The loss records that were last forwarded, their receiver and the time.
     forwarded: Option<(LossRecords, NodeId, Monotonic)>,
 }
@@ -171,10 +172,10 @@ impl Scanner {
     }
 
     fn publish_unfetchable(&mut self) {
-        let count = self.monitor.catalog.blobs().unfetchable_extents();
-        if count != self.published {
-            self.monitor.gossip.publish(UNFETCHABLE_FACT, count.to_string());
-            self.published = count;
+        let has_unfetchable = self.monitor.catalog.blobs().unfetchable_extents() > 0;
+        if std::mem::replace(&mut self.has_unfetchable, has_unfetchable) != has_unfetchable {
+            let value = if has_unfetchable { "yes" } else { "" };
+            self.monitor.gossip.publish(UNFETCHABLE_FACT, value.to_owned());
         }
     }
 
@@ -207,16 +208,19 @@ impl ObjectMonitor {
     #[must_use]
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
-        let scanner = Scanner { monitor: Arc::clone(self), published: 0, forwarded: None };
+        let scanner =
+            Scanner { monitor: Arc::clone(self), has_unfetchable: false, forwarded: None };
         Worker::new("object health", Next::called(&self.wake).within(TICK), scanner, step)
     }
 
     fn conditions(&self, layout: &Layout) -> Conditions {
-        let nodes = self.gossip.peers().into_iter().map(|mut peer| {
-            let names = [facts::ZONE, facts::REBUILDING, facts::DISK, UNFETCHABLE_FACT];
-            (peer.node, peer.boot, names.map(|name| peer.facts.remove(name)))
+        let nodes = self.gossip.peers().into_iter().map(|peer| {
+            let is_set = |name: &str| peer.facts.get(name).is_some_and(|value| !value.is_empty());
+            (peer.node, peer.boot, [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT].map(is_set))
         });
-        Conditions { layout: Some(layout.version()), nodes: nodes.collect() }
+        let course = layout.course();
+        let plan = (course.history.last().map(|commit| commit.version), course.goal.is_some());
+        Conditions { plan, nodes: nodes.collect() }
     }
 
     /// Runs a scan if one is due. Returns false if it was aborted because a node went down or returned.
@@ -232,6 +236,9 @@ impl ObjectMonitor {
             if !state.is_due(&conditions, least_pause, started) {
                 return true;
             }
+            // The last result stays visible during the scan, but it no longer describes every object.
+            let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
+            state.result.is_partial |= is_outdated;
             (state.running, state.evidence) = (Some((started, Tally::default())), Evidence::None);
             state.generation
         };
