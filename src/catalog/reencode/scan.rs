@@ -256,8 +256,22 @@ impl Catalog {
             return Ok(Vec::new());
         }
         let extents = self.extents_of(shard.bucket, &body.place).await?;
+        // A lifecycle transition encodes a large object in several commits, and changes its class with the last one.
+        let may_be_in_transition = extents.len() > 1;
+        let is_transitioned = |extent: &ExtentRef| {
+            let rules = shard.bucket.settings.lifecycle.iter();
+            let mut targets = rules.flat_map(|rule| {
+                let noncurrent = rule.noncurrent_transitions.iter().map(|it| it.class);
+                rule.transitions.iter().map(|it| it.class).chain(noncurrent)
+            });
+            may_be_in_transition
+                && extent.code.is_some()
+                && targets.any(|class| shard.policy.judge(class, ExtentForm::of(extent)).is_none())
+        };
         let judge = |extent: ExtentRef| {
-            Some((shard.policy.judge(body.class, ExtentForm::of(&extent))?, extent))
+            let mismatch = shard.policy.judge(body.class, ExtentForm::of(&extent))?;
+            (mismatch != Mismatch::Outdated || !is_transitioned(&extent))
+                .then_some((mismatch, extent))
         };
         Ok(extents.into_iter().filter_map(judge).collect())
     }
