@@ -80,6 +80,7 @@ pub const MARKS: &[&str] = &[
     "a round settles what a read found",
     "a row that was outlived is kept out",
     "a seal is replayed",
+    "a stranded extent is unreferenced",
     "a torn tail is cut",
     "a vote on a row that was outlived is kept out",
     "a write is minted again above a newer one",

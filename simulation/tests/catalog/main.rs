@@ -590,7 +590,7 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
             let bucket = rig.bucket(level).await;
             let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
             for step in 0..40 {
-                let (node, patience) = (rig.node(1), Duration::from_micros(step * 500));
+                let (node, patience) = (rig.node(1), Duration::from_millis(step));
                 let upload = cut_off(&node, &bucket, patience).await;
                 rig.pause(1).await;
                 let open = node.catalog.upload(&bucket, &key, upload).await.is_ok();
