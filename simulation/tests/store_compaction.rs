@@ -1205,11 +1205,23 @@ async fn room_comes_back_after_clients_peers_and_tables_took_what_they_may() {
 async fn a_compaction_leaves_the_tables_room_for_a_flush() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
     meta.set_working_room(8 << 20);
+    // A node sizes its write buffers so that they fit into an eighth of the disk that stores its tables.
+    disk.open("filler", Create::IfMissing).unwrap().write_at(0, &[&vec![0; 64 << 20]]).unwrap();
     disk.set_capacity(bytes_on(&disk) + (3 << 20));
 
     assert_eq!(compact_all(&log).await.unwrap(), CompactionReport::default());
 
     disk.set_capacity(bytes_on(&disk) + (5 << 20));
+    assert!(compact_all(&log).await.unwrap().freed_bytes > 0);
+    verify(&log, &expected, "compacted").await;
+}
+
+#[tokio::test]
+async fn a_data_disk_that_is_smaller_than_a_flush_of_the_tables_is_compacted() {
+    let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3]).await;
+    meta.set_working_room(8 << 20);
+    disk.set_capacity(bytes_on(&disk) + (3 << 20));
+
     assert!(compact_all(&log).await.unwrap().freed_bytes > 0);
     verify(&log, &expected, "compacted").await;
 }
