@@ -21,8 +21,8 @@ const KEY: &[u8] = b"layout";
 /// The era of these rounds.
 const ERA: u32 = 1;
 
-/// How often a change is made anew because another one came first.
-const TRIES_MAX: usize = 8;
+/// How often a change is retried because another one came first. A running plan changes the layout many times a second.
+const TRIES_MAX: usize = 32;
 
 /// Why a layout was not changed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -42,7 +42,7 @@ pub enum TopologyError {
         reason: String,
     },
     /// Another change came first.
-    #[error("the layout was changed meanwhile: look at it, and try again")]
+    #[error("the layout was changed meanwhile, so this change was not made: try again")]
     Overtaken,
 }
 
@@ -51,6 +51,7 @@ impl From<ReplicationError> for TopologyError {
         let reason = error.to_string();
         match error {
             ReplicationError::Unavailable { outcome, .. } => Self::Unavailable { outcome, reason },
+            ReplicationError::Overtaken => Self::Overtaken,
             ReplicationError::Store(_) | ReplicationError::Contested => {
                 Self::Unavailable { outcome: Outcome::Unknown, reason }
             }

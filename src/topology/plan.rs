@@ -346,8 +346,8 @@ impl Topology {
         let mut warnings = self.reencoding_notes(layout, &plan.goal);
         for node in &plan.lost {
             warnings.push(format!(
-                "{} is down: what it alone had is lost, and nothing is awaited of it. Do not start it \
-                 again with its data folder",
+                "{} is down: what it alone had is lost, and nothing is awaited of it. Once this plan is \
+                 committed, do not start it again with its data directory",
                 self.name(*node)
             ));
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::causality::HybridTime;
 use crate::consensus::ElectorateNumber;
 use crate::net::ServiceId;
+use crate::ring::Epoch;
 use crate::types::NodeId;
 
 use super::companion::Purpose;
@@ -151,8 +152,10 @@ impl ReplicaReply {
             | Self::Full { reason }
             | Self::Damaged { reason }
             | Self::Refused { reason } => reason.clone(),
-            Self::Rebuilding => "it is being rebuilt".to_owned(),
-            Self::StaleLayout { version } => format!("layout {version} is in force there"),
+            Self::Rebuilding => "it is joining or being rebuilt".to_owned(),
+            Self::StaleLayout { version } => {
+                format!("it uses layout v{}", Epoch(*version).version().0)
+            }
             other => format!("unexpected answer {other:?}"),
         }
     }

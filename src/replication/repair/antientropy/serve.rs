@@ -117,7 +117,7 @@ impl Repair {
         }
         if is_of_rows && !self.standings().tenures.is_settled(epoch) {
             let reason =
-                "it is not known yet what came before the last change of owners".to_owned();
+                "it is still committing writes from before the partition was reassigned".to_owned();
             return plain(RepairReply::Refused { reason });
         }
         if scope.layout.member(peer).is_none() {

@@ -332,9 +332,11 @@ impl Repair {
         let answer = answer.map_err(failed)?;
         match decode_message::<RepairReply>(&answer.body) {
             Ok(RepairReply::Refused { reason }) => Err(unavailable(reason)),
-            Ok(RepairReply::Rebuilding) => Err(unavailable("it is being rebuilt".to_owned())),
+            Ok(RepairReply::Rebuilding) => {
+                Err(unavailable("it is joining or being rebuilt".to_owned()))
+            }
             Ok(RepairReply::StaleLayout { version }) => {
-                Err(unavailable(format!("layout {version} is in force there")))
+                Err(unavailable(format!("it uses layout v{}", Epoch(version).version().0)))
             }
             Ok(reply) => Ok((reply, answer.attachment)),
             Err(error) => Err(ReplicationError::Damaged(error.to_string())),
