@@ -117,6 +117,8 @@ impl Inventory {
     ) -> Self {
         let mut latest: BTreeMap<Partition, KnownPartition> = BTreeMap::new();
         let mut missing: BTreeMap<Partition, u64> = BTreeMap::new();
+        // A node that has just started may record a partial proof that is newer than the other replicas' full one.
+        let mut full_proofs: BTreeMap<(Partition, u8), Option<HybridTime>> = BTreeMap::new();
         let mut answered = BTreeSet::new();
         let mut nodes = BTreeMap::new();
         for (node, known) in told {
@@ -125,6 +127,8 @@ impl Inventory {
             for partition in known.partitions {
                 let here = missing.entry(partition.0).or_default();
                 *here = here.saturating_add(partition.5);
+                let full = full_proofs.entry((partition.0, partition.3.1)).or_default();
+                *full = (*full).max(partition.2);
                 let before = latest.get(&partition.0);
                 if before.is_none_or(|before| before.1 < partition.1) {
                     latest.insert(partition.0, partition);
@@ -140,7 +144,7 @@ impl Inventory {
             let now = missing.get(&partition).copied().unwrap_or(0);
             let awake = owners.iter().filter_map(|owner| nodes.get(owner));
             let awake_since = awake.map(|repair: &NodeRepair| repair.awake_since).max();
-            let full = known.and_then(|known| known.2);
+            let full = known.and_then(|_| *full_proofs.get(&(partition, wanted))?);
             PartitionRedundancy {
                 partition,
                 proven_at: known.map(|known| known.1).filter(|at| *at > HybridTime::default()),
@@ -238,6 +242,16 @@ mod tests {
         assert_eq!(since(10).summary(15_000, FRESH).proven, 1);
         let summary = since(11).summary(15_000, FRESH);
         assert_eq!((summary.proven, summary.never_proven), (0, 0));
+    }
+
+    #[test]
+    fn a_newer_partial_proof_on_one_node_does_not_hide_the_full_proof_of_the_others() {
+        let inventory = assembled(&[
+            (1, known(at(20), Some(at(20)), 3, 0)),
+            (2, known(at(21), Some(at(5)), 1, 0)),
+        ]);
+
+        assert_eq!(inventory.partitions[0].fully_proven_at, Some(at(20)));
     }
 
     #[test]
