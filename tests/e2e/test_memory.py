@@ -35,8 +35,9 @@ def test_threads_share_two_arenas_of_the_system_s_allocator(new_cluster):
 
     # Each arena but the first begins a span of 64 MiB, whose unused end nobody may touch.
     with open(f"/proc/{node.process.pid}/maps", encoding="utf-8") as maps:
-        ends = [int(line.split()[0].split("-")[1], 16) for line in maps if line.split()[1] == "---p"]
-    assert sum(end % (64 * MIB) == 0 for end in ends) <= 1
+        spans = [[int(at, 16) for at in line.split()[0].split("-")] for line in maps if line.split()[1] == "---p"]
+    # The guard page of a thread's stack can end on such a boundary by chance.
+    assert sum(end % (64 * MIB) == 0 and end - start > MIB for start, end in spans) <= 1
 
 
 def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(new_cluster):
