@@ -66,6 +66,12 @@ fn codes(status: &ClusterStatus) -> BTreeSet<&str> {
     status.health.findings.iter().map(|finding| finding.code.as_str()).collect()
 }
 
+/// Whether status reports lost partitions. Lost objects alone raise `DATA_LOST` too, but do not explain a 404.
+fn names_lost_partitions(status: &ClusterStatus) -> bool {
+    let mut losses = status.health.findings.iter().filter(|finding| finding.code == "DATA_LOST");
+    losses.any(|finding| finding.summary.contains("lost all replicas"))
+}
+
 impl Lab {
     async fn new(seed: u64, setup: Setup) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
@@ -203,7 +209,7 @@ impl Lab {
             assert_eq!(status.health.level, HealthLevel::Critical, "missed: {context}");
         }
         assert!(
-            failures.not_found.is_empty() || critical.contains(&"DATA_LOST"),
+            failures.not_found.is_empty() || names_lost_partitions(&status),
             "unnamed: {context}"
         );
         let (listed, is_complete) = self.listed(Availability::Unreadable).await;
@@ -272,7 +278,7 @@ fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
         lab.stop(&[1, 2, 3]).await;
         [1, 3].into_iter().for_each(|number| lab.cluster.start(World::node_id(number)));
         lab.sleep(30).await;
-        assert!(codes(&lab.status().await).contains("DATA_LOST"));
+        assert!(names_lost_partitions(&lab.status().await));
         lab.cluster.start(World::node_id(2));
         lab.sleep(30).await;
 
@@ -288,7 +294,7 @@ fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
         assert_eq!(lab.status().await.health.findings, []);
 
         lab.wipe(&[2]).await;
-        assert!(codes(&lab.status().await).contains("DATA_LOST"), "a second loss is hidden");
+        assert!(names_lost_partitions(&lab.status().await), "a second loss is hidden");
         lab.end();
     }))
     .unwrap();
