@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 
 use crate::consensus::may_miss;
 use crate::env::{Monotonic, Next, Step, Worker, deadline_in};
-use crate::membership::facts;
+use crate::membership::{Liveness, facts};
 use crate::replication::{Keepers, Outcome, Progress, ReplicaStanding, ReplicationError};
 use crate::ring::{Layout, Partition};
 use crate::store::StoreError;
@@ -215,12 +215,35 @@ impl Node {
         self.directory.copies_ever().into_iter().map(usize::from).chain([COPIES]).collect()
     }
 
+    /// Fetches the buckets of the nodes that this one is rebuilt from, and returns those that need no further fetch.
+    /// Empty nodes can form a majority that knows no bucket, and a loss is recorded only for known buckets.
+    async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
+        let rebuilt = &self.coordinator.replica().standings().rebuilt;
+        let mut sources = BTreeSet::new();
+        for partition in layout.partitions().iter() {
+            if !rebuilt.has(partition) {
+                sources.extend(self.repair.exchanged(partition).into_keys());
+            }
+        }
+        let mut synced = BTreeSet::new();
+        for source in sources {
+            // A source that was removed or has failed since the exchange must not block the rebuild.
+            let is_gone = layout.member(source).is_none()
+                || self.coordinator.peers().liveness(source) != Liveness::Up;
+            if is_gone || self.directory.agrees_with(source).await.is_ok() {
+                synced.insert(source);
+            }
+        }
+        synced
+    }
+
     async fn look_what_is_back(&self) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
         // Before the buckets are known, so is not how many copies their rows have.
         if self.directory.unready().is_some() {
             return Ok(());
         }
+        let synced = self.sync_buckets_with_sources(&layout).await;
         let copies = self.copies();
         let owned = self.owned(&layout, &copies);
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
@@ -232,6 +255,7 @@ impl Node {
             let met = self.repair.exchanged(partition);
             let node = self.coordinator.site().node;
             if !met_enough(keepers.all(), node, &copies, &met)
+                || !met.keys().all(|source| synced.contains(source))
                 || self.blobs.lacks_to_be_had(partition).await?
             {
                 continue;
