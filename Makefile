@@ -31,7 +31,7 @@ RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 CLUSTER := config/local-cluster.sh
 
-.PHONY: help deps build programs release test check fmt-check lint clippy doc fix \
+.PHONY: help deps build programs release test check fmt-check lint clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
@@ -75,6 +75,9 @@ clippy: deps ## Check the lints
 
 doc: deps ## Check the documentation
 	@export RUSTDOCFLAGS="-D warnings" && $(BUILD) doc --release --locked --no-deps --document-private-items
+
+reference: deps ## Regenerate docs/reference/ and the OpenAPI documents from the code
+	@export QUORATE_UPDATE_REFERENCE=1 && $(BUILD) test --release --locked --workspace $(FEATURES) --lib is_up_to_date
 
 fix: ## Format the code
 	$(CARGO) fmt --all

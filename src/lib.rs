@@ -45,3 +45,7 @@ pub mod cli;
 #[cfg(test)]
 #[path = "../tests/fuzz/harness.rs"]
 mod fuzz;
+
+#[cfg(test)]
+#[path = "../tests/reference/check.rs"]
+mod generated;

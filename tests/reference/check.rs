@@ -1,0 +1,22 @@
+//! Comparison of a generated reference document with the committed file.
+
+use std::path::Path;
+
+/// Fails unless the file at `path`, relative to the repository root, contains `generated`.
+///
+/// `make reference` sets `QUORATE_UPDATE_REFERENCE`, which writes the file instead.
+#[track_caller]
+pub(crate) fn assert_up_to_date(path: &str, generated: &str) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    if std::env::var_os("QUORATE_UPDATE_REFERENCE").is_some() {
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(&file, generated).unwrap();
+    }
+    let committed = std::fs::read_to_string(&file).unwrap_or_default();
+    let equal_lines = committed.lines().zip(generated.lines()).take_while(|(a, b)| a == b).count();
+    assert!(
+        committed.lines().eq(generated.lines()),
+        "{path} differs from the code at line {}; run `make reference` and commit the result",
+        equal_lines + 1
+    );
+}
