@@ -131,10 +131,13 @@ def main():
                 for load in loads:
                     report = measure(options, running, warmed(options, running, load))
                     reports[name, load].extend(filter(None, [report]))
-    print("Processor time of all servers; less is better:\n")
-    print_table(titles, reports, Load.cost, ["ms", "s/GiB"])
-    print(f"\nWhat {CLIENTS} clients get done; more is better:\n")
+    print(f"Throughput of {CLIENTS} clients (higher is better):\n")
     print_table(titles, reports, Load.pace, ["per s", "MiB/s"])
+    for quantile in ("p50", "p99"):
+        print(f"\n{quantile} latency (lower is better):\n")
+        print_table(titles, reports, lambda _, report: report["measured"][0]["latency_ms"][quantile], ["ms", "ms"])
+    print("\nCPU time of all servers (lower is better):\n")
+    print_table(titles, reports, Load.cost, ["ms", "s/GiB"])
 
 
 if __name__ == "__main__":
