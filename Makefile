@@ -57,7 +57,7 @@ release: deps ## Build the binary that ships: optimised in full, by a run of it 
 		install -D "$(RELEASE)/$$host/release/quorate" $(RELEASE)/release/quorate
 	@echo "$(RELEASE)/release/quorate"
 
-test: deps ## Run all tests, or some (TEST_ARGS="--lib s3::router")
+test: deps ## Run all tests, or some (TEST_ARGS="--lib s3::request::router")
 	@$(BUILD) test --release --locked --workspace $(FEATURES) $(TEST_ARGS)
 
 check: fmt-check lint clippy doc test ## Format, lints, documentation and tests: what must pass

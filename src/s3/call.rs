@@ -8,14 +8,14 @@ use crate::directory::{BucketRecord, Directory};
 use crate::env::{Clock, Entropy};
 use crate::replication::Level;
 
-use super::authorize::Access;
-use super::caller::Caller;
+use super::access::authorize::Access;
+use super::access::caller::Caller;
+use super::endpoints::health::Health;
+use super::endpoints::welcome::ConsolePorts;
 use super::error::S3Error;
-use super::health::Health;
 use super::reply::RequestIds;
 use super::request::Request;
 use super::shares::{BodyShare, Shares};
-use super::welcome::ConsolePorts;
 
 /// What all requests share.
 pub(crate) struct Shared {

@@ -16,25 +16,25 @@ use crate::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use crate::http::Caller as Peer;
 use crate::replication::{Level, Outcome};
 
-use super::addressing;
-use super::authorize::authorize;
+use super::access::authorize::authorize;
+use super::access::caller::Caller;
+use super::access::circumstances::Circumstances;
 use super::body::{Content, Promise, Unread};
 use super::call::{Call, Shared};
-use super::caller::Caller;
-use super::circumstances::Circumstances;
-use super::cors;
 use super::dates;
+use super::endpoints::health::{self, Health};
+use super::endpoints::neighbours;
+use super::endpoints::welcome::{self, ConsolePorts};
 use super::error::{Code, S3Error};
+use super::features::cors;
 use super::form::{self, Form};
-use super::headers::{self, LEVEL_HEADER};
-use super::health::{self, Health};
 use super::metrics;
-use super::neighbours;
 use super::operation::Operation;
 use super::reply::{self, Reply, RequestIds};
 use super::request::Request;
+use super::request::addressing;
+use super::request::headers::{self, LEVEL_HEADER};
 use super::shares::Shares;
-use super::welcome::{self, ConsolePorts};
 
 /// The fields of a form must be there after this time: until then nobody knows who sends it.
 const FIELDS_TIME_MAX: Duration = Duration::from_secs(5);

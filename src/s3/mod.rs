@@ -15,45 +15,27 @@
 //! adding a CRC64NVME of its own is not followed, since every byte is checked against a CRC32C
 //! of ours anyway.
 
-mod acl;
-mod addressing;
-mod authorize;
+mod access;
 mod body;
 mod call;
-mod caller;
-mod circumstances;
-mod conditions;
-mod cors;
-mod encryption;
+mod endpoints;
 mod error;
+mod features;
 mod form;
 mod front;
-mod headers;
-mod health;
-mod kms;
-mod lifecycle;
 mod metrics;
-mod neighbours;
-mod objects;
 mod operation;
 mod ops;
-mod permission;
-mod range;
 mod reply;
 mod request;
-mod router;
 mod shares;
-mod slow;
-mod tagging;
-mod upload_creation;
-mod welcome;
 mod xml;
 
 use crate::auth::{dates, percent};
 
+pub use endpoints::health::Health;
+pub use endpoints::welcome::ConsolePorts;
 pub use front::{S3Config, S3Front};
-pub use health::Health;
-pub use welcome::ConsolePorts;
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/s3.rs"]

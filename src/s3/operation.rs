@@ -2,18 +2,19 @@
 
 use crate::replication::Level;
 
+use super::access::permission::{Need, needed};
 use super::body::{Content, Unread};
 use super::call::Call;
-use super::encryption;
 use super::error::{Code, S3Error};
-use super::headers;
+use super::features::acl;
+use super::features::encryption;
+use super::features::tagging;
 use super::ops;
 use super::ops::copy_source::CopySource;
-use super::permission::{Need, needed};
 use super::reply::Reply;
 use super::request::Request;
-use super::router::{self, Route};
-use super::{acl, tagging};
+use super::request::headers;
+use super::request::router::{self, Route};
 
 /// No document is longer of operations that do not say more.
 const SHORT_DOCUMENT_BYTES_MAX: usize = 1 << 20;

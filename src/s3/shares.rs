@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::catalog::is_small_body;
 use crate::directory::OwnerId;
 
-use super::caller::Caller;
+use super::access::caller::Caller;
 use super::error::{Code, S3Error};
 
 /// One of so many requests may be a form of which nobody knows yet who sends it.
@@ -140,7 +140,7 @@ mod tests {
     use super::Shares;
     use crate::directory::{Credential, OwnerId};
     use crate::env::UnixMillis;
-    use crate::s3::caller::Caller;
+    use crate::s3::access::caller::Caller;
     use crate::s3::operation::Operation;
     use crate::s3::request::Request;
 

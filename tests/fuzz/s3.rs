@@ -2,9 +2,11 @@
 
 use http::HeaderMap;
 
+use super::features::cors;
 use super::operation::Operation;
 use super::request::Request;
-use super::{conditions, cors, range};
+use super::request::conditions;
+use super::request::range;
 use crate::auth::Payload;
 use crate::catalog::{ObjectHead, ObjectSettings};
 use crate::directory::settings::StorageClass;

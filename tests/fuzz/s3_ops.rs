@@ -11,9 +11,10 @@ use super::{
 use crate::codec::Crc32c;
 use crate::directory::OwnerId;
 use crate::fuzz::Target;
-use crate::s3::acl::Wish;
 use crate::s3::error::S3Error;
-use crate::s3::{lifecycle, tagging};
+use crate::s3::features::acl::Wish;
+use crate::s3::features::lifecycle;
+use crate::s3::features::tagging;
 
 /// What each operation with a document makes of it: its complaint, if it has one.
 pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {

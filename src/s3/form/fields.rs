@@ -14,9 +14,10 @@ use super::parts::{Decoder, Step};
 use super::{FIELDS_BYTES_MAX, policy::Policy};
 use crate::auth::{Head, Query};
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::tagging;
 use crate::s3::percent;
 use crate::s3::request::{FormSignature, Request};
-use crate::s3::{tagging, xml};
+use crate::s3::xml;
 
 /// Fields that are headers of the PutObject under their own names, beside `x-amz-*`.
 const HEADERS: [&str; 9] = [

@@ -4,10 +4,10 @@ use http::StatusCode;
 
 use crate::directory::settings::SettingsChange;
 use crate::directory::{BucketRecord, OwnerId};
-use crate::s3::acl::{self, Wish};
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::acl::{self, Wish};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 

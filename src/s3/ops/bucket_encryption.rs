@@ -7,8 +7,8 @@ use crate::directory::settings::{
 };
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
-use crate::s3::encryption::{NAMED_KEY, OWN_KEY, default_of};
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::encryption::{NAMED_KEY, OWN_KEY, default_of};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Shape, Xml};

@@ -14,7 +14,7 @@ use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::lifecycle;
+use crate::s3::features::lifecycle;
 use crate::s3::percent;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;

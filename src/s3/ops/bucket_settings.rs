@@ -1,12 +1,12 @@
 //! Reading what cannot be set on a bucket: where it is, and that nothing else is there.
 
+use crate::s3::access::permission::Action;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::permission::Action;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::router::BUCKET_SETTINGS;
+use crate::s3::request::router::BUCKET_SETTINGS;
 use crate::s3::xml::Xml;
 
 /// `GET /bucket?location` and its like.

@@ -6,9 +6,9 @@ use crate::directory::settings::{SettingsChange, Tags};
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
 
 /// GetBucketTagging has no parameters.
 #[derive(Debug)]

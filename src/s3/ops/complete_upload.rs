@@ -6,12 +6,12 @@ use crate::catalog::{
 };
 use crate::s3::body::{Unread, element_name, header_name, read_document};
 use crate::s3::call::Call;
-use crate::s3::conditions;
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::encryption;
+use crate::s3::reply::slow::{self, Done, LateFailure};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::slow::{self, Done, LateFailure};
+use crate::s3::request::conditions;
 use crate::s3::xml::{self, Element, Shape, Xml};
 use crate::types::{Key, UploadId};
 

@@ -6,17 +6,17 @@ use crate::catalog::{
 };
 use crate::directory::settings::StorageClass;
 use crate::replication::Served;
+use crate::s3::access::permission::Action;
 use crate::s3::body::{self, BODY_BYTES_MAX, Unread};
 use crate::s3::call::Call;
-use crate::s3::conditions;
 use crate::s3::dates;
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::headers;
-use crate::s3::permission::Action;
+use crate::s3::features::encryption;
+use crate::s3::reply::slow::{self, Done, LateFailure};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::slow::{self, Done, LateFailure};
+use crate::s3::request::conditions;
+use crate::s3::request::headers;
 use crate::s3::xml::Xml;
 use crate::types::Key;
 

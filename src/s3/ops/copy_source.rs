@@ -17,10 +17,10 @@ use crate::env::is_bulk;
 use crate::replication::Outcome;
 use crate::s3::body::Digests;
 use crate::s3::call::Call;
-use crate::s3::conditions::{self, Verdict};
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::encryption;
 use crate::s3::percent;
+use crate::s3::request::conditions::{self, Verdict};
 use crate::s3::request::{Request, to_key};
 use crate::types::Key;
 

@@ -10,14 +10,14 @@ use crate::directory::{
     BucketName, CreateBucket as Wanted, Directory, DirectoryError, ObjectLocking, OwnerId,
 };
 use crate::replication::Level;
-use crate::s3::acl::{self, Wish};
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::headers;
+use crate::s3::features::acl::{self, Wish};
+use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::tagging::{self, BUCKET_TAGS_MAX};
+use crate::s3::request::headers;
 use crate::s3::xml::{self, Shape};
 
 use super::ownership_controls;

@@ -1,14 +1,14 @@
 //! CreateMultipartUpload.
 
 use crate::catalog::{ChecksumAlgorithm, ChecksumKind, NewObject};
+use crate::s3::access::upload_creation;
 use crate::s3::body::{self, Unread};
 use crate::s3::call::Call;
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::headers;
+use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::upload_creation;
+use crate::s3::request::headers;
 use crate::s3::xml::Xml;
 use crate::types::Key;
 

@@ -5,10 +5,10 @@ use http::StatusCode;
 use crate::catalog::Deletion;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
-use crate::s3::conditions;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use crate::s3::request::conditions;
 use crate::types::Key;
 
 use super::locks;

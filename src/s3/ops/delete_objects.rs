@@ -8,9 +8,9 @@ use crate::catalog::{Deletion, Removal, VersionId, WriteCondition};
 use crate::replication::Served;
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
-use crate::s3::conditions::likeness;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
+use crate::s3::request::conditions::likeness;
 use crate::s3::request::{Request, to_key};
 use crate::s3::xml::{self, Element, Shape, Xml};
 

@@ -2,13 +2,13 @@
 
 use http::StatusCode;
 
+use crate::s3::access::permission::Action;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::permission::Action;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::router::DELETABLE;
+use crate::s3::request::router::DELETABLE;
 
 /// `DELETE /bucket?website` and its like.
 #[derive(Debug)]

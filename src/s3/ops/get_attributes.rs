@@ -1,11 +1,11 @@
 //! GetObjectAttributes.
 
 use crate::catalog::{Checksum, ObjectHead};
+use crate::s3::access::permission::Action;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
-use crate::s3::encryption;
 use crate::s3::error::S3Error;
-use crate::s3::permission::Action;
+use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;

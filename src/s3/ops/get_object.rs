@@ -7,19 +7,19 @@ use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 
 use crate::catalog::{Checksum, ObjectHead, ObjectReader};
-use crate::s3::authorize::Permit;
+use crate::s3::access::authorize::Permit;
+use crate::s3::access::caller::Caller;
+use crate::s3::access::permission::Action;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
-use crate::s3::caller::Caller;
-use crate::s3::conditions::{self, Verdict};
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::headers::CLASS_HEADER;
+use crate::s3::features::encryption;
 use crate::s3::metrics;
-use crate::s3::permission::Action;
-use crate::s3::range::{self, Asked};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use crate::s3::request::conditions::{self, Verdict};
+use crate::s3::request::headers::CLASS_HEADER;
+use crate::s3::request::range::{self, Asked};
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};

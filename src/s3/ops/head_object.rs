@@ -2,8 +2,8 @@
 
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
-use crate::s3::encryption;
 use crate::s3::error::S3Error;
+use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 

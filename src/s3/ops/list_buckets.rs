@@ -1,10 +1,10 @@
 //! ListBuckets: the caller's own; who has no signature has none.
 
-use crate::s3::acl;
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
+use crate::s3::features::acl;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;

@@ -10,13 +10,13 @@ use crate::catalog::{ListEntry, ListObjects, ListPage, ObjectHead, ObjectSetting
 use crate::codec::Crc32c;
 use crate::directory::BucketRecord;
 use crate::replication::Served;
-use crate::s3::acl;
+use crate::s3::access::permission::Action;
 use crate::s3::body;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
+use crate::s3::features::acl;
 use crate::s3::percent;
-use crate::s3::permission::Action;
 use crate::s3::reply;
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;

@@ -6,11 +6,11 @@ use time::format_description::well_known::Rfc3339;
 use crate::catalog::{Bypass, LegalHold, NewObject, ObjectHead, ObjectLock, VersionId};
 use crate::directory::{BucketRecord, Retention, RetentionMode};
 use crate::env::UnixMillis;
-use crate::s3::authorize::Permit;
+use crate::s3::access::authorize::Permit;
+use crate::s3::access::permission::Action;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::permission::Action;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 

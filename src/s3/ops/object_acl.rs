@@ -3,10 +3,10 @@
 use http::StatusCode;
 
 use crate::catalog::ObjectSettings;
-use crate::s3::acl::{self, Wish};
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
+use crate::s3::features::acl::{self, Wish};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::types::Key;

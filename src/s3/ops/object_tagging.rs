@@ -6,9 +6,9 @@ use crate::directory::settings::Tags;
 use crate::s3::body::{Unread, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
+use crate::s3::features::tagging::{self, DOCUMENT_BYTES_MAX, OBJECT_TAGS_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::tagging::{self, DOCUMENT_BYTES_MAX, OBJECT_TAGS_MAX};
 use crate::types::Key;
 
 use super::get_object::check_version;

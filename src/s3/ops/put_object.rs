@@ -5,12 +5,12 @@ use http::StatusCode;
 use crate::catalog::{NewObject, WriteCondition};
 use crate::s3::body::{BODY_BYTES_MAX, Unread};
 use crate::s3::call::Call;
-use crate::s3::conditions;
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::headers;
+use crate::s3::features::encryption;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
+use crate::s3::request::conditions;
+use crate::s3::request::headers;
 use crate::types::Key;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};

@@ -6,12 +6,12 @@ use crate::catalog::NewPart;
 use crate::s3::body::{BODY_BYTES_MAX, Unread};
 use crate::s3::call::Call;
 use crate::s3::dates;
-use crate::s3::encryption;
 use crate::s3::error::{Code, S3Error};
-use crate::s3::range;
+use crate::s3::features::encryption;
+use crate::s3::reply::slow::{self, Done, LateFailure};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
-use crate::s3::slow::{self, Done, LateFailure};
+use crate::s3::request::range;
 use crate::s3::xml::Xml;
 use crate::types::{Key, UploadId};
 

@@ -9,11 +9,11 @@ use crate::directory::settings::lifecycle::{
 };
 use crate::directory::settings::{StorageClass, Tags};
 use crate::env::UnixMillis;
+use crate::s3::dates;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::xml::{self, Element, Shape, Xml};
 
-use super::dates;
-use super::error::{Code, S3Error};
 use super::tagging::{self, OBJECT_TAGS_MAX};
-use super::xml::{self, Element, Shape, Xml};
 
 /// AWS's limits.
 const RULES_MAX: usize = 1_000;
@@ -75,7 +75,7 @@ const SHAPE: Shape = Shape::of("LifecycleConfiguration", &[RULE.list()]);
 ///
 /// # Errors
 /// MalformedXML, InvalidArgument, InvalidRequest.
-pub(super) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
+pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     if !(1..=RULES_MAX).contains(&root.children.len()) {
         return Err(malformed());
@@ -322,7 +322,7 @@ fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Er
 }
 
 /// The document of these rules.
-pub(super) fn document(rules: &[LifecycleRule]) -> Xml {
+pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
     let mut xml = Xml::document("LifecycleConfiguration");
     for rule in rules {
         xml.open("Rule").text("ID", &rule.id);

@@ -1,5 +1,11 @@
 //! A request's head, taken apart once: host and path to bucket and key, the query, the headers.
 
+pub(super) mod addressing;
+pub(super) mod conditions;
+pub(super) mod headers;
+pub(super) mod range;
+pub(super) mod router;
+
 use std::ops::Deref;
 
 use http::{HeaderName, HeaderValue, request::Parts};
@@ -9,7 +15,7 @@ use crate::auth::Head;
 use crate::auth::bucket_of_host;
 use crate::types::{InvalidKey, Key};
 
-use super::error::{Code, S3Error};
+use crate::s3::error::{Code, S3Error};
 
 /// Query parameters of version 4 that are no headers.
 const PRESIGNING: [&str; 8] = [

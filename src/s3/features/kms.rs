@@ -8,16 +8,15 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::catalog::KmsAttributes;
 use crate::directory::KeyName;
-
-use super::error::{Code, S3Error};
-use super::request::Request;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::request::Request;
 
 /// The header that names the key.
-pub(super) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub(crate) const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 /// The header that carries `BucketKeyEnabled`.
-pub(super) const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
+pub(crate) const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 /// The header that carries the encryption context.
-pub(super) const CONTEXT: &str = "x-amz-server-side-encryption-context";
+pub(crate) const CONTEXT: &str = "x-amz-server-side-encryption-context";
 
 /// The longest key id that AWS KMS accepts.
 const KEY_ID_BYTES_MAX: usize = 2048;
@@ -39,7 +38,7 @@ fn arn_resource(arn: &str) -> Option<&str> {
 ///
 /// # Errors
 /// KMS.NotFoundException if the id cannot name a key.
-pub(super) fn key_name(id: &str) -> Result<KeyName, S3Error> {
+pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     let invalid = || {
         let message = "The KMS key id is not valid. Use NAME, alias/NAME, arn:aws:kms:NAME or the ARN \
                        of a key or alias; 'quorate encryption list' shows the names.";
@@ -61,7 +60,7 @@ pub(super) fn key_name(id: &str) -> Result<KeyName, S3Error> {
 ///
 /// # Errors
 /// As [`key_name`].
-pub(super) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
+pub(crate) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
     let name = key_name(id)?;
     Ok((arn_resource(id).unwrap_or(id) != MANAGED_ALIAS).then_some(name))
 }
@@ -70,7 +69,7 @@ pub(super) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
 ///
 /// # Errors
 /// InvalidArgument if it is too long, or not a Base64-encoded JSON object of strings.
-pub(super) fn context_pairs(encoded: &str) -> Result<BTreeMap<String, String>, S3Error> {
+pub(crate) fn context_pairs(encoded: &str) -> Result<BTreeMap<String, String>, S3Error> {
     if encoded.len() > CONTEXT_BYTES_MAX {
         let message = format!(
             "The header '{CONTEXT}' has {} bytes; the limit is {CONTEXT_BYTES_MAX}.",
@@ -97,7 +96,7 @@ fn ascii_header<'a>(request: &'a Request, name: &str) -> Result<Option<&'a str>,
 ///
 /// # Errors
 /// InvalidArgument.
-pub(super) fn attributes(request: &Request) -> Result<KmsAttributes, S3Error> {
+pub(crate) fn attributes(request: &Request) -> Result<KmsAttributes, S3Error> {
     let bucket_key = ascii_header(request, BUCKET_KEY)?.map(|value| {
         let message = "The value of BucketKeyEnabled must be true or false.";
         let flag = value.to_ascii_lowercase().parse::<bool>();

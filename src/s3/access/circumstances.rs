@@ -10,12 +10,12 @@ use crate::directory::settings::lifecycle::DAY;
 use crate::directory::settings::policy::{Fact, Facts};
 use crate::env::UnixMillis;
 use crate::http::Caller as Peer;
+use crate::s3::dates;
+use crate::s3::ops::locks;
+use crate::s3::request::Request;
+use crate::s3::request::router::{self, Route};
 
 use super::caller::Caller;
-use super::dates;
-use super::ops::locks;
-use super::request::Request;
-use super::router::{self, Route};
 use super::upload_creation::{POLICY_HEADERS, UploadCreation};
 
 /// Longer headers and parameters are not compared with the patterns of a policy: each pattern would

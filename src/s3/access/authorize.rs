@@ -25,17 +25,18 @@ use crate::directory::settings::policy::{Opinion, Question, Stage};
 use crate::directory::settings::{Groups, Tags};
 use crate::directory::{BucketRecord, Directory, OwnerId};
 use crate::replication::Level;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::features::acl;
+use crate::s3::features::tagging;
+use crate::s3::operation::Operation;
+use crate::s3::ops::locks::{self, HOLD_HEADER, RETENTION_HEADERS};
+use crate::s3::ops::version;
+use crate::s3::request::headers::LEVEL_HEADER;
 
 use super::caller::Caller;
 use super::circumstances::{Circumstances, Known, NamedUpload, Seen};
-use super::error::{Code, S3Error};
-use super::headers::LEVEL_HEADER;
-use super::operation::Operation;
-use super::ops::locks::{self, HOLD_HEADER, RETENTION_HEADERS};
-use super::ops::version;
 use super::permission::{Action, List, Need, On, needed};
 use super::upload_creation::UploadCreation;
-use super::{acl, tagging};
 
 /// The object that a question is about.
 #[derive(Clone, Copy, Debug)]
@@ -235,7 +236,7 @@ pub(crate) struct Permit {
 
 impl Permit {
     /// The version of the object that is asked for; the current one, if none is named.
-    pub(super) fn version(&self) -> Option<VersionId> {
+    pub(crate) fn version(&self) -> Option<VersionId> {
         self.case.version
     }
 
@@ -252,13 +253,13 @@ impl Permit {
 
     /// The bucket, to look for the object that decides: whatever is found must go through
     /// [`Permit::judge`] before anything of it is told.
-    pub(super) fn bucket_to_search(&self) -> &Arc<BucketRecord> {
+    pub(crate) fn bucket_to_search(&self) -> &Arc<BucketRecord> {
         &self.case.bucket
     }
 
     /// Whether the caller may know ETag, size and date of any object that there may be: then
     /// nobody has to look for it. The bucket's owner sees them in lists, whoever owns the object.
-    pub(super) fn may_know_any(&self) -> bool {
+    pub(crate) fn may_know_any(&self) -> bool {
         self.case.allows(self.action, Object::Any)
     }
 
@@ -266,7 +267,7 @@ impl Permit {
     ///
     /// # Errors
     /// AccessDenied.
-    pub(super) fn judge(&self, found: &ObjectSettings) -> Result<(), S3Error> {
+    pub(crate) fn judge(&self, found: &ObjectSettings) -> Result<(), S3Error> {
         self.also(self.action, found)
     }
 
@@ -287,7 +288,7 @@ impl Permit {
     }
 
     /// What to say where there is no object: only who may list the bucket is told so.
-    pub(super) fn absent(&self) -> S3Error {
+    pub(crate) fn absent(&self) -> S3Error {
         let denied = self.case.opinion(self.action, Object::Absent) == Opinion::Denied;
         match !denied && self.case.allows(Action::ListBucket, Object::Absent) {
             true => Code::NoSuchKey.into(),
@@ -334,7 +335,7 @@ impl Access {
     ///
     /// # Errors
     /// AccessDenied.
-    pub(super) fn with_upload(&self, creation: UploadCreation) -> Result<Self, S3Error> {
+    pub(crate) fn with_upload(&self, creation: UploadCreation) -> Result<Self, S3Error> {
         let Permit { case, action, .. } = self.target()?;
         let mut case = Case::clone(case);
         case.circumstances.upload = Some(NamedUpload::Found(Arc::new(creation)));
@@ -344,7 +345,7 @@ impl Access {
     }
 
     /// The same access, now that the lock is known which the request's document sets.
-    pub(super) fn with_lock(mut self, lock: ObjectLock) -> Self {
+    pub(crate) fn with_lock(mut self, lock: ObjectLock) -> Self {
         if let Some(permit) = &mut self.target {
             Arc::make_mut(&mut permit.case).circumstances.lock = Some(lock);
         }

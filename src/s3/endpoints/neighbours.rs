@@ -4,10 +4,10 @@
 
 use http::{Method, StatusCode};
 
-use super::error::{Code, S3Error};
-use super::reply::{self, Reply, RequestIds};
-use super::request::Request;
-use super::xml::DECLARATION;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::reply::{self, Reply, RequestIds};
+use crate::s3::request::Request;
+use crate::s3::xml::DECLARATION;
 
 const ADMINISTRATION: &str = "This store is not MinIO: 'mc admin' does not administer it. Keys are made \
     with 'quorate key create NAME', shared buckets with 'quorate key grant', and 'quorate status' shows \
@@ -18,7 +18,7 @@ const EVENTS: &str = "Notifications are not served: nobody can watch a bucket he
     for instance with 'mc mirror' from time to time.";
 
 /// The answer to `request` if it asks for such a service.
-pub(super) fn answer(
+pub(crate) fn answer(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
     ids: &RequestIds,
@@ -42,7 +42,7 @@ pub(super) fn answer(
 ///
 /// # Errors
 /// InvalidRequest: `mc watch` shows no message of a NotImplemented.
-pub(super) fn refuse_events(request: &Request) -> Result<(), S3Error> {
+pub(crate) fn refuse_events(request: &Request) -> Result<(), S3Error> {
     match request.method == Method::GET && request.key.is_none() && request.query.has("events") {
         true => Err(S3Error::with(Code::InvalidRequest, EVENTS)),
         false => Ok(()),

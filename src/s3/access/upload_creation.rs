@@ -7,18 +7,17 @@
 use crate::catalog::{NewObject, ObjectLock, UploadSummary};
 use crate::directory::settings::Tags;
 use crate::env::UnixMillis;
+use crate::s3::call::Call;
+use crate::s3::error::S3Error;
+use crate::s3::features::encryption::{self, CUSTOMER_ALGORITHM, METHOD};
+use crate::s3::features::kms::{CONTEXT, KEY_ID};
+use crate::s3::request::Request;
 use crate::types::{Key, UploadId};
-
-use super::call::Call;
-use super::encryption::{self, CUSTOMER_ALGORITHM, METHOD};
-use super::error::S3Error;
-use super::kms::{CONTEXT, KEY_ID};
-use super::request::Request;
 
 const STORAGE_CLASS: &str = "x-amz-storage-class";
 
 /// The headers that describe the new object and have a condition key. None of them is secret.
-pub(super) const POLICY_HEADERS: [&str; 11] = [
+pub(crate) const POLICY_HEADERS: [&str; 11] = [
     "x-amz-acl",
     "x-amz-grant-full-control",
     "x-amz-grant-read",
@@ -33,7 +32,7 @@ pub(super) const POLICY_HEADERS: [&str; 11] = [
 ];
 
 /// The headers of a CreateMultipartUpload that are stored with the upload.
-pub(super) fn policy_headers(request: &Request) -> Vec<(String, String)> {
+pub(crate) fn policy_headers(request: &Request) -> Vec<(String, String)> {
     let pair = |name: &&str| Some(((*name).to_owned(), request.header(name)?.to_owned()));
     POLICY_HEADERS.iter().filter_map(pair).collect()
 }
@@ -43,11 +42,11 @@ pub(super) fn policy_headers(request: &Request) -> Vec<(String, String)> {
 pub(crate) struct UploadCreation {
     headers: Vec<(String, String)>,
     /// The tags that the request set.
-    pub(super) tags: Tags,
+    pub(crate) tags: Tags,
     /// The retention and legal hold that the request set.
-    pub(super) lock: ObjectLock,
+    pub(crate) lock: ObjectLock,
     /// The time of the request. The remaining days of a retention count from it, so a slow upload is judged alike.
-    pub(super) time: UnixMillis,
+    pub(crate) time: UnixMillis,
 }
 
 impl UploadCreation {
@@ -61,7 +60,7 @@ impl UploadCreation {
     }
 
     /// The value of one of [`POLICY_HEADERS`], if the request had that header.
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 }
@@ -81,7 +80,7 @@ impl Call {
     ///
     /// # Errors
     /// NoSuchUpload, AccessDenied, and the catalog's errors.
-    pub(super) async fn authorize_upload(
+    pub(crate) async fn authorize_upload(
         self,
         key: &Key,
         upload: UploadId,

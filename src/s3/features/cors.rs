@@ -7,10 +7,9 @@ use http::{Method, StatusCode};
 
 use crate::directory::Directory;
 use crate::directory::settings::{CorsQuestion, CorsRule};
-
-use super::error::{Code, S3Error};
-use super::reply::{self, Reply};
-use super::request::Request;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::reply::{self, Reply};
+use crate::s3::request::Request;
 
 /// The method that a page is about to use.
 const ASKED_METHOD: &str = "access-control-request-method";

@@ -1,19 +1,20 @@
 //! Answers: their bodies and the headers that they share.
 
+pub(super) mod slow;
+
 use axum::body::Body;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
 use crate::catalog::{Checksum, ChecksumKind};
 use crate::env::{Entropy, UnixMillis};
 use crate::replication::Served;
-
-use super::body;
-use super::dates;
-use super::error::S3Error;
-use super::headers;
-use super::percent;
-use super::request::Request;
-use super::xml::Xml;
+use crate::s3::body;
+use crate::s3::dates;
+use crate::s3::error::S3Error;
+use crate::s3::percent;
+use crate::s3::request::Request;
+use crate::s3::request::headers;
+use crate::s3::xml::Xml;
 
 /// What every operation yields.
 pub(crate) type Reply = Response<Body>;

@@ -12,20 +12,20 @@ use crate::codec::Md5;
 use crate::directory::KeyName;
 use crate::directory::settings::{DefaultEncryption, DefaultKey};
 use crate::replication::Outcome;
+use crate::s3::access::authorize::Permit;
+use crate::s3::call::Call;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::operation::Operation;
+use crate::s3::reply::{self, Reply};
+use crate::s3::request::Request;
 use crate::types::Key;
 
-use super::authorize::Permit;
-use super::call::Call;
-use super::error::{Code, S3Error};
 use super::kms::{self, BUCKET_KEY, CONTEXT, KEY_ID, key_name};
-use super::operation::Operation;
-use super::reply::{self, Reply};
-use super::request::Request;
 
 /// The header that selects SSE-S3 or SSE-KMS.
-pub(super) const METHOD: &str = "x-amz-server-side-encryption";
+pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
 /// The header that selects SSE-C.
-pub(super) const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
+pub(crate) const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 
 /// The value of [`METHOD`] for the cluster's own key.
 pub(crate) const OWN_KEY: &str = "AES256";
@@ -316,7 +316,7 @@ pub(crate) async fn open(
 }
 
 /// The request headers that select this encryption, without any customer key.
-pub(super) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
+pub(crate) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
     match &encryption.kept_by {
         KeptBy::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
         KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => {

@@ -13,10 +13,10 @@ use crate::directory::settings::{
 use crate::directory::{BucketRecord, Credential, OwnerId};
 use crate::env::UnixMillis;
 use crate::replication::Level;
-use crate::s3::caller::Caller;
-use crate::s3::circumstances::Circumstances;
+use crate::s3::access::caller::Caller;
+use crate::s3::access::circumstances::Circumstances;
+use crate::s3::access::permission::{Action, Need, needed};
 use crate::s3::operation::Operation;
-use crate::s3::permission::{Action, Need, needed};
 use crate::s3::request::{FormSignature, Request};
 
 /// The owner of the bucket in all tests.

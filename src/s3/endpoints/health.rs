@@ -6,9 +6,8 @@ use http::{Response, StatusCode};
 
 use crate::auth;
 use crate::http::HealthCheck;
-
-use super::reply::{self, Reply};
-use super::request::Request;
+use crate::s3::reply::{self, Reply};
+use crate::s3::request::Request;
 
 /// What health checks ask of the node behind the front.
 #[async_trait]
@@ -21,7 +20,7 @@ pub trait Health: Send + Sync + 'static {
 }
 
 /// What `request` asks, if it is a health check: unsigned, and for no bucket that there is.
-pub(super) fn asked(
+pub(crate) fn asked(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
 ) -> Option<HealthCheck> {
@@ -33,7 +32,7 @@ pub(super) fn asked(
 }
 
 /// The answer to a health check. It says no more than yes or no: anybody can ask here.
-pub(super) async fn answer(check: HealthCheck, node: &dyn Health) -> Reply {
+pub(crate) async fn answer(check: HealthCheck, node: &dyn Health) -> Reply {
     let is_well = match check {
         HealthCheck::Live => true,
         HealthCheck::Ready => node.is_ready(),

@@ -4,9 +4,8 @@ use http::HeaderMap;
 
 use crate::directory::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
 use crate::directory::{BucketRecord, Directory, OwnerId};
-
-use super::error::{Code, S3Error};
-use super::xml::{self, Element, Shape, Xml};
+use crate::s3::error::{Code, S3Error};
+use crate::s3::xml::{self, Element, Shape, Xml};
 
 /// Headers that grant a permission, in the order in which S3 lists them.
 const GRANTS: [(&str, Permission); 5] = [

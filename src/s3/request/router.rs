@@ -1,7 +1,7 @@
 //! From method, bucket, key and sub-resource to a route (pure).
 
-use super::error::{Code, S3Error};
-use super::request::Request;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::request::Request;
 
 /// Every route; each is an operation, but the last two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,9 @@
 use http::HeaderMap;
 
 use crate::directory::settings::{InvalidTag, Tags};
-
-use super::error::{Code, S3Error};
-use super::percent;
-use super::xml::{self, Element, Shape, Xml};
+use crate::s3::error::{Code, S3Error};
+use crate::s3::percent;
+use crate::s3::xml::{self, Element, Shape, Xml};
 
 /// AWS's limit for an object.
 pub(crate) const OBJECT_TAGS_MAX: usize = 10;

@@ -3,9 +3,8 @@
 use http::HeaderMap;
 
 use crate::catalog::{Likeness, ObjectHead, WriteCondition};
-
-use super::dates;
-use super::error::{Code, S3Error};
+use crate::s3::dates;
+use crate::s3::error::{Code, S3Error};
 
 /// What conditions say of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,11 +8,11 @@ use crate::catalog::{
 };
 use crate::directory::settings::Tags;
 use crate::replication::Served;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::request::conditions;
 use crate::types::Key;
 
 use super::authorize::{Access, Permit};
-use super::conditions;
-use super::error::{Code, S3Error};
 
 impl Access {
     /// Checks that the caller may know what the condition of its write or deletion tells: who may

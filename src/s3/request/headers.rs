@@ -6,10 +6,9 @@ use crate::catalog::NewObject;
 use crate::directory::COPIES_MAX;
 use crate::directory::settings::StorageClass;
 use crate::replication::{Level, ParseLevelError};
-
-use super::encryption;
-use super::error::{Code, S3Error};
-use super::request::Request;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::features::encryption;
+use crate::s3::request::Request;
 
 /// Headers that are kept with an object and given back with it.
 const KEPT: [&str; 6] = [

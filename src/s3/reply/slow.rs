@@ -11,11 +11,10 @@ use futures_util::stream;
 use http::{HeaderValue, Response, StatusCode, header};
 
 use crate::replication::Served;
-
-use super::call::Call;
-use super::error::S3Error;
-use super::reply::{self, Reply};
-use super::xml::{DECLARATION, Xml};
+use crate::s3::call::Call;
+use crate::s3::error::S3Error;
+use crate::s3::reply::{self, Reply};
+use crate::s3::xml::{DECLARATION, Xml};
 
 /// So long an operation may answer with its own status: longer than an owner that is silent is waited for,
 /// and shorter than clients wait. After that a 200 begins. AWS documents an error inside it for these

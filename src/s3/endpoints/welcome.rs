@@ -10,9 +10,8 @@ use ring::digest::{SHA256, digest};
 
 use crate::auth;
 use crate::http::Caller as Peer;
-
-use super::reply::{self, Reply};
-use super::request::Request;
+use crate::s3::reply::{self, Reply};
+use crate::s3::request::Request;
 
 const PAGE: &str = include_str!("welcome.html");
 const STYLE: &str = include_str!("welcome.css");
@@ -27,7 +26,7 @@ pub struct ConsolePorts {
 }
 
 /// Whether `request` is a browser's for the endpoint itself.
-pub(super) fn is_wanted(request: &Request) -> bool {
+pub(crate) fn is_wanted(request: &Request) -> bool {
     let accepted = request.header("accept").unwrap_or_default().split(',');
     let mut kinds = accepted.filter_map(|kind| kind.split(';').next());
     request.method == Method::GET
@@ -39,7 +38,7 @@ pub(super) fn is_wanted(request: &Request) -> bool {
 }
 
 /// The page. Nothing in it runs, loads or is sent anywhere.
-pub(super) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -> Reply {
+pub(crate) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -> Reply {
     let page = PAGE.replace("{STYLE}", STYLE).replace("{ENDPOINT}", &endpoint(request, peer));
     let page = page.replace("{CONSOLE}", &way_to_console(request, ports));
     let mut reply = Response::new(Body::from(page));

@@ -12,9 +12,9 @@
 use http::Method;
 
 use crate::auth;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::request::Request;
 
-use super::error::{Code, S3Error};
-use super::request::Request;
 use super::router::SUB_RESOURCES;
 
 /// Operations on objects, as SDKs name them in `x-id`.

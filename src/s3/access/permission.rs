@@ -1,8 +1,7 @@
 //! What each operation needs permission for, and what gives it.
 
 use crate::directory::settings::{Permission, Right};
-
-use super::operation::Operation;
+use crate::s3::operation::Operation;
 
 /// What an action is done to, which decides who may do it without being allowed by anybody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
