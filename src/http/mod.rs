@@ -19,6 +19,7 @@
 //! - *A request is answered before its body is there.* The rest is read first, or the answer says that the connection
 //!   closes (`remainder`).
 
+pub(crate) mod admission;
 mod answers;
 mod connection;
 mod health;

@@ -18,11 +18,11 @@ use crate::env::{Clock, Entropy, deadline_in, timeout_at};
 use crate::http::Caller;
 use crate::replication::Outcome;
 
+use super::admission::Admission;
 use super::auth::authenticate;
 use super::error::{Kind, KvError};
 use super::reply::{self, Reply};
 use super::route::{Operation, Route, route};
-use super::shares::Shares;
 use super::value::Target;
 use super::{metrics, openapi, request, scan, value};
 
@@ -51,7 +51,7 @@ pub struct KvFront {
 struct Shared {
     catalog: Catalog,
     signatures: Authenticator,
-    shares: Shares,
+    admission: Admission,
     root_domains: Vec<String>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -72,8 +72,8 @@ impl KvFront {
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
         let KvConfig { region, root_domains, clock, entropy } = config;
         let signatures = Authenticator::new(region.as_deref());
-        let shares = Shares::new(catalog.bodies_max());
-        let shared = Shared { catalog, signatures, shares, root_domains, clock, entropy };
+        let admission = Admission::new(catalog.bodies_max());
+        let shared = Shared { catalog, signatures, admission, root_domains, clock, entropy };
         Self { shared: Arc::new(shared) }
     }
 
@@ -165,7 +165,7 @@ impl KvFront {
         let target = Target { catalog, bucket: &bucket, key, level };
         match route.operation {
             Operation::Put => {
-                let _share = self.shared.shares.take(&credential.owner)?;
+                let _permit = self.shared.admission.admit_value(&credential.owner)?;
                 let value = self.body(&head, body, &payload).await?;
                 // Not before: who sends slowly must not keep objects out.
                 let _place = catalog.kv_place()?;

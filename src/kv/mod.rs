@@ -11,6 +11,7 @@
 //! 5. What a request holds in memory is bounded: one value in, one key's values out, and for
 //!    scans with values `scan::PAGE_BYTES_MAX` and one key more.
 
+mod admission;
 mod auth;
 mod error;
 mod front;
@@ -20,7 +21,6 @@ mod reply;
 mod request;
 mod route;
 mod scan;
-mod shares;
 mod value;
 
 pub use front::{KvConfig, KvFront};

@@ -10,12 +10,12 @@ use crate::replication::Level;
 
 use super::access::authorize::Access;
 use super::access::caller::Caller;
+use super::admission::{Admission, BodyPermit};
 use super::endpoints::health::Health;
 use super::endpoints::welcome::ConsolePorts;
 use super::error::S3Error;
 use super::reply::RequestIds;
 use super::request::Request;
-use super::shares::{BodyShare, Shares};
 
 /// What all requests share.
 pub(crate) struct Shared {
@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     /// Randomness, for request ids.
     pub(crate) entropy: Arc<dyn Entropy>,
     /// What each caller may take of this node.
-    pub(crate) shares: Shares,
+    pub(crate) admission: Admission,
 }
 
 /// One authenticated and authorised request, without its body. Cheap to clone.
@@ -58,7 +58,7 @@ pub(crate) struct Call {
     pub(crate) ids: Arc<RequestIds>,
     /// The caller's share of the bodies on their way in, until the answer is complete.
     #[expect(dead_code, reason = "it is given back when it is dropped")]
-    pub(crate) share: Option<Arc<BodyShare>>,
+    pub(crate) share: Option<Arc<BodyPermit>>,
 }
 
 impl Call {

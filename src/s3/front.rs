@@ -19,6 +19,7 @@ use crate::replication::{Level, Outcome};
 use super::access::authorize::authorize;
 use super::access::caller::Caller;
 use super::access::circumstances::Circumstances;
+use super::admission::Admission;
 use super::body::{Content, Promise, Unread};
 use super::call::{Call, Shared};
 use super::dates;
@@ -34,7 +35,6 @@ use super::reply::{self, Reply, RequestIds};
 use super::request::Request;
 use super::request::addressing;
 use super::request::headers::{self, LEVEL_HEADER};
-use super::shares::Shares;
 
 /// The fields of a form must be there after this time: until then nobody knows who sends it.
 const FIELDS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ impl S3Front {
             default_level: config.default_level,
             clock: config.clock,
             entropy: config.entropy,
-            shares: Shares::new(config.requests_max, config.bodies_max),
+            admission: Admission::new(config.requests_max, config.bodies_max),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -195,7 +195,7 @@ impl S3Front {
             operation.content() != Content::Bytes && !http_body::Body::is_end_stream(&body);
         let length = if may_be_held { promise.length } else { Some(0) };
         let longest = operation.document_bytes_max();
-        let _room = self.shared.shares.document(&call.caller, length, longest)?;
+        let _room = self.shared.admission.admit_document(&call.caller, length, longest)?;
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
             return operation.run(call, Unread { body, payload, promise, clock }).await;
@@ -238,7 +238,7 @@ impl S3Front {
         if shared.catalog.directory().bucket(bucket).is_none() {
             return Err(S3Error::new(Code::NoSuchBucket).detail("BucketName", bucket));
         }
-        let reading = shared.shares.form()?;
+        let reading = shared.admission.admit_form()?;
         let deadline = deadline_in(&*shared.clock, FIELDS_TIME_MAX);
         let form = timeout_at(&*shared.clock, deadline, Form::read(decoder, body)).await;
         let form = form.ok_or(Code::RequestTimeout)??;
@@ -312,8 +312,9 @@ impl S3Front {
         let promise = Promise::of(&request, &payload, operation.content())?;
         // A part takes memory however short it is, and how long a copy is, nobody knows yet.
         let length = promise.length.filter(|_| matches!(operation, Operation::PutObject(_)));
-        let share =
-            brings_bytes.then(|| shared.shares.body(&caller, length).map(Arc::new)).transpose()?;
+        let share = brings_bytes
+            .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
+            .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, access, ids, share };
         Ok(Admitted { operation, call, payload, promise, form: None })

@@ -16,6 +16,7 @@
 //! of ours anyway.
 
 mod access;
+mod admission;
 mod body;
 mod call;
 mod endpoints;
@@ -28,7 +29,6 @@ mod operation;
 mod ops;
 mod reply;
 mod request;
-mod shares;
 mod xml;
 
 use crate::auth::{dates, percent};

@@ -61,7 +61,7 @@ def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(ne
             client.put_object(Bucket=bucket, Key="small", Body=bytes(64 << 10))
 
         upload = s3.create_multipart_upload(Bucket="crowd", Key="parts")["UploadId"]
-        with pytest.raises(ClientError, match="3 bodies of this credential"):
+        with pytest.raises(ClientError, match=r"large uploads are in progress for this credential \(3\)"):
             s3.upload_part(Bucket="crowd", Key="parts", UploadId=upload, PartNumber=1, Body=b"small")
 
 
