@@ -1,4 +1,4 @@
-//! What the admin API is asked, and what it says of buckets and keys.
+//! Request and response types for cluster initialization, buckets, objects and credentials.
 
 use std::fmt;
 
@@ -8,13 +8,14 @@ use crate::directory::settings::{Amount, KvMode, OpenUploads, Quota, Right, Stor
 use crate::replication::Level;
 use crate::types::{BucketId, ClusterId, Code};
 
-/// Writes the first layout: `POST /v1/cluster/init`.
+/// The body of `POST /v1/cluster/init`, which creates the first layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
-    /// How many nodes begin, this one included. More can be added later.
+    /// The number of initial nodes, including the node that receives the request. More nodes can be
+    /// added later.
     pub expect: u32,
-    /// How long to wait for them.
+    /// The time to wait for those nodes, in seconds. The default is 60.
     #[serde(default = "init_wait")]
     pub wait_seconds: u32,
 }
@@ -23,267 +24,274 @@ const fn init_wait() -> u32 {
     60
 }
 
-/// There is a layout, since now or earlier.
+/// The layout of an initialized cluster, whether this request or an earlier one created it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InitReport {
-    /// The cluster's id.
+    /// The cluster ID.
     pub cluster_id: ClusterId,
-    /// Its version: 1, as long as no members were changed.
+    /// The layout version. It is 1 until the membership changes.
     pub layout_version: u64,
-    /// The names of its nodes.
+    /// The names of the nodes in the layout.
     pub nodes: Vec<String>,
-    /// Nodes that did not say now that they have it, and why: those that lack it fetch it.
+    /// The nodes that did not confirm the layout during this request, each with the reason. A node
+    /// that lacks the layout fetches it later.
     #[serde(default)]
     pub missed: Vec<String>,
 }
 
-/// Asks where a key lies: `GET /v1/locate`.
+/// The query parameters of `GET /v1/locate`, which identify one object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LocateQuery {
-    /// The bucket's name.
+    /// The bucket name.
     pub bucket: String,
-    /// The key.
+    /// The object key.
     pub key: String,
 }
 
-/// The owner of buckets that an operator creates for nobody: no credential acts for it.
+/// The owner ID of buckets that an operator creates without an owner. No credential has this owner
+/// ID.
 pub const NOBODY: &str = "operator";
 
-/// Creates a bucket: `POST /v1/buckets`.
+/// The body of `POST /v1/buckets`, which creates a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateBucketRequest {
-    /// Its name.
+    /// The bucket name.
     pub name: String,
-    /// Its level; the configured default if not given.
+    /// The consistency level. The default is the node's `s3.default_level`.
     #[serde(default)]
     pub level: Option<Level>,
-    /// Copies of each record, for ever; 3 if not given.
+    /// The replication factor, which cannot be changed later. The default is 3.
     #[serde(default)]
     pub n: Option<u8>,
-    /// The access key id whose owner it shall belong to; nobody's if not given, so that only
-    /// the operator can delete it.
+    /// The access key ID of the credential that will own the bucket. If it is omitted, no
+    /// credential owns the bucket and only the operator can delete it.
     #[serde(default)]
     pub owner: Option<String>,
-    /// What the key-value API keeps under a key, for ever: `siblings` if not given.
+    /// The mode of the key-value API in this bucket, which cannot be changed later. The default is
+    /// `siblings`.
     #[serde(default)]
     pub kv: KvMode,
 }
 
-/// Changes a bucket: `PATCH /v1/buckets/{name}`.
+/// The body of `PATCH /v1/buckets/{name}`. Omitted fields keep their current values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetBucketRequest {
-    /// Its new level, if that changes.
+    /// The new consistency level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
-    /// The new storage class of objects that are written without one, if that changes.
+    /// The new default storage class, used for objects that are written without a class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StorageClass>,
-    /// The most bytes that it may hold, if that changes; 0: any.
+    /// The new quota in bytes. 0 removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
-    /// The most objects, if that changes; 0: any. Each version is one.
+    /// The new quota in objects, where each version counts as one object. 0 removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_objects: Option<u64>,
 }
 
-/// Changes how much all buckets of a credential's owner may hold: `PATCH /v1/keys/{id}`.
+/// The body of `PATCH /v1/keys/{id}`, which sets the combined quota of all buckets that the
+/// credential owns. Omitted fields keep their current values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SetKeyRequest {
-    /// The most bytes, if that changes; 0: any.
+    /// The new quota in bytes. 0 removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
-    /// The most objects, if that changes; 0: any.
+    /// The new quota in objects. 0 removes the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_objects: Option<u64>,
 }
 
-/// Changes what a credential may do in a bucket that is not its own:
-/// `PATCH /v1/buckets/{name}/grants`.
+/// The body of `PATCH /v1/buckets/{name}/grants`, which changes a credential's permissions on a
+/// bucket that it does not own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
-    /// The credential's access key id.
+    /// The access key ID of the credential.
     pub access_key_id: String,
-    /// Rights that it gets beside those that it has.
+    /// The permissions to add to those that the credential already has.
     #[serde(default)]
     pub grant: Vec<Right>,
-    /// Rights that it loses.
+    /// The permissions to remove.
     #[serde(default)]
     pub revoke: Vec<Right>,
 }
 
-/// What a credential may do in a bucket that is not its own.
+/// A credential's permissions on a bucket that it does not own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantInfo {
-    /// The bucket.
+    /// The bucket name.
     pub bucket: String,
-    /// The credential's access key id; none if it was deleted since.
+    /// The access key ID of the credential; `null` if the credential was deleted.
     pub access_key_id: Option<String>,
-    /// The operator's name for it.
+    /// The name that the operator gave the credential.
     pub name: Option<String>,
-    /// Who acts with it.
+    /// The ID of the account that the credential belongs to.
     pub owner_id: String,
-    /// What it may do.
+    /// The granted permissions.
     pub rights: Vec<Right>,
 }
 
-/// A bucket.
+/// A bucket and its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketInfo {
-    /// Its name.
+    /// The bucket name.
     pub name: String,
-    /// Its id.
+    /// The bucket ID.
     pub id: BucketId,
-    /// Its owner.
+    /// The ID of the account that owns the bucket.
     pub owner_id: String,
-    /// When it was created: milliseconds since 1970 UTC.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
-    /// Its level.
+    /// The consistency level.
     pub level: Level,
-    /// What the key-value API keeps under a key.
+    /// The mode of the key-value API in this bucket.
     #[serde(default)]
     pub kv: KvMode,
-    /// Counts changes of it that are fenced.
+    /// The bucket epoch. It increases with each change to the bucket that fences off older writes.
     #[serde(default)]
     pub epoch: u64,
-    /// Copies of each record.
+    /// The replication factor.
     pub n: u8,
-    /// How many of them must answer a read.
+    /// The number of replicas that must respond to a read.
     pub r: u8,
-    /// How many of them must have a write on stable storage.
+    /// The number of replicas that must store a write durably.
     pub w: u8,
-    /// What these numbers promise, in words.
+    /// A description of the guarantees that `n`, `r` and `w` provide.
     pub label: String,
-    /// How many nodes may be destroyed at once, before repair, without the loss of an
+    /// The number of nodes that can be destroyed at once, before repair runs, without losing an
     /// acknowledged write.
     pub survives: u8,
-    /// Copies that are on stable storage before a client hears 200: an acknowledged write is
-    /// lost only if that many nodes are destroyed before repair.
+    /// The number of replicas that store a write durably before it is acknowledged. An acknowledged
+    /// write is lost only if that many nodes are destroyed before repair runs.
     pub write_acks: u8,
-    /// Over how many partitions its keys are spread.
+    /// The number of index shards, which spread the bucket's keys across partitions.
     pub index_shards: u16,
-    /// The storage class of objects that are written without one.
+    /// The default storage class, used for objects that are written without a class.
     #[serde(default)]
     pub class: StorageClass,
-    /// How large objects of that class are kept: `copies`, or an erasure code as `4+2`.
+    /// The encoding of large objects in the default storage class: `copies` for replication, or an
+    /// erasure code such as `4+2`.
     #[serde(default)]
     pub kept_as: String,
-    /// How much it may hold.
+    /// The bucket's quota.
     #[serde(default)]
     pub quota: Quota,
-    /// How much it holds; told of one bucket, not in lists.
+    /// The bucket's current usage; `null` in bucket lists.
     #[serde(default)]
     pub holds: Option<Amount>,
-    /// The bucket's open multipart uploads, whose bytes count towards quotas in addition to `holds`. Lists of buckets
-    /// omit it.
+    /// The open multipart uploads, whose bytes count towards quotas in addition to `holds`; `null`
+    /// in bucket lists.
     #[serde(default)]
     pub open_uploads: Option<OpenUploads>,
-    /// How much of it remains to be re-encoded; reported for a single bucket, not in lists.
+    /// The data that remains to be re-encoded; `null` in bucket lists.
     #[serde(default)]
     pub to_reencode: Option<Amount>,
-    /// Credentials that may do part of what its owner may.
+    /// The permissions granted to credentials other than the bucket owner's.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,
-    /// Whether its policy or access control list opens it to everybody.
+    /// Whether the bucket policy or ACL allows public access.
     #[serde(default)]
     pub public: bool,
 }
 
-/// Asks for the writes of a key: `GET /v1/object/history`.
+/// The query parameters of `GET /v1/object/history` and `GET /v1/object/bytes`.
 pub type HistoryQuery = LocateQuery;
 
-/// One write of a key.
+/// One write to a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteInfo {
-    /// Its stamp, as text that sorts by time.
+    /// The hybrid logical clock (HLC) timestamp of the write, as a string that sorts by time.
     pub stamp: String,
-    /// The same time: milliseconds since 1970 UTC.
+    /// The same timestamp, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// The node that stamped it.
+    /// The node that assigned the timestamp.
     pub node: String,
-    /// Its bytes; none for a deletion.
+    /// The object size in bytes; `null` for a deletion.
     pub size: Option<u64>,
-    /// Its ETag; none for a deletion.
+    /// The object's ETag; `null` for a deletion.
     pub etag: Option<String>,
-    /// The stamp of the write that it lost to; none for what stands.
+    /// The timestamp of the concurrent write that replaced this one; `null` for the current write.
     pub lost_to: Option<String>,
-    /// The writes that the one that stands has seen, one entry for each actor: `node.boot.stint`
-    /// and its count.
+    /// The version vector of the current write. Each entry has an actor, written as
+    /// `node.boot.stint`, and its counter.
     #[serde(default)]
     pub vector: Vec<String>,
 }
 
-/// What stands under a key, and what lost to a concurrent write.
+/// The current write of a key, and the writes that lost a conflict with a concurrent write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryReport {
-    /// The bucket.
+    /// The bucket name.
     pub bucket: String,
-    /// The key.
+    /// The object key.
     pub key: String,
-    /// Under whose key what stands is encrypted, if it is.
+    /// A description of the current object's encryption key; omitted if it is not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<String>,
-    /// What stands; none if nothing was ever written.
+    /// The current write; `null` if the key was never written.
     pub current: Option<WriteInfo>,
-    /// What lost, latest first.
+    /// The writes that lost a conflict, newest first.
     pub lost: Vec<WriteInfo>,
-    /// Owners that did not answer: they may know of more.
+    /// The replicas that did not respond. They may have writes that this report does not show.
     pub unheard: Vec<String>,
 }
 
-/// Which node has what of an extent.
+/// The data that one node stores for an extent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareInfo {
-    /// The operator's name for the node.
+    /// The node name.
     pub node: String,
-    /// `copy`, `fragment 3`, `nothing`, or `unknown`: it did not answer.
+    /// The stored data: `copy` for a full replica, a fragment number such as `fragment 3`,
+    /// `nothing`, or `unknown` if the node did not respond.
     pub has: String,
 }
 
-/// An extent of an object.
+/// One extent of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentInfo {
-    /// Its id.
+    /// The extent ID.
     pub id: String,
-    /// Its bytes.
+    /// The extent size in bytes.
     pub bytes: u64,
-    /// Its erasure code; none if it is copied.
+    /// The erasure code; `null` if the extent is replicated.
     pub code: Option<Code>,
-    /// Its owners.
+    /// The nodes that are assigned a replica or fragment of the extent.
     pub owners: Vec<ShareInfo>,
 }
 
-/// How the bytes of an object are kept: `GET /v1/object/bytes`.
+/// The response to `GET /v1/object/bytes`: the encoding and location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BytesReport {
-    /// The bucket.
+    /// The bucket name.
     pub bucket: String,
-    /// The key.
+    /// The object key.
     pub key: String,
-    /// The object's bytes.
+    /// The object size in bytes.
     pub size: u64,
-    /// Copies of what has no code.
+    /// The replication factor of data that is not erasure-coded.
     pub copies: u8,
-    /// How many extents there are; none if the bytes lie beside the object's head.
+    /// The number of extents; 0 if the data is stored inline with the object record.
     pub extents_count: usize,
-    /// The first 64 of them.
+    /// The first 64 extents.
     pub extents: Vec<ExtentInfo>,
 }
 
-/// Creates a credential: `POST /v1/keys`.
+/// The body of `POST /v1/keys`, which creates a credential.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateKeyRequest {
-    /// The operator's name for it.
+    /// A descriptive name for the credential.
     pub name: String,
-    /// The access key id; drawn unless given. It and the secret need each other.
+    /// The access key ID, which is generated if omitted. Set both this field and
+    /// `secret_access_key`, or neither.
     #[serde(default)]
     pub access_key_id: Option<String>,
-    /// The secret; drawn unless given.
+    /// The secret access key, which is generated if omitted.
     #[serde(default)]
     pub secret_access_key: Option<String>,
 }
@@ -294,16 +302,16 @@ impl fmt::Debug for CreateKeyRequest {
     }
 }
 
-/// A new credential, or one with a new secret: the only answer that shows its secret.
+/// A credential that was just created or rotated. No other response contains the secret access key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCreated {
-    /// The public half.
+    /// The access key ID.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: String,
-    /// Who acts with it.
+    /// The ID of the account that the credential belongs to.
     pub owner_id: String,
-    /// The operator's name for it.
+    /// The name that the operator gave the credential.
     pub name: String,
 }
 
@@ -313,23 +321,23 @@ impl fmt::Debug for KeyCreated {
     }
 }
 
-/// A credential without its secret.
+/// A credential without its secret access key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyInfo {
-    /// The public half.
+    /// The access key ID.
     pub access_key_id: String,
-    /// Who acts with it.
+    /// The ID of the account that the credential belongs to.
     pub owner_id: String,
-    /// The operator's name for it.
+    /// The name that the operator gave the credential.
     pub name: String,
-    /// When it was created: milliseconds since 1970 UTC.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
-    /// The buckets that it owns.
+    /// The names of the buckets that the credential owns.
     pub buckets: Vec<String>,
-    /// How much these may hold together.
+    /// The combined quota of those buckets.
     #[serde(default)]
     pub quota: Quota,
-    /// What it may do in buckets of others.
+    /// The credential's permissions on buckets that it does not own.
     #[serde(default)]
     pub grants: Vec<GrantInfo>,
 }

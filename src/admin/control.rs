@@ -1,4 +1,4 @@
-//! What the admin API asks of the node behind it.
+//! The interface between the admin API and the node that serves it.
 
 use async_trait::async_trait;
 
@@ -24,84 +24,87 @@ use super::secret::{SecretChange, SecretReport};
 use super::survey::{PartitionsReport, TrafficReport};
 use super::workers::WorkersReport;
 
-/// The operator's hands: implemented by the node, called by the API.
+/// The administrative operations of a cluster. The node implements this trait, and the HTTP
+/// handlers call it.
 #[async_trait]
 pub trait ClusterControl: Send + Sync + 'static {
-    /// Waits until as many nodes as expected are there, writes layout 1, and returns once all
-    /// of them have it on stable storage. Where there is one of as many nodes already, says so.
+    /// Waits for the expected number of nodes, creates layout version 1, and returns once all of
+    /// those nodes have stored it durably. If a layout with that many nodes already exists, returns
+    /// the existing layout.
     async fn init(&self, request: InitRequest) -> Result<InitReport, AdminError>;
 
-    /// How the cluster looks from this node; answers before `init` too, and never waits long.
+    /// Returns this node's view of the cluster. The call also works before `init` and never waits
+    /// long.
     async fn status(&self) -> Result<ClusterStatus, AdminError>;
 
-    /// Why this node cannot serve requests now; `None` if it can.
+    /// Returns the reason why this node cannot serve requests, or `None` if it is ready.
     fn unready(&self) -> Option<String>;
 
-    /// Who owns how much of the ring.
+    /// Returns each node's share of the ring.
     async fn ring(&self) -> Result<RingReport, AdminError>;
 
-    /// Who owns each partition, and when it was proven.
+    /// Returns each partition's replicas and the time since they were last verified in sync.
     async fn partitions(&self) -> Result<PartitionsReport, AdminError>;
 
-    /// What clients asked of the cluster in the last hour.
+    /// Returns client request statistics for the last hour.
     fn traffic(&self) -> TrafficReport;
 
-    /// The members, and what is planned.
+    /// Returns the members, the staged changes and the recent plans.
     async fn layout(&self) -> Result<LayoutInfo, AdminError>;
 
-    /// Changes what is planned, or has it carried out.
+    /// Stages, clears, commits or cancels membership changes.
     async fn change_layout(&self, change: LayoutChange) -> Result<LayoutInfo, AdminError>;
 
-    /// What it would do to carry out what is staged, and these wishes.
+    /// Previews a commit of the staged changes together with the changes in `more`.
     async fn plan(&self, more: StageRequest) -> Result<PlanReport, AdminError>;
 
-    /// Reports what cancelling the running plan would do.
+    /// Previews the cancellation of the running plan.
     async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
         Err(AdminError::new(super::ErrorKind::NotFound, "this node cannot preview a cancellation"))
     }
 
-    /// How far every node is with the plan that is being carried out.
+    /// Returns each node's progress on the running plan.
     async fn transfers(&self) -> Result<Transfers, AdminError>;
 
-    /// What nodes keep for owners that were away.
+    /// Returns the hints that nodes store for replicas that were unreachable.
     async fn hints(&self) -> Result<HintsReport, AdminError>;
 
-    /// This node's disks; before that, has a change made.
+    /// Applies `change`, if given, and returns this node's disks.
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
 
-    /// What this node does beside requests.
+    /// Returns the state of this node's background workers.
     fn workers(&self) -> WorkersReport;
 
-    /// Where a key lies and what each replica has of it.
+    /// Returns the replicas of a key and the version that each one stores.
     async fn locate(&self, query: LocateQuery) -> Result<Location, AdminError>;
 
-    /// How repair goes; before that, tells every node that is up what is asked for.
+    /// Sends `request`, if given, to every node that is up, and returns the repair status.
     async fn repair(&self, request: Option<RepairRequest>) -> Result<RepairReport, AdminError>;
 
     /// Creates a bucket.
     async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError>;
 
-    /// All buckets, by name.
+    /// Returns all buckets, sorted by name.
     async fn buckets(&self) -> Result<Vec<BucketInfo>, AdminError>;
 
-    /// The bucket of that name.
+    /// Returns the bucket with this name.
     async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError>;
 
-    /// Changes a bucket.
+    /// Changes a bucket's consistency level, default storage class or quota.
     async fn set_bucket(
         &self,
         name: &str,
         request: SetBucketRequest,
     ) -> Result<BucketInfo, AdminError>;
 
-    /// Changes what a credential may do in a bucket that is not its own.
+    /// Changes a credential's permissions on a bucket that it does not own.
     async fn change_grant(
         &self,
         name: &str,
         request: GrantRequest,
     ) -> Result<BucketInfo, AdminError>;
 
-    /// How the bytes of an object are kept, and where.
+    /// Returns the encoding and location of an object's data.
     async fn bytes(&self, query: HistoryQuery) -> Result<BytesReport, AdminError>;
 
     /// Lists one page of the objects that are not at full redundancy.
@@ -114,25 +117,26 @@ pub trait ClusterControl: Send + Sync + 'static {
         Err(AdminError::new(ErrorKind::NotFound, "this server does not record lost data"))
     }
 
-    /// What stands under a key, and what lost to a concurrent write.
+    /// Returns the current write of a key and the writes that lost a conflict.
     async fn history(&self, query: HistoryQuery) -> Result<HistoryReport, AdminError>;
 
     /// Deletes an empty bucket.
     async fn delete_bucket(&self, name: &str) -> Result<(), AdminError>;
 
-    /// How the cluster encrypts; before that, has a change made.
+    /// Applies `change`, if given, and returns the encryption settings and keys.
     async fn encryption(
         &self,
         change: Option<EncryptionChange>,
     ) -> Result<EncryptionReport, AdminError>;
 
-    /// Wraps the keys of a page of a bucket's objects anew.
+    /// Rewraps the data keys of one page of a bucket's records under the newest key generations.
     async fn rewrap(&self, request: RewrapRequest) -> Result<RewrapReport, AdminError>;
 
-    /// Allows the member with this name or id to be rebuilt if it starts with an empty data directory.
+    /// Allows the member with this name or ID to be rebuilt if it starts with an empty data
+    /// directory.
     ///
     /// # Errors
-    /// If there is no such member, or if it is running.
+    /// Returns an error if the member does not exist or is running.
     fn approve_rebuild(&self, name: &str) -> Result<RebuildApproval, AdminError> {
         let message = format!("cannot rebuild {name}: this node does not support the operation");
         Err(AdminError::new(ErrorKind::NotFound, message))
@@ -156,22 +160,23 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Creates a credential.
     async fn create_key(&self, request: CreateKeyRequest) -> Result<KeyCreated, AdminError>;
 
-    /// Changes how much all buckets of a credential's owner may hold.
+    /// Changes the combined quota of all buckets that a credential owns.
     async fn set_key(
         &self,
         access_key_id: &str,
         request: SetKeyRequest,
     ) -> Result<KeyInfo, AdminError>;
 
-    /// Gives a credential a new secret; the old one ends. Its buckets and grants stay.
+    /// Replaces a credential's secret access key and invalidates the old one. The credential keeps
+    /// its buckets and grants.
     async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError>;
 
-    /// All credentials, by name.
+    /// Returns all credentials, sorted by name.
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError>;
 
-    /// The credential of that access key id.
+    /// Returns the credential with this access key ID.
     async fn key(&self, access_key_id: &str) -> Result<KeyInfo, AdminError>;
 
-    /// Deletes a credential. Its buckets stay.
+    /// Deletes a credential, but not its buckets.
     async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError>;
 }

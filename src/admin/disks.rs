@@ -1,4 +1,5 @@
-//! The disks of the node that is asked: `/v1/disks`.
+//! Types and handlers for `/v1/disks`, which manages the disks of the node that receives the
+//! request.
 
 use std::sync::Arc;
 
@@ -14,53 +15,55 @@ use crate::types::{ByteCount, DiskId};
 use super::control::ClusterControl;
 use super::error::{AdminError, ErrorKind};
 
-/// A change: `POST /v1/disks`.
+/// The body of `POST /v1/disks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskChange {
-    /// Have the bytes of this disk go to the others. It is named by its folder or its id.
+    /// Moves the data on a disk to the node's other disks. The value is the disk's directory or ID.
     Retire(String),
-    /// Take that back.
+    /// Cancels the retirement of a disk. The value is the disk's directory or ID.
     Keep(String),
-    /// Use the empty disk in this folder, and give up the one that was there.
+    /// Starts using the empty disk that is mounted at this directory, and abandons the disk that
+    /// was there before.
     Replace(String),
 }
 
 /// The disks of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisksReport {
-    /// The node's name.
+    /// The node name.
     pub node: String,
-    /// Its capacity.
+    /// The node's capacity.
     pub capacity: ByteCount,
-    /// Whether it refuses more than that.
+    /// Whether the node rejects new data once it reaches its capacity.
     pub capacity_is_limit: bool,
-    /// The size of all disks that take bytes.
+    /// The total size of the disks that accept new data.
     pub total: ByteCount,
-    /// Its disks, and folders that are named and hold none; by folder.
+    /// The node's disks and any configured directories that contain no disk, sorted by directory.
     pub disks: Vec<DiskInfo>,
 }
 
-/// One disk.
+/// One disk of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskInfo {
-    /// Where it is, or was last.
+    /// The disk's current or last known directory.
     pub folder: String,
-    /// Its id; absent if the folder is unused.
+    /// The disk ID; `null` if the directory is unused.
     pub id: Option<DiskId>,
-    /// How it stands.
+    /// The state of the disk.
     pub state: DiskCondition,
-    /// Why it cannot be used, if so.
+    /// The reason why the disk is unusable; `null` if it is usable.
     pub reason: Option<String>,
-    /// What to do about it, if anything.
+    /// The recommended action; `null` if none is needed.
     pub next: Option<String>,
-    /// The size of its file system.
+    /// The size of the disk's file system.
     pub total: Option<ByteCount>,
-    /// Bytes free there.
+    /// The free space on the disk's file system.
     pub free: Option<ByteCount>,
-    /// Bytes of the extents on it, if it works.
+    /// The total size of the extents on the disk; `null` unless the disk is working.
     pub held: Option<ByteCount>,
-    /// Extents that are still to be brought to other disks, once they were counted.
+    /// The number of extents that must still be moved to other disks; `null` until they have been
+    /// counted.
     pub extents_left: Option<u64>,
 }
 

@@ -1,84 +1,89 @@
-//! What the admin API is asked about encryption at rest, and what it tells.
+//! Request and response types for encryption at rest.
 
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Dependents, KeyGeneration};
 use crate::directory::KeyName;
 
-/// A change: `POST /v1/encryption`.
+/// The body of `POST /v1/encryption`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EncryptionChange {
-    /// Encrypt everything new, or only what writers and buckets ask for.
+    /// Sets whether all new data is encrypted. If `false`, data is encrypted only when the request
+    /// or the bucket requires it.
     EncryptAll(bool),
-    /// Make a key.
+    /// Creates a key.
     Create {
-        /// Its name.
+        /// The key name.
         name: KeyName,
     },
-    /// Make another generation of a key.
+    /// Creates a new generation of a key.
     Rotate {
-        /// Its name.
+        /// The key name.
         name: KeyName,
     },
-    /// Delete a generation that nothing depends on. `POST /v1/encryption/retire` can also force it.
+    /// Deletes a key generation that no record depends on. Use `POST /v1/encryption/retire` to
+    /// force the deletion.
     Retire {
-        /// Its name.
+        /// The key name.
         name: KeyName,
-        /// The generation.
+        /// The generation number.
         generation: u32,
     },
 }
 
-/// How the cluster encrypts.
+/// The cluster's encryption settings and keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptionReport {
-    /// Whether everything new is encrypted.
+    /// Whether all new data is encrypted.
     pub encrypts_all: bool,
-    /// The keys, without their secrets.
+    /// The key generations, without their key material.
     pub keys: Vec<EncryptionKeyInfo>,
 }
 
 /// One generation of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptionKeyInfo {
-    /// The key's name.
+    /// The key name.
     pub name: KeyName,
-    /// Its place among those of its name, from 1.
+    /// The generation number, starting at 1.
     pub generation: u32,
-    /// When it was made: milliseconds since 1970 UTC.
+    /// The creation time, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
-    /// Whether new objects take it.
+    /// Whether this is the newest generation, which encrypts new objects.
     pub is_newest: bool,
 }
 
-/// Rewraps a page of a bucket's objects, versions, open uploads and values: `POST /v1/encryption/rewrap`.
+/// The body of `POST /v1/encryption/rewrap`, which rewraps the data keys of one page of a bucket's
+/// objects, versions, open uploads and values under the newest key generations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapRequest {
-    /// The bucket.
+    /// The bucket name.
     pub bucket: String,
-    /// Where to go on: [`RewrapReport::next`] of the answer before.
+    /// The `next` value of the previous response. Omit it for the first page.
     #[serde(default)]
     pub after: Option<(String, Option<String>)>,
 }
 
-/// What became of a page of a bucket's objects.
+/// The result of rewrapping one page of a bucket's records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapReport {
-    /// Records that were checked.
+    /// The number of records that were checked.
     pub seen: u64,
-    /// Records that were rewrapped. A client may have changed one meanwhile, so repeat until a pass rewraps none.
+    /// The number of records that were rewrapped. Clients can change records concurrently, so
+    /// repeat until a full pass rewraps none.
     pub rewrapped: u64,
-    /// Records that keep an old generation and nodes that were not checked, each with the reason.
+    /// The records that still use an old generation and the nodes that were not checked, each with
+    /// the reason.
     pub left: Vec<String>,
-    /// Where to go on; absent at the end.
+    /// The cursor of the next page; `null` after the last page.
     pub next: Option<(String, Option<String>)>,
 }
 
-/// The query of `GET /v1/encryption/usage`.
+/// The query parameters of `GET /v1/encryption/usage`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyUsageQuery {
-    /// Stop counting after this many seconds. By default the count runs to its end.
+    /// The time limit for counting, in seconds. By default there is no limit.
     #[serde(default)]
     pub seconds: Option<u32>,
 }
@@ -88,25 +93,25 @@ pub struct KeyUsageQuery {
 pub struct KeyUsageReport {
     /// One entry for each generation and bucket that has such records.
     pub in_use: Vec<KeyUsage>,
-    /// Why the count is incomplete; empty if every member was counted.
+    /// The reasons why the count is incomplete; empty if every member was counted.
     pub gaps: Vec<String>,
 }
 
 /// The records of one bucket that depend on one key generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyUsage {
-    /// The generation.
+    /// The key generation.
     #[serde(flatten)]
     pub key: KeyGeneration,
-    /// The bucket's name.
+    /// The bucket name.
     pub bucket: String,
-    /// The counts.
+    /// The number of dependent records of each kind.
     #[serde(flatten)]
     pub dependents: Dependents,
 }
 
 impl KeyUsage {
-    /// The bucket and its counts for a message, such as `photos: 3 objects, 1 open upload`.
+    /// Formats the bucket and its counts for a message, such as `photos: 3 objects, 1 open upload`.
     #[must_use]
     pub fn summary(&self) -> String {
         let Dependents { objects, versions, uploads, values } = self.dependents;
@@ -122,19 +127,20 @@ impl KeyUsage {
     }
 }
 
-/// Deletes a generation of a key permanently: `POST /v1/encryption/retire`.
+/// The body of `POST /v1/encryption/retire`, which permanently deletes a key generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireRequest {
-    /// The key's name.
+    /// The key name.
     pub name: KeyName,
-    /// The generation. It must not be the current one.
+    /// The generation number. The newest generation cannot be retired.
     pub generation: u32,
-    /// Retire it even if records depend on it or cannot all be counted. Those records are lost.
+    /// Whether to retire the generation even if records depend on it or cannot all be counted.
+    /// Dependent records become permanently unreadable. The default is `false`.
     #[serde(default)]
     pub force: bool,
 }
 
-/// The result of a retirement.
+/// The result of retiring a key generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireReport {
     /// The remaining keys.

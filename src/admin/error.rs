@@ -1,4 +1,4 @@
-//! How the admin API refuses.
+//! The error type of the admin API and its mapping to HTTP responses.
 
 use std::fmt;
 
@@ -7,29 +7,30 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 
-/// What kind of refusal: each asks the caller for another reaction, and has an HTTP status.
+/// The category of an error. Each category has a fixed HTTP status and calls for a different
+/// reaction from the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum ErrorKind {
-    /// The token is missing or wrong: 401.
+    /// The admin token is missing or invalid (401).
     Unauthorized,
-    /// The request makes no sense as it is: 400.
+    /// The request is malformed or has an invalid value (400).
     Invalid,
-    /// What is named does not exist: 404.
+    /// The requested resource does not exist (404).
     NotFound,
-    /// It contradicts what is there already: 409.
+    /// The request conflicts with the current state (409).
     Conflict,
-    /// It endangers something, and was not said to be meant: 409.
+    /// The operation is dangerous and the request did not set `force` (409).
     Dangerous,
-    /// The cluster has no layout yet: 409.
+    /// The cluster has not been initialized (409).
     NotInitialized,
-    /// The cluster has a layout already: 409.
+    /// The cluster is already initialized (409).
     AlreadyInitialized,
-    /// Not enough nodes answered; try again: 503.
+    /// Too few nodes responded, and the request can be retried (503).
     Unavailable,
-    /// A defect of ours: 500.
+    /// The server encountered an internal error (500).
     Internal,
-    /// Something that this release of the CLI does not know.
+    /// A code that this release of the CLI does not recognize. Servers never send it.
     #[serde(other)]
     Other,
 }
@@ -49,24 +50,24 @@ impl ErrorKind {
     }
 }
 
-/// A refusal: the JSON body of every answer that is not a success.
+/// The JSON body of every error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminError {
-    /// Its kind, for programs.
+    /// The machine-readable error code.
     pub code: ErrorKind,
-    /// What happened, to what.
+    /// A description of the failure.
     pub message: String,
-    /// What to do or type; empty if there is nothing to say.
+    /// The recommended action or command; empty if there is none.
     pub next: String,
 }
 
 impl AdminError {
-    /// A refusal without advice.
+    /// Creates an error without a recommended action.
     pub fn new(code: ErrorKind, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), next: String::new() }
     }
 
-    /// The same with advice: what to do or type.
+    /// Sets the recommended action or command.
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = next.into();

@@ -1,4 +1,4 @@
-//! What the admin API is asked about members that come and go. What it answers are the reports of
+//! Request types for membership changes. The response types are the reports of
 //! [`topology`](crate::topology).
 
 use serde::{Deserialize, Serialize};
@@ -9,21 +9,21 @@ use crate::topology::StageRequest;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CommitRequest {
-    /// Also if it endangers something.
+    /// Whether to proceed even if the plan reports dangers. The default is `false`.
     #[serde(default)]
     pub force: bool,
 }
 
-/// What an operator does to the layout.
+/// An operator's request to change the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayoutChange {
-    /// Stages wishes: `POST /v1/layout/stage`.
+    /// Stages membership changes: `POST /v1/layout/stage`.
     Stage(StageRequest),
-    /// Forgets what is staged: `POST /v1/layout/clear`.
+    /// Discards the staged changes: `POST /v1/layout/clear`.
     Clear,
-    /// Carries out what is staged.
+    /// Commits the staged changes: `POST /v1/layout/commit`.
     Commit(CommitRequest),
-    /// Goes back to the members before the plan that is being carried out: `POST /v1/layout/cancel`.
+    /// Cancels the running plan and restores the previous membership: `POST /v1/layout/cancel`.
     Cancel,
     /// Cancels the plan even if that is dangerous: `POST /v1/layout/cancel` with `force`.
     ForceCancel,

@@ -1,11 +1,13 @@
-//! The admin API: JSON over HTTP with a bearer token, metrics, health checks.
+//! The admin API: JSON over HTTP with a bearer token, plus the metrics and health check endpoints.
 //!
 //! # Invariants
-//! 1. Nothing under `/v1` is answered without the token, which is compared in constant time.
-//! 2. Metrics and health need no token and show no secret, bucket or key.
-//! 3. Every error is `{code, message, next}`: what happened, to what, and what to do.
-//! 4. The types here, and the reports of [`topology`](crate::topology), are the API: the server answers with them,
-//!    the CLI reads them.
+//! 1. Every request under `/v1` requires the admin token, which is compared in constant time.
+//! 2. The metrics and health endpoints require no token and reveal no secret, bucket or key.
+//! 3. Every error body is `{code, message, next}`: a stable code, a description of the failure, and
+//!    the remedy.
+//! 4. The types in this module and the reports of [`topology`](crate::topology) define the API. The
+//!    server serializes them, the CLI deserializes them, and their doc comments become the
+//!    descriptions in `docs/openapi-admin.json`.
 
 mod api;
 mod control;

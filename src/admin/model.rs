@@ -1,4 +1,4 @@
-//! What the admin API says of the cluster.
+//! Response types for cluster status, the ring, key locations and hints.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,26 +10,26 @@ use crate::types::{ByteCount, ClusterId, NodeId, Zone};
 use super::object_health::ObjectCounts;
 use super::repair::Redundancy;
 
-/// The code of the finding that too few disks take writes: a cluster that has it still reads, and
-/// deletes.
+/// The health code reported when too few disks accept writes. The cluster still serves reads and
+/// deletes in this state.
 pub const READ_ONLY: &str = "PARTITION_READ_ONLY";
 
-/// How bad it is.
+/// The severity of a health finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum HealthLevel {
-    /// Nothing to do.
+    /// No action is needed.
     #[serde(rename = "HEALTH_OK")]
     Ok,
-    /// Everything is served; something needs a person, though not at once.
+    /// All requests are served, but an operator should investigate soon.
     #[serde(rename = "HEALTH_WARN")]
     Warn,
-    /// Something cannot be read or written.
+    /// Some data cannot be read or written.
     #[serde(rename = "HEALTH_CRITICAL")]
     Critical,
 }
 
 impl HealthLevel {
-    /// The word that begins the health line.
+    /// Returns the name that starts the health line, such as `HEALTH_OK`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -40,110 +40,116 @@ impl HealthLevel {
     }
 }
 
-/// One thing that is not as it should be.
+/// One problem found by the health checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// A stable name, for instance `NODE_DOWN`.
+    /// A stable health code, such as `NODE_DOWN`.
     pub code: String,
-    /// How bad it is.
+    /// The severity.
     pub level: HealthLevel,
-    /// What, and who.
+    /// A description of the problem and the affected nodes.
     pub summary: String,
-    /// What to type or do.
+    /// The recommended action or command.
     pub next: String,
 }
 
-/// The cluster's health in one line, and what it rests on.
+/// A summary of the cluster's health, with the findings behind it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// The worst of the findings.
+    /// The highest severity among the findings.
     pub level: HealthLevel,
-    /// The line without its first word, for instance `3/3 nodes up · layout v1`.
+    /// A one-line summary without the severity, including the number of nodes that are up and the
+    /// layout version.
     pub summary: String,
-    /// What is wrong, worst first; empty when nothing is.
+    /// The findings, most severe first; empty if the cluster is healthy.
     pub findings: Vec<Finding>,
 }
 
-/// Partitions that too few owners can do something for.
+/// The partitions that lack a quorum for one class of operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lacking {
-    /// Their numbers, ascending.
+    /// The partition numbers, in ascending order.
     pub partitions: Vec<u32>,
-    /// The operator's names of the owners that cannot.
+    /// The names of the replicas that cannot take part in the quorum.
     pub waits_for: Vec<String>,
 }
 
-/// Partitions without a quorum, as the metric `quorate_partitions_without_quorum` counts them.
+/// The partitions without a quorum, grouped as in the metric `quorate_partitions_without_quorum`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithoutQuorum {
-    /// Too few owners are up.
+    /// The partitions that have too few replicas up.
     pub all: Lacking,
-    /// Too few of them have a disk that takes writes; those of `all` are among them.
+    /// The partitions that have too few replicas with a writable disk. This set includes `all`.
     pub writes: Lacking,
-    /// Too few of these have a vote on what is strong; those of `writes` are among them.
+    /// The partitions that have too few writable replicas that can vote in Paxos rounds. This set
+    /// includes `writes`.
     pub strong: Lacking,
 }
 
-/// One node, as `status` shows it.
+/// The status of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The operator's name for it.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Its failure domain.
+    /// The node's zone (failure domain).
     pub zone: Zone,
-    /// Where peers reach it.
+    /// The address at which peers reach the node.
     pub address: String,
-    /// What it may hold; 0 for a gateway.
+    /// The node's capacity; 0 for a gateway.
     pub capacity: ByteCount,
-    /// Bytes that it holds, if it said so.
+    /// The amount of data that the node stores; `null` if the node did not report it.
     pub used: Option<ByteCount>,
-    /// Bytes free on its disk, if it said so.
+    /// The node's free disk space; `null` if the node did not report it.
     pub free: Option<ByteCount>,
-    /// Whether it seems alive to the node that answered.
+    /// Whether the responding node considers this node up or down.
     pub liveness: Liveness,
-    /// Its part of the ring, 0 to 1; `None` before the first layout.
+    /// The node's share of the ring, from 0 to 1; `null` before the cluster is initialized.
     pub owns: Option<f64>,
-    /// The layout version that it knows; 0 for none.
+    /// The version of the node's layout; 0 if the node has no layout.
     pub layout_version: u64,
-    /// Its release.
+    /// The Quorate version that the node runs.
     pub software_version: String,
-    /// Seconds since it started, if it said so.
+    /// The time since the node started, in seconds; `null` if the node did not report it.
     pub uptime_seconds: Option<u64>,
-    /// How far its wall clock is ahead of the answering node's, in milliseconds.
+    /// The offset of the node's wall clock from the responding node's clock, in milliseconds. A
+    /// positive value means that the node is ahead.
     pub clock_offset_ms: Option<i64>,
-    /// How far it has come if its data folder was emptied and is being rebuilt.
+    /// The progress of a rebuild from an empty data directory; `null` if the node is not
+    /// rebuilding.
     #[serde(default)]
     pub rebuilding: Option<Rebuilt>,
-    /// Whether it has a vote on what is strong: not after it lost its data folder, for a while.
+    /// Whether the node votes in Paxos rounds. A node that lost its data directory temporarily
+    /// cannot vote.
     #[serde(default = "yes")]
     pub votes: bool,
-    /// Whether its disk takes writes.
+    /// The state of the node's disk.
     #[serde(default)]
     pub disk: DiskState,
-    /// What it is to the cluster.
+    /// The node's membership state.
     #[serde(default)]
     pub member: MemberState,
 }
 
-/// What a node is to the cluster.
+/// The membership state of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberState {
-    /// One of its members; before the first layout, whoever is up.
+    /// The node is a member. Before the cluster is initialized, every node that is up has this
+    /// state.
     #[default]
     Member,
-    /// A member that is to leave.
+    /// The node is a member that is being removed.
     Leaving,
-    /// No member: it waits to be added.
+    /// The node is not a member and is waiting to be added.
     Waiting,
-    /// No member any more: it can be switched off.
+    /// The node was removed and can be powered off.
     Removed,
 }
 
 impl MemberState {
-    /// Whether the cluster counts on it.
+    /// Returns whether the node is still a member, even if it is leaving.
     #[must_use]
     pub const fn is_member(self) -> bool {
         matches!(self, Self::Member | Self::Leaving)
@@ -154,26 +160,26 @@ const fn yes() -> bool {
     true
 }
 
-/// Whether a node's disk takes writes. Reads go on in every state.
+/// The ability of a node's disk to accept writes. Reads are served in every state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskState {
-    /// It does.
+    /// The disk accepts writes.
     #[default]
     Ok,
-    /// It does, and less than a tenth of it is free.
+    /// The disk accepts writes, but less than 10% of it is free.
     NearFull,
-    /// Only the room is left that is kept for deletions: clients are refused who add to it.
+    /// Only the space reserved for deletions is free. Requests that add data are rejected.
     Full,
-    /// A write or sync failed: it takes no more until the node is started again.
+    /// A write or sync failed. The disk accepts no writes until the node restarts.
     Stopped,
 }
 
 impl DiskState {
-    /// All of them.
+    /// Every state.
     pub const ALL: [Self; 4] = [Self::Ok, Self::NearFull, Self::Full, Self::Stopped];
 
-    /// Its name, as in JSON.
+    /// Returns the name of the state as it appears in JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -184,59 +190,60 @@ impl DiskState {
         }
     }
 
-    /// Whether clients can add to it.
+    /// Returns whether clients can add data to the disk.
     #[must_use]
     pub const fn takes_writes(self) -> bool {
         matches!(self, Self::Ok | Self::NearFull)
     }
 }
 
-/// How far a node has come that lost its data folder: until the end it counts for no quorum of
-/// the partitions that are missing.
+/// The rebuild progress of a node that lost its data directory. Until a partition is restored, the
+/// node does not count towards that partition's quorums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rebuilt {
-    /// Partitions that it holds again.
+    /// The number of partitions that have been restored.
     pub done: u32,
-    /// Partitions that it owns.
+    /// The number of partitions that the node replicates.
     pub total: u32,
 }
 
-/// The answer to `status`.
+/// The response to `GET /v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// The health line.
+    /// The cluster's health.
     pub health: Health,
-    /// The cluster's id; `None` before `cluster init`.
+    /// The cluster ID; `null` before the cluster is initialized.
     pub cluster_id: Option<ClusterId>,
-    /// The layout in force; 0 before `cluster init`.
+    /// The current layout version; 0 before the cluster is initialized.
     pub layout_version: u64,
-    /// Partitions of the ring; 0 before `cluster init`.
+    /// The number of partitions in the ring; 0 before the cluster is initialized.
     pub partitions: u32,
-    /// The level of buckets that are created without one.
+    /// The consistency level of buckets that are created without one.
     pub default_level: Level,
-    /// How many copies are proven; `None` before `cluster init`.
+    /// The verification status of the replicas; `null` before the cluster is initialized.
     #[serde(default)]
     pub redundancy: Option<Redundancy>,
-    /// Object versions by availability; `None` before `cluster init`.
+    /// The number of object versions in each availability state; `null` before the cluster is
+    /// initialized.
     #[serde(default)]
     pub objects: Option<ObjectCounts>,
-    /// The partitions that cannot do all that they should, and whom they wait for.
+    /// The partitions that lack a quorum, and the nodes that they are waiting for.
     #[serde(default)]
     pub without_quorum: WithoutQuorum,
-    /// How far the plan is that is being carried out; `None` if members do not change.
+    /// The progress of the running plan; `null` if no membership change is in progress.
     #[serde(default)]
     pub plan: Option<PlanProgress>,
-    /// The node that answered.
+    /// The ID of the responding node.
     pub answered_by: NodeId,
-    /// All nodes, by zone and name.
+    /// All nodes, sorted by zone and name.
     pub nodes: Vec<NodeStatus>,
-    /// The next step to type, if there is an obvious one.
+    /// The recommended next command; `null` if there is none.
     pub next: Option<String>,
 }
 
 impl ClusterStatus {
-    /// Whether the cluster serves clients. One whose disks are full does: reads, and the deletions that
-    /// make room.
+    /// Returns whether the cluster serves clients. A cluster with full disks counts as serving,
+    /// because it still accepts reads and the deletes that free space.
     #[must_use]
     pub fn is_served(&self) -> bool {
         let findings = self.health.findings.iter();
@@ -245,7 +252,8 @@ impl ClusterStatus {
         (reads || self.health.level != HealthLevel::Critical) && self.layout_version > 0
     }
 
-    /// The finding that speaks against erasing a removed node's disks, if objects lack redundancy or are lost.
+    /// Returns the finding, if any, that reports lost or under-replicated objects. A removed node's
+    /// disks should not be erased while there is such a finding.
     #[must_use]
     pub fn data_at_risk(&self) -> Option<&Finding> {
         let is_about_data =
@@ -253,136 +261,138 @@ impl ClusterStatus {
         self.health.findings.iter().find(is_about_data)
     }
 
-    /// How many nodes seem alive.
+    /// Returns the number of nodes that are up.
     #[must_use]
     pub fn nodes_up(&self) -> usize {
         self.nodes.iter().filter(|node| node.liveness == Liveness::Up).count()
     }
 }
 
-/// A node's part of the ring.
+/// One node's share of the ring.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RingNode {
-    /// The operator's name for it.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Its failure domain.
+    /// The node's zone (failure domain).
     pub zone: Zone,
-    /// What it may hold.
+    /// The node's capacity.
     pub capacity: ByteCount,
-    /// Partitions that it is among the first n owners of.
+    /// The number of partitions that the node replicates at replication factor `n`.
     pub partitions: u32,
-    /// Its part of all copies, 0 to 1.
+    /// The node's actual share of all partition replicas, from 0 to 1.
     pub owns: f64,
-    /// The part that its capacity asks for, 0 to 1.
+    /// The node's ideal share in proportion to its capacity, from 0 to 1.
     pub fair: f64,
-    /// With how many other nodes it shares a partition: how many help to rebuild it.
+    /// The number of other nodes that share a partition with this node and can therefore help to
+    /// rebuild it.
     pub scatter_width: u32,
 }
 
-/// The answer to `ring`.
+/// The response to `GET /v1/ring`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RingReport {
-    /// The layout that this describes.
+    /// The version of the layout that this report describes.
     pub layout_version: u64,
-    /// Partitions of the ring.
+    /// The number of partitions in the ring.
     pub partitions: u32,
-    /// Copies of each record that the figures are for.
+    /// The replication factor that this report assumes.
     pub n: u8,
-    /// The greatest owns / fair of any node: 1 is perfect.
+    /// The highest ratio of `owns` to `fair` among all nodes. 1 is a perfect balance.
     pub balance: f64,
-    /// Partitions whose copies are in as many zones as there can be.
+    /// The number of partitions whose replicas span as many zones as possible.
     pub zone_spread: u32,
-    /// All nodes with capacity, by zone and name.
+    /// All nodes except gateways, sorted by zone and name.
     pub nodes: Vec<RingNode>,
 }
 
-/// What a replica is to a key.
+/// A node's role in the preference list of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Among the first n of the preference list.
+    /// The node is a replica: one of the first `n` nodes in the preference list.
     Owner,
-    /// Further down: stands in for an owner that is down.
+    /// The node is later in the preference list, and accepts writes for a replica that is down.
     Fallback,
 }
 
-/// What a replica has under a key.
+/// The data that a node stores for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Holding {
-    /// A live object.
+    /// The node stores a live object.
     Object,
-    /// A tombstone.
+    /// The node stores a tombstone.
     Deleted,
-    /// Nothing.
+    /// The node stores no record.
     Nothing,
-    /// It did not answer, so nobody knows.
+    /// The node did not respond.
     Unknown,
 }
 
-/// One replica of a key.
+/// One replica or fallback node of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// The operator's name for the node.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Its failure domain.
+    /// The node's zone (failure domain).
     pub zone: Zone,
-    /// Owner or fallback.
+    /// The node's role for this key.
     pub role: Role,
-    /// Whether it seems alive.
+    /// Whether the responding node considers this node up or down.
     pub liveness: Liveness,
-    /// What it has.
+    /// The data that the node stores for the key.
     pub holding: Holding,
-    /// The stamp of what it has, as text that sorts by time.
+    /// The hybrid logical clock (HLC) timestamp of the stored record, as a string that sorts by
+    /// time.
     pub stamp: Option<String>,
 }
 
-/// The answer to `locate`.
+/// The response to `GET /v1/locate`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
-    /// The bucket.
+    /// The bucket name.
     pub bucket: String,
-    /// The key.
+    /// The object key.
     pub key: String,
-    /// Where it lies on the ring, in hexadecimal.
+    /// The key's position on the ring, in hexadecimal.
     pub token: String,
-    /// The slice of the ring that the token is in.
+    /// The partition that contains the token.
     pub partition: u32,
-    /// The layout that says so.
+    /// The version of the layout that was used for the lookup.
     pub layout_version: u64,
-    /// Owners first, then fallbacks, in preference order.
+    /// The replicas followed by the fallback nodes, in preference order.
     pub replicas: Vec<Replica>,
 }
 
-/// What one node keeps for one owner that was away.
+/// The hints that one node stores for one replica that was unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptHints {
-    /// The node that keeps it.
+    /// The node that stores the hints.
     pub kept_by: String,
-    /// Whom it is kept for.
+    /// The replica that the hints will be delivered to.
     pub kept_for: String,
-    /// Whether that node seems alive to the node that answered.
+    /// Whether the responding node considers that replica up or down.
     pub liveness: Liveness,
-    /// Rows.
+    /// The number of hinted rows.
     pub rows: u64,
-    /// Their bytes, without those of extents.
+    /// The total size of the hinted rows, excluding extents.
     pub bytes: ByteCount,
-    /// Seconds since the oldest of their writes began, of those that can be delivered.
+    /// The age of the oldest deliverable hint in seconds, measured from the start of its write.
     pub oldest_seconds: Option<u64>,
-    /// Rows that cannot be read where they are kept.
+    /// The number of hinted rows that are corrupt and cannot be read.
     #[serde(default)]
     pub damaged: u64,
 }
 
-/// The answer to `hints`.
+/// The response to `GET /v1/hints`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintsReport {
-    /// What is kept, by keeper and owner.
+    /// The stored hints, with one entry for each pair of storing node and target replica.
     pub hints: Vec<KeptHints>,
-    /// Nodes that did not say what they keep.
+    /// The nodes that did not report their hints.
     pub unheard: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Admin API for objects that are not at full redundancy, and for recorded data loss.
+//! Types and handlers that report objects below full redundancy and recorded data loss.
 
 use std::sync::Arc;
 
@@ -13,28 +13,31 @@ use crate::blob::Availability;
 use super::control::ClusterControl;
 use super::error::{AdminError, ErrorKind};
 
-/// Object versions by availability. Each version counts once, under its worst state.
+/// The number of object versions in each availability state. Each version counts once, under its
+/// worst state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectCounts {
-    /// Versions that the last scans examined.
+    /// The number of versions that the latest scans examined.
     pub examined: u64,
-    /// Versions that are readable, with a replica or fragment missing or unreachable.
+    /// The number of versions that are readable but have a missing or unreachable replica or
+    /// fragment.
     pub degraded: u64,
-    /// Versions that cannot be read until nodes or disks return.
+    /// The number of versions that cannot be read until nodes or disks return.
     pub unreadable: u64,
-    /// Versions whose bytes are lost.
+    /// The number of versions whose data is lost.
     pub lost: u64,
-    /// Whether every object was examined. Otherwise the counts are lower bounds.
+    /// Whether every object was examined. If not, the counts are lower bounds.
     pub complete: bool,
 }
 
-/// The parameters of `GET /v1/objects`.
+/// The query parameters of `GET /v1/objects`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObjectListQuery {
-    /// Objects in this state or a worse one are listed.
+    /// The least severe state to list: `degraded`, `unreadable` or `lost`. Objects in a worse state
+    /// are also listed.
     pub state: Availability,
-    /// The bucket to examine; all buckets by default.
+    /// The bucket to examine. By default, all buckets are examined.
     #[serde(default)]
     pub bucket: Option<String>,
     /// The `next` value of the previous page.
@@ -46,95 +49,97 @@ pub struct ObjectListQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ObjectPart {
-    /// The replicas of its metadata.
+    /// The replicas of the object's metadata.
     Metadata,
-    /// The replicas of its bytes.
+    /// The replicas of the object's data.
     Replicas,
-    /// The fragments of its erasure-coded bytes.
+    /// The fragments of the object's erasure-coded data.
     Fragments,
 }
 
 /// An object version that is not at full redundancy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedObject {
-    /// The bucket's name.
+    /// The bucket name.
     pub bucket: String,
-    /// The object's key.
+    /// The object key.
     pub key: String,
-    /// The version id, if the bucket has versions.
+    /// The version ID; `null` if the bucket is not versioned.
     pub version_id: Option<String>,
-    /// The object's size in bytes.
+    /// The object size in bytes.
     pub size: u64,
-    /// How well it can be served.
+    /// The availability of the object.
     pub state: Availability,
     /// The part that `available` and `wanted` describe.
     pub part: ObjectPart,
-    /// Replicas or fragments that are reachable.
+    /// The number of reachable replicas or fragments.
     pub available: usize,
-    /// Replicas or fragments that should exist.
+    /// The number of replicas or fragments that should exist.
     pub wanted: usize,
 }
 
 /// An index shard whose objects could not be examined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SkippedShard {
-    /// The bucket's name.
+    /// The bucket name.
     pub bucket: String,
-    /// The shard's number in the bucket.
+    /// The number of the index shard within the bucket.
     pub shard: u16,
-    /// The cause.
+    /// The reason why the shard was skipped.
     pub reason: String,
 }
 
-/// The response to `GET /v1/objects`. A page may be empty although more pages follow.
+/// The response to `GET /v1/objects`. A page can be empty even if more pages follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectList {
     /// The matching objects, ordered by bucket, index shard and key.
     pub objects: Vec<ListedObject>,
-    /// Object versions that were examined.
+    /// The number of object versions that were examined.
     pub examined: u64,
-    /// Unreadable objects that were omitted because only lost ones were requested.
+    /// The number of unreadable objects that were omitted because only lost objects were requested.
     pub unreadable_omitted: u64,
-    /// Shards that could not be examined.
+    /// The index shards that could not be examined.
     pub skipped: Vec<SkippedShard>,
-    /// The cursor of the next page; `null` at the end.
+    /// The cursor of the next page; `null` after the last page.
     pub next: Option<String>,
 }
 
 /// The data that one bucket has lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketLoss {
-    /// The bucket's name.
+    /// The bucket name.
     pub bucket: String,
-    /// Partitions that lost all replicas of this bucket's metadata, and whose loss is not acknowledged.
+    /// The partitions that lost all replicas of this bucket's metadata, excluding acknowledged
+    /// losses.
     pub partitions: Vec<u32>,
-    /// The bucket's index shards in those partitions. Their objects and values answer 404 and cannot be named.
+    /// The number of the bucket's index shards in those partitions. Requests for their objects and
+    /// values return 404, and their keys cannot be listed.
     pub lost_shards: u16,
-    /// All index shards of the bucket.
+    /// The total number of index shards in the bucket.
     pub shards: u16,
-    /// When the latest of those losses was detected, in milliseconds since 1970.
+    /// The time at which the latest loss was detected, in milliseconds since the Unix epoch.
     pub detected_unix_ms: Option<u64>,
-    /// Object versions that are still listed but whose bytes are lost.
+    /// The number of object versions that are still listed but whose data is lost.
     pub lost_objects: u64,
-    /// Whether the operator has acknowledged all of this.
+    /// Whether the operator has acknowledged all of these losses.
     pub acknowledged: bool,
 }
 
 /// The response to `GET /v1/losses` and `POST /v1/losses/acknowledge`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
-    /// The buckets that have lost data, by name.
+    /// The buckets that have lost data, sorted by name.
     pub buckets: Vec<BucketLoss>,
-    /// Whether every object was examined. Otherwise more objects may be lost.
+    /// Whether every object was examined. If not, more objects may be lost.
     pub complete: bool,
 }
 
-/// What to do with the recorded losses.
+/// An operation on the recorded losses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossAction {
-    /// Report them.
+    /// Reports the losses.
     Report,
-    /// Acknowledge them, and report what was acknowledged.
+    /// Acknowledges the losses and reports the ones that were acknowledged.
     Acknowledge,
 }
 

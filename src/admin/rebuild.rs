@@ -1,4 +1,4 @@
-//! The route that approves the rebuild of one member: `/v1/nodes/{name}/rebuild`.
+//! The handler for `/v1/nodes/{name}/rebuild`, which approves the rebuild of one member.
 
 use std::sync::Arc;
 
@@ -17,9 +17,10 @@ use super::error::AdminError;
 pub struct RebuildApproval {
     /// The member's name.
     pub name: String,
-    /// The member's id, which it keeps after the rebuild.
+    /// The member's node ID, which does not change in the rebuild.
     pub id: NodeId,
-    /// The name of the node that holds the approval. It must be running when the member starts.
+    /// The name of the node that holds the approval. That node must be running when the member
+    /// starts.
     pub held_by: String,
     /// The time within which the member must start, in seconds.
     pub valid_seconds: u64,

@@ -1,123 +1,126 @@
-//! What the admin API is asked about repair, and what it says of it.
+//! Request and response types for anti-entropy repair.
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// What repair is told: `POST /v1/repair`.
+/// A command for anti-entropy repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RepairAction {
-    /// Prove now.
+    /// Starts comparing and repairing replicas immediately.
     Start,
-    /// Begin no more rounds.
+    /// Stops starting new repair rounds.
     Pause,
-    /// Go on.
+    /// Resumes repair after a pause.
     Resume,
 }
 
-/// Tells repair something: `POST /v1/repair`.
+/// The body of `POST /v1/repair`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RepairRequest {
-    /// What.
+    /// The action to perform.
     pub action: RepairAction,
-    /// Which partition to prove; all of them if not given.
+    /// The partition to repair. By default, all partitions are repaired.
     #[serde(default)]
     pub partition: Option<u32>,
 }
 
-/// How many copies are proven.
+/// A summary of how many partitions are verified in sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redundancy {
-    /// Partitions of the ring.
+    /// The number of partitions in the ring.
     pub partitions: u32,
-    /// Partitions with a fresh proof that all their copies agree and are whole.
+    /// The number of partitions whose replicas were all verified to be in sync and complete within
+    /// the last `fresh_seconds`.
     pub proven: u32,
-    /// Partitions that were never proven in full.
+    /// The number of partitions that have never been verified across all replicas.
     pub never_proven: u32,
-    /// Partitions whose last proof is about fewer copies than there should be.
+    /// The number of partitions whose latest verification covered only some of the replicas.
     pub short: u32,
-    /// Rows whose bytes are missing at some owner.
+    /// The number of rows whose data is missing on at least one replica.
     pub rows_missing: u64,
-    /// The age of the oldest full proof; `null` if some partition has none.
+    /// The age of the oldest full verification, in seconds; `null` if a partition has never been
+    /// fully verified.
     pub oldest_proof_seconds: Option<u64>,
-    /// How old a proof may be to count as fresh.
+    /// The maximum age at which a verification counts as recent, in seconds.
     pub fresh_seconds: u64,
 }
 
-/// A run that an operator started.
+/// The progress of a repair that an operator started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairRun {
-    /// When: milliseconds since 1970 UTC.
+    /// The start time, in milliseconds since the Unix epoch.
     pub started_unix_ms: u64,
-    /// How long ago.
+    /// The time since the start, in seconds.
     pub elapsed_seconds: u64,
-    /// Partitions all of whose copies were proven since then.
+    /// The number of partitions that were verified across all replicas since the start.
     pub done: u32,
-    /// Partitions that were compared since then without such a proof: owners were away, or bytes
-    /// are missing.
+    /// The number of partitions that were compared since the start but not fully verified, because
+    /// replicas were down or data is missing.
     #[serde(default)]
     pub short: u32,
-    /// How long the rest takes at the same rate; `null` if nothing is done yet.
+    /// The estimated remaining time at the current rate, in seconds; `null` until a partition is
+    /// done.
     pub left_seconds: Option<u64>,
 }
 
-/// How repair goes on one node. Counters are since its start.
+/// The repair status of one node. The counters reset when the node restarts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairNode {
-    /// The operator's name for it.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Whether it was told to pause.
+    /// Whether an operator paused repair on the node.
     pub paused: bool,
-    /// Whether its trees are still being built from its rows.
+    /// Whether the node is still building its Merkle trees.
     pub building: bool,
-    /// Rounds under way.
+    /// The number of repair rounds in progress.
     pub rounds_under_way: u64,
-    /// Rows that exchanges brought it.
+    /// The number of rows that the node received from other replicas.
     pub rows_pulled: u64,
-    /// Rows that it gave to others in exchanges.
+    /// The number of rows that the node sent to other replicas.
     pub rows_pushed: u64,
-    /// Tombstones that it purged.
+    /// The number of tombstones that the node purged.
     pub tombstones_purged: u64,
-    /// Sums of leaves that were found wrong and corrected.
+    /// The number of Merkle leaves whose stored hash was wrong and was corrected.
     pub leaves_corrected: u64,
-    /// Bytes of repair messages that it sent.
+    /// The total size of the repair messages that the node sent, in bytes.
     pub bytes_sent: u64,
-    /// Why tombstones are not purged, if they are not.
+    /// The reason why tombstones cannot be purged; `null` if purging is not blocked.
     pub purge_blocked: Option<String>,
 }
 
-/// A partition that is not proven in full and freshly.
+/// A partition without a recent verification of all its replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unproven {
-    /// Its number.
+    /// The partition number.
     pub partition: u32,
-    /// Copies that the last proof is about.
+    /// The number of replicas that the latest verification covered.
     pub copies: u8,
-    /// Copies that there should be.
+    /// The number of replicas that the partition should have.
     pub wanted: u8,
-    /// The age of the last full proof; `null` if there is none.
+    /// The age of the latest full verification, in seconds; `null` if there has been none.
     pub full_proof_seconds: Option<u64>,
-    /// Rows whose bytes are missing at some owner.
+    /// The number of rows whose data is missing on at least one replica.
     pub rows_missing: u64,
 }
 
-/// The answer to `GET` and `POST /v1/repair`.
+/// The response to `GET /v1/repair` and `POST /v1/repair`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairReport {
-    /// How many copies are proven.
+    /// The verification status of the replicas.
     pub redundancy: Redundancy,
-    /// How often each partition is proven.
+    /// The interval between verifications of each partition, in seconds.
     pub interval_seconds: u64,
-    /// The last run that an operator started, if there was one.
+    /// The latest repair that an operator started; `null` if there has been none.
     pub run: Option<RepairRun>,
-    /// How repair goes on the nodes that answered, by name.
+    /// The repair status of each node that responded, sorted by name.
     pub nodes: Vec<RepairNode>,
-    /// Members that did not answer.
+    /// The members that did not respond.
     pub silent: Vec<String>,
-    /// Partitions that are not proven, the first hundred.
+    /// The first 100 partitions that are not verified in sync.
     pub unproven: Vec<Unproven>,
 }

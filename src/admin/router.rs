@@ -1,4 +1,4 @@
-//! The paths of the admin API.
+//! The router of the admin API, its token check, and most of its handlers.
 
 use std::sync::Arc;
 
@@ -25,18 +25,19 @@ use super::layout::{CommitRequest, LayoutChange};
 use super::model::{ClusterStatus, HintsReport};
 use super::repair::{RepairReport, RepairRequest};
 
-/// The bearer token, as its hash: comparing hashes tells nothing about the token by its time.
+/// The accepted bearer tokens. They are stored and compared as SHA-256 hashes, so the duration of a
+/// comparison reveals nothing about a token.
 #[derive(Clone)]
 pub struct AdminToken(Vec<[u8; 32]>);
 
 impl AdminToken {
-    /// The token that callers must bear.
+    /// Creates a set that accepts only `token`.
     #[must_use]
     pub fn new(token: &str) -> Self {
         Self(vec![hash(token.as_bytes())])
     }
 
-    /// Also accepts `token`.
+    /// Adds `token` to the accepted tokens.
     #[must_use]
     pub fn or(mut self, token: &str) -> Self {
         self.0.push(hash(token.as_bytes()));
@@ -64,7 +65,7 @@ fn hash(token: &[u8]) -> [u8; 32] {
 type Control = State<Arc<dyn ClusterControl>>;
 type Answer<T> = Result<Json<T>, AdminError>;
 
-/// The whole admin API over `control`.
+/// Builds the router of the admin API, whose handlers call `control`.
 pub fn routes(control: Arc<dyn ClusterControl>, token: AdminToken) -> Router {
     let guarded = Router::new()
         .route("/v1/cluster/init", post(init))
@@ -116,15 +117,17 @@ async fn demand_token(State(token): State<AdminToken>, request: Request, next: N
     if token.is_borne_by(request.headers()) {
         return next.run(request).await;
     }
-    AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or wrong")
-        .next("give it with --token, or in QUORATE_ADMIN_TOKEN; a node without admin.token derives the token from its \
-             cluster.secret, so check that secret too")
+    AdminError::new(ErrorKind::Unauthorized, "the admin token is missing or invalid")
+        .next(
+            "pass the token with --token or QUORATE_ADMIN_TOKEN; if admin.token is not set, the \
+             node derives the token from cluster.secret, so check that secret too",
+        )
         .into_response()
 }
 
 async fn unknown_path(request: Request) -> AdminError {
     let (method, path) = (request.method(), request.uri().path());
-    AdminError::new(ErrorKind::NotFound, format!("there is no {method} {path} in this release"))
+    AdminError::new(ErrorKind::NotFound, format!("this release has no endpoint {method} {path}"))
 }
 
 async fn init(
@@ -160,7 +163,7 @@ async fn stage(
 ) -> Answer<LayoutInfo> {
     let request = body(request)?;
     if request.wishes.is_empty() {
-        return Err(invalid("wishes is empty: there is nothing to stage"));
+        return Err(invalid("cannot stage changes: the list 'wishes' is empty"));
     }
     control.change_layout(LayoutChange::Stage(request)).await.map(Json)
 }
@@ -173,7 +176,7 @@ async fn plan(State(control): Control) -> Answer<PlanReport> {
     control.plan(StageRequest { wishes: Vec::new() }).await.map(Json)
 }
 
-/// The same if more were staged, without staging it.
+/// Previews a commit of the staged changes plus the changes in the request, without staging them.
 async fn plan_with(
     State(control): Control,
     request: Result<Json<StageRequest>, JsonRejection>,
@@ -188,7 +191,7 @@ async fn commit(
     control.change_layout(LayoutChange::Commit(body(request)?)).await.map(Json)
 }
 
-/// The body is optional, because clients of earlier releases send none.
+/// Cancels the running plan. The body is optional because clients of earlier releases send none.
 async fn cancel(State(control): Control, request: bytes::Bytes) -> Answer<LayoutInfo> {
     let request = match request.trim_ascii() {
         [] => None,
@@ -333,7 +336,7 @@ async fn create_key(
 ) -> Result<Response, AdminError> {
     let request = body(request)?;
     if request.access_key_id.is_some() != request.secret_access_key.is_some() {
-        return Err(invalid("access_key_id and secret_access_key need each other"));
+        return Err(invalid("access_key_id and secret_access_key must be set together"));
     }
     let made = control.create_key(request).await?;
     Ok((StatusCode::CREATED, Json(made)).into_response())

@@ -1,4 +1,5 @@
-//! The admin API for rotating the cluster secret: `GET` and `POST /v1/secret`. It never carries a secret.
+//! Types and handlers for `/v1/secret`, which rotates the cluster secret. No request or response
+//! contains a secret.
 
 use std::sync::Arc;
 
@@ -13,66 +14,67 @@ use crate::directory::SecretState;
 use super::control::ClusterControl;
 use super::error::{AdminError, ErrorKind};
 
-/// The code of the health finding for credentials and keys that a node cannot open.
+/// The health code reported when a node cannot decrypt stored credentials or encryption keys.
 pub const CREDENTIALS_SEALED: &str = "CREDENTIALS_SEALED";
 
-/// A step of a rotation.
+/// One step of a cluster secret rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretChange {
-    /// Replace the secret that a single node generated and stores in its data directory.
+    /// Replaces the secret that a single-node cluster generated and stored in its data directory.
     Generate,
-    /// Rewrap a batch of credentials and encryption keys under the current secret.
+    /// Rewraps a batch of credentials and encryption keys under the current secret.
     Rewrap,
-    /// Remove the previous secret from this node's data directory.
+    /// Removes the previous secret from this node's data directory.
     DropPrevious,
 }
 
-/// How far a rotation has progressed.
+/// The stage of a cluster secret rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RotationStage {
-    /// All members have the same secret and no previous one.
+    /// All members have the same secret and no previous secret.
     Idle,
-    /// Some members did not report.
+    /// Some members did not report their secrets.
     Unknown,
     /// The members do not all have the same `cluster.secret`.
     Restarting,
-    /// Some credentials or keys open under neither secret.
+    /// Some credentials or encryption keys cannot be decrypted with either secret.
     Unreadable,
-    /// All members have the new secret, and stored data still depends on the previous one.
+    /// All members have the new secret, but stored data still depends on the previous secret.
     NeedsRewrap,
     /// The root credential that was derived from the previous secret still exists.
     PreviousRootExists,
-    /// Nothing depends on the previous secret.
+    /// No data depends on the previous secret, so it can be removed.
     SafeToDrop,
 }
 
 /// The state of the cluster secret on all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretReport {
-    /// How far a rotation has progressed.
+    /// The stage of the rotation.
     pub stage: RotationStage,
-    /// The stage as a sentence.
+    /// A one-sentence description of the stage.
     pub summary: String,
     /// The next step; empty if there is none.
     pub next: String,
-    /// The members, by name.
+    /// The members, sorted by name.
     pub nodes: Vec<NodeSecret>,
-    /// The access key id of the root credential derived from the previous secret, while that credential exists.
+    /// The access key ID of the root credential that was derived from the previous secret; `null`
+    /// if that credential does not exist.
     pub previous_root: Option<String>,
     /// The number of rows that this request rewrapped.
     pub rewrapped: u64,
 }
 
-/// One member's part of a [`SecretReport`].
+/// The state of the cluster secret on one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSecret {
     /// The member's name.
     pub name: String,
-    /// Its secrets; absent if it did not report.
+    /// The state of the member's secrets; `null` if the member did not report it.
     pub state: Option<SecretState>,
-    /// Why it did not report.
+    /// The reason why the member did not report; `null` if it did.
     pub error: Option<String>,
 }
 

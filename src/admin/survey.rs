@@ -1,58 +1,64 @@
-//! What the admin API says for pictures: of every partition, and of the last hour.
+//! Response types for the console's charts: the partition map and the traffic of the last hour.
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// The answer to `GET /v1/ring/partitions`.
+/// The response to `GET /v1/ring/partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionsReport {
-    /// The layout that this describes.
+    /// The version of the layout that this report describes.
     pub layout_version: u64,
-    /// The nodes that partitions name by their places in this list.
+    /// The node IDs. Each partition refers to nodes by their index in this list.
     pub nodes: Vec<NodeId>,
-    /// All partitions, in the order of the ring.
+    /// All partitions, in ring order.
     pub partitions: Vec<PartitionInfo>,
 }
 
-/// One partition, at three copies.
+/// The placement of one partition at replication factor 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionInfo {
-    /// Its owners, in preference order.
+    /// The current replicas in preference order, as indexes into `nodes`.
     pub owners: Vec<usize>,
-    /// Those that the plan gives it which is being carried out; absent if they are the same.
+    /// The replicas in the target layout of the running plan, as indexes into `nodes`; omitted if
+    /// they equal `owners`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Vec<usize>>,
-    /// The age of the last proof that all its copies agree; `null` if there is none.
+    /// The time since all replicas were last verified in sync, in seconds; `null` if they never
+    /// were.
     pub proof_seconds: Option<u64>,
 }
 
-/// The answer to `GET /v1/traffic`: requests of clients to all nodes, S3 and key-value together.
+/// The response to `GET /v1/traffic`: combined statistics of the S3 and key-value requests on all
+/// nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrafficReport {
-    /// The time that a sample covers.
+    /// The interval that each sample covers, in seconds.
     pub step_seconds: u64,
-    /// Those of the last hour in which the node that answers was running, the latest last.
+    /// The samples of the last hour, oldest first. There are no samples for periods in which the
+    /// responding node was not running.
     pub samples: Vec<TrafficSample>,
 }
 
-/// What the nodes that were up did in one step.
+/// The client traffic during one interval, summed over the nodes that were up.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrafficSample {
-    /// When it was taken: milliseconds since 1970 UTC.
+    /// The time of the sample, in milliseconds since the Unix epoch.
     pub unix_ms: u64,
-    /// Requests that were answered.
+    /// The number of requests that received a response.
     pub requests: u64,
-    /// Of these, those that were refused for what they asked: 4xx.
+    /// The number of requests that were rejected with a 4xx status.
     pub refused: u64,
-    /// Those that failed: 5xx.
+    /// The number of requests that failed with a 5xx status.
     pub failed: u64,
-    /// Bytes of S3 bodies that came.
+    /// The bytes received in S3 request bodies.
     pub bytes_in: u64,
-    /// Bytes of objects that went.
+    /// The bytes of object data sent to clients.
     pub bytes_out: u64,
-    /// The time within which half of the answers began, estimated from a histogram; `null` without requests.
+    /// The median latency until the response starts, in seconds, estimated from a histogram; `null`
+    /// if there were no requests.
     pub p50_seconds: Option<f64>,
-    /// The same for 99 of 100.
+    /// The p99 latency until the response starts, in seconds, estimated from a histogram; `null` if
+    /// there were no requests.
     pub p99_seconds: Option<f64>,
 }

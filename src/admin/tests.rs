@@ -1,4 +1,4 @@
-//! Who is let in, and what they are told.
+//! Tests of the admin API's authentication, routing and error responses.
 
 use std::sync::Arc;
 
@@ -23,11 +23,11 @@ use crate::replication::Level;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, StagedInfo, Transfers};
 use crate::types::{BucketId, ClusterId, NodeId};
 
-/// A cluster with one bucket, that is as well as it is told to be.
+/// A fake cluster that reports the given health level.
 struct Double(HealthLevel);
 
 fn missing<T>(what: &str) -> Result<T, AdminError> {
-    Err(AdminError::new(ErrorKind::NotFound, format!("there is no {what}")))
+    Err(AdminError::new(ErrorKind::NotFound, format!("not found: {what}")))
 }
 
 #[async_trait]
@@ -40,7 +40,11 @@ impl ClusterControl for Double {
 
     async fn status(&self) -> Result<ClusterStatus, AdminError> {
         Ok(ClusterStatus {
-            health: Health { level: self.0, summary: "as told".to_owned(), findings: Vec::new() },
+            health: Health {
+                level: self.0,
+                summary: "fake summary".to_owned(),
+                findings: Vec::new(),
+            },
             cluster_id: None,
             layout_version: 1,
             partitions: 256,
@@ -56,7 +60,7 @@ impl ClusterControl for Double {
     }
 
     fn unready(&self) -> Option<String> {
-        (self.0 != HealthLevel::Ok).then(|| "not yet".to_owned())
+        (self.0 != HealthLevel::Ok).then(|| "still starting".to_owned())
     }
 
     async fn ring(&self) -> Result<RingReport, AdminError> {
@@ -139,7 +143,7 @@ impl ClusterControl for Double {
             n: request.n.unwrap_or(3),
             r: 2,
             w: 2,
-            label: "as told".to_owned(),
+            label: "fake label".to_owned(),
             survives: 1,
             write_acks: 2,
             index_shards: 16,
@@ -333,13 +337,13 @@ async fn requests_that_make_no_sense_are_told_why() {
     let half = r#"{"name":"app","access_key_id":"QKX"}"#;
     let unknown = r#"{"name":"b-1","levle":"quorum"}"#;
     let cases = [
-        (Method::POST, "/v1/keys", half, StatusCode::BAD_REQUEST, "need each other"),
+        (Method::POST, "/v1/keys", half, StatusCode::BAD_REQUEST, "must be set together"),
         (Method::POST, "/v1/buckets", unknown, StatusCode::BAD_REQUEST, "levle"),
         (Method::POST, "/v1/buckets", "{", StatusCode::BAD_REQUEST, "JSON"),
         (Method::GET, "/v1/locate?bucket=b", "", StatusCode::BAD_REQUEST, "key"),
         (Method::GET, "/v1/object/history?key=k", "", StatusCode::BAD_REQUEST, "bucket"),
         (Method::PATCH, "/v1/buckets/b", r#"{"level":"best"}"#, StatusCode::BAD_REQUEST, "best"),
-        (Method::GET, "/v1/buckets/gone", "", StatusCode::NOT_FOUND, "no gone"),
+        (Method::GET, "/v1/buckets/gone", "", StatusCode::NOT_FOUND, "not found: gone"),
         (Method::POST, "/v1/layout/stage", r#"{"wishes":[]}"#, StatusCode::BAD_REQUEST, "wishes"),
         (Method::POST, "/v1/layout/commit", r#"{"farce":1}"#, StatusCode::BAD_REQUEST, "farce"),
         (Method::GET, "/v1/moon", "", StatusCode::NOT_FOUND, "/v1/moon"),

@@ -1,62 +1,62 @@
-//! What the admin API says of what a node does beside requests.
+//! Response types that describe a node's background workers.
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to `GET /v1/workers`.
+/// The response to `GET /v1/workers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkersReport {
-    /// The node that was asked: its own workers are told.
+    /// The name of the responding node. The report covers only that node's workers.
     pub node: String,
-    /// They, in the order in which they were started.
+    /// The workers, in the order in which they were started.
     pub workers: Vec<WorkerInfo>,
 }
 
-/// What a worker does now.
+/// The current state of a background worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WorkerActivity {
-    /// A step.
+    /// The worker is running a step.
     Working,
-    /// Nothing until its next step is due.
+    /// The worker is idle until its next step is due.
     Waiting,
-    /// Nothing any more.
+    /// The worker has finished and will run no more steps.
     Done,
 }
 
-/// One worker: it does one thing, step by step.
+/// A background worker, which performs one task in repeated steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkerInfo {
-    /// Its name.
+    /// The worker name.
     pub name: String,
-    /// What it does now.
+    /// The worker's current state.
     pub activity: WorkerActivity,
-    /// For how long its step has been going on, if it works.
+    /// The duration of the current step so far, in milliseconds; `null` if no step is running.
     pub working_ms: Option<u64>,
-    /// When its next step comes at the latest; `null` if that is not known.
+    /// The maximum time until the next step, in milliseconds; `null` if it is unknown.
     pub next_in_ms: Option<u64>,
-    /// Whether new work brings the next step sooner.
+    /// Whether new work wakes the worker before its next step is due.
     pub is_called: bool,
-    /// Steps that it did since the node was started.
+    /// The number of steps since the node started.
     pub steps: u64,
-    /// Steps that broke off. It tries again.
+    /// The number of steps that failed. The worker retries after a failure.
     pub errors: u64,
-    /// Why the last step broke off, if it did.
+    /// The error of the latest step; `null` if the step succeeded.
     pub error: Option<String>,
-    /// The last step that has ended.
+    /// The latest finished step.
     pub last: Option<LastStepInfo>,
-    /// What it counts, for instance `extents`; `null` if nothing.
+    /// The kind of item that the worker counts, such as `extents`; `null` if it counts no items.
     pub counts: Option<String>,
-    /// How many there were since the node was started.
+    /// The number of items processed since the node started.
     pub total: u64,
 }
 
-/// A step that has ended.
+/// A finished step of a background worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastStepInfo {
-    /// How long ago it began.
+    /// The time since the step started, in milliseconds.
     pub ago_ms: u64,
-    /// How long it took.
+    /// The duration of the step, in milliseconds.
     pub took_ms: u64,
-    /// How many it dealt with of what the worker counts.
+    /// The number of items that the step processed.
     pub count: u64,
 }
