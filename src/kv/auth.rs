@@ -1,5 +1,5 @@
-//! Who calls: a signature as in S3's API, or the two halves of a credential as a bearer token
-//! where nobody can listen.
+//! Authentication for the key-value API. A client sends either an AWS Signature Version 4, as for
+//! S3, or its credential as a bearer token. Bearer tokens are accepted only over TLS or loopback.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::http::Caller;
 
 use super::error::{Kind, KvError};
 
-/// Who sent the request, and what its signature says of the body.
+/// Returns the caller's credential and the payload hash that the signature covers, if any.
 ///
 /// # Errors
-/// 401 without any sign of who it is, 403 if the sign is wrong.
+/// Returns a 401 error if the request has no credentials, and a 403 error if they are invalid.
 pub(super) fn authenticate(
     (directory, signatures): (&Directory, &Authenticator),
     head: &Head,
@@ -29,8 +29,8 @@ pub(super) fn authenticate(
         if signed {
             return Ok(signatures.authenticate(head, now, find)?);
         }
-        let message = "say who you are: 'Authorization: Bearer ACCESS_KEY_ID:SECRET_ACCESS_KEY', \
-                       or AWS signature version 4";
+        let message = "authentication is required: send 'Authorization: Bearer \
+             ACCESS_KEY_ID:SECRET_ACCESS_KEY' or sign the request with AWS Signature Version 4";
         return Err(KvError::new(Kind::Unauthenticated, message));
     };
     match bearer(value.as_bytes()) {
@@ -53,14 +53,14 @@ fn borne(
     find: impl Fn(&str) -> Option<Arc<Credential>>,
 ) -> Result<Arc<Credential>, KvError> {
     if !caller.is_some_and(|caller| caller.is_private()) {
-        let message = "a bearer token is taken over TLS or on the node's own machine only, for \
-                       it could be read on the way; sign the request instead";
+        let message = "bearer tokens are accepted only over TLS or loopback, because they could be \
+             intercepted; use HTTPS or sign the request";
         return Err(KvError::new(Kind::AccessDenied, message));
     }
-    let wrong = || KvError::new(Kind::AccessDenied, "the access key id or the secret is wrong");
+    let wrong = || KvError::new(Kind::AccessDenied, "invalid access key ID or secret access key");
     let token = std::str::from_utf8(token).map_err(|_| wrong())?;
     let (id, secret) = token.split_once(':').ok_or_else(|| {
-        let message = "a bearer token is ACCESS_KEY_ID:SECRET_ACCESS_KEY";
+        let message = "invalid bearer token: expected ACCESS_KEY_ID:SECRET_ACCESS_KEY";
         KvError::new(Kind::AccessDenied, message)
     })?;
     let credential = find(id).ok_or_else(wrong)?;
@@ -68,7 +68,7 @@ fn borne(
     if same { Ok(credential) } else { Err(wrong()) }
 }
 
-/// Comparing hashes tells nothing about the secret by its time.
+/// Hashes a secret, so that the duration of a comparison reveals nothing about the secret.
 fn hash(text: &str) -> Digest {
     digest(&SHA256, text.as_bytes())
 }

@@ -1,4 +1,5 @@
-//! The API's errors: a stable code, a status, and what is known of the outcome.
+//! The errors of the key-value API. Each error has a stable code, an HTTP status and, where
+//! relevant, the outcome of the operation.
 
 use std::borrow::Cow;
 
@@ -11,19 +12,19 @@ use crate::types::Key;
 
 macro_rules! kinds {
     ($($name:ident $text:literal $status:literal $doc:literal;)*) => {
-        /// A kind of error: what a program reacts to.
+        /// The category of an error, which clients can match on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Kind {
             $(#[doc = $doc] $name,)*
         }
 
         impl Kind {
-            /// The code in the body, stable for ever.
+            /// Returns the error code for the response body. Codes never change.
             pub(crate) const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// The HTTP status.
+            /// Returns the HTTP status.
             pub(crate) fn status(self) -> StatusCode {
                 let number = match self { $(Self::$name => $status,)* };
                 StatusCode::from_u16(number).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
@@ -37,51 +38,52 @@ macro_rules! kinds {
 }
 
 kinds! {
-    InvalidRequest "invalid_request" 400 "The request cannot be understood.";
-    InvalidKey "invalid_key" 400 "No key may be like that.";
-    InvalidContext "invalid_context" 400 "The causal context is damaged or of another key.";
-    InvalidLevel "invalid_level" 400 "There is no such level, or not for this bucket.";
-    Unauthenticated "unauthenticated" 401 "The caller did not say who it is.";
-    AccessDenied "access_denied" 403 "The caller is not who it says, or may not do that.";
-    NoSuchBucket "no_such_bucket" 404 "There is no such bucket.";
-    NoSuchKey "no_such_key" 404 "There is no such key.";
-    NoSuchPath "no_such_path" 404 "The API has no such path.";
-    MethodNotAllowed "method_not_allowed" 405 "That path does not take that method.";
-    RequestTimeout "request_timeout" 408 "The body did not come in time.";
+    InvalidRequest "invalid_request" 400 "The request is malformed.";
+    InvalidKey "invalid_key" 400 "The key is not valid.";
+    InvalidContext "invalid_context" 400 "The causal context is corrupt or belongs to another key.";
+    InvalidLevel "invalid_level" 400 "The consistency level is unknown or is not allowed for this bucket.";
+    Unauthenticated "unauthenticated" 401 "The request has no credentials.";
+    AccessDenied "access_denied" 403 "The credentials are invalid or do not permit the operation.";
+    NoSuchBucket "no_such_bucket" 404 "The bucket does not exist.";
+    NoSuchKey "no_such_key" 404 "The key does not exist.";
+    NoSuchPath "no_such_path" 404 "The path is not part of the API.";
+    MethodNotAllowed "method_not_allowed" 405 "The path does not support the HTTP method.";
+    RequestTimeout "request_timeout" 408 "The request body did not arrive in time.";
     TooManySiblings "too_many_siblings" 409 "The key has too many concurrent values.";
     BucketChanging "bucket_changing" 409 "The bucket is being changed or deleted.";
-    ConditionFailed "condition_failed" 412 "The key's value is not what the write builds on.";
-    ValueTooLarge "value_too_large" 413 "The value is larger than the API takes.";
-    InternalError "internal_error" 500 "A defect of the server.";
+    ConditionFailed "condition_failed" 412 "The key's current value does not satisfy the write's precondition.";
+    ValueTooLarge "value_too_large" 413 "The value exceeds the size limit.";
+    InternalError "internal_error" 500 "The server encountered an internal error.";
     Undecryptable "undecryptable" 500 "The key has a value that cannot be decrypted.";
-    NotImplemented "not_implemented" 501 "Something was asked for that is not served.";
-    Unavailable "unavailable" 503 "Too few replicas answered.";
-    SlowDown "slow_down" 503 "Too much is under way.";
-    InsufficientStorage "insufficient_storage" 507 "The owners' disks are full.";
+    NotImplemented "not_implemented" 501 "The request uses an unsupported feature.";
+    Unavailable "unavailable" 503 "Too few replicas responded.";
+    SlowDown "slow_down" 503 "Too many requests are in progress.";
+    InsufficientStorage "insufficient_storage" 507 "The replicas' disks are full.";
 }
 
-/// A refusal or failure on its way to a client.
+/// An error to be returned to a client.
 #[derive(Clone, Debug)]
 pub(crate) struct KvError {
-    /// What a program reacts to.
+    /// The category, which determines the error code and HTTP status.
     pub(crate) kind: Kind,
-    /// What a person reads.
+    /// The human-readable description.
     pub(crate) message: Cow<'static, str>,
-    /// Whether the operation may have happened, where that is in question (I9).
+    /// Whether the failed operation may have taken effect; `None` if the question does not apply
+    /// (I9).
     pub(crate) outcome: Option<Outcome>,
-    /// The context of the deletions of an absent key, or of a key that has undecryptable values.
+    /// The causal context of a deleted key's tombstones, or of a key that has undecryptable values.
     pub(crate) context: Option<String>,
     /// The readable values of a key that also has undecryptable ones.
     pub(crate) readable: Vec<KvValueRead>,
 }
 
 impl KvError {
-    /// An error of that kind.
+    /// Creates an error without an outcome, context or values.
     pub(crate) fn new(kind: Kind, message: impl Into<Cow<'static, str>>) -> Self {
         Self { kind, message: message.into(), outcome: None, context: None, readable: Vec::new() }
     }
 
-    /// The error for a read of a key that has a value that can never be decrypted.
+    /// Creates the error for a read of a key that has a permanently undecryptable value.
     pub(crate) fn undecryptable(key: &Key, cause: &EncryptionError) -> Self {
         Self::new(
             Kind::Undecryptable,
@@ -89,7 +91,7 @@ impl KvError {
         )
     }
 
-    /// The same, with what is known of the outcome.
+    /// Sets the outcome of the failed operation.
     fn outcome(self, outcome: Outcome) -> Self {
         Self { outcome: Some(outcome), ..self }
     }
@@ -126,8 +128,8 @@ impl From<CatalogError> for KvError {
                 Self::new(Kind::BucketChanging, message).outcome(Outcome::None)
             }
             CatalogError::ConditionFailed => {
-                let message = "the key is not as the write demands: this request did nothing; read \
-                               the key, for an earlier attempt of yours may have taken effect";
+                let message = "precondition failed, and this request changed nothing; read the key, \
+                     because an earlier attempt may have taken effect";
                 Self::new(Kind::ConditionFailed, message).outcome(Outcome::None)
             }
             CatalogError::Unavailable { outcome, .. } => {
@@ -147,7 +149,7 @@ impl From<CatalogError> for KvError {
                 Self::new(Kind::Unavailable, message).outcome(Outcome::None)
             }
             other => {
-                tracing::error!(error = %other, "the catalogue failed");
+                tracing::error!(error = %other, "catalog operation failed");
                 Self::new(Kind::InternalError, message)
             }
         }

@@ -1,4 +1,5 @@
-//! The entry point: from one HTTP request to one HTTP answer.
+//! The HTTP frontend of the key-value API. It routes, authenticates and authorizes each request,
+//! and then runs the operation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,23 +27,24 @@ use super::route::{Operation, Route, route};
 use super::value::Target;
 use super::{metrics, openapi, request, scan, value};
 
-/// A value must come in this time.
+/// The time limit for receiving a request body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// What the front needs to know of its node.
+/// The settings and injected dependencies of the frontend.
 #[derive(Clone)]
 pub struct KvConfig {
-    /// The region that signatures must be made for; any, if there is none.
+    /// The region that requests must be signed for; `None` accepts any region.
     pub region: Option<String>,
-    /// Suffixes of the S3 API's virtual hosts, under which nothing is served here.
+    /// The root domains of the S3 API's virtual-hosted buckets. This API rejects requests to those
+    /// bucket hosts.
     pub root_domains: Vec<String>,
-    /// Time.
+    /// The clock for timeouts, latency metrics and signature expiry.
     pub clock: Arc<dyn Clock>,
-    /// Randomness, for request ids.
+    /// The source of random request IDs.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// Answers requests of the key-value API over a catalogue. Cheap to clone.
+/// The request handler of the key-value API. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct KvFront {
     shared: Arc<Shared>,
@@ -57,7 +59,7 @@ struct Shared {
     entropy: Arc<dyn Entropy>,
 }
 
-/// An authenticated and authorised request.
+/// An authenticated and authorized request.
 struct Admitted {
     route: Route,
     head: Head,
@@ -67,7 +69,7 @@ struct Admitted {
 }
 
 impl KvFront {
-    /// A front over that catalogue.
+    /// Creates a frontend that serves values from `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: KvConfig) -> Self {
         let KvConfig { region, root_domains, clock, entropy } = config;
@@ -77,8 +79,8 @@ impl KvFront {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Answers one request. The body is polled only once the request is authenticated and
-    /// authorised. Never fails: errors become documents.
+    /// Handles one request, and converts any error into an error response. The body is polled only
+    /// after the request is authenticated and authorized.
     pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
@@ -102,7 +104,7 @@ impl KvFront {
             reply = without_body(reply);
         }
         reply::set(&mut reply, "x-request-id", &id);
-        // Caches may keep what says nothing of them: browsers a 300 for ever.
+        // Caches may store responses that lack this header, and browsers store a 300 indefinitely.
         reply::set(&mut reply, "cache-control", "no-store");
         record(name, reply.status(), self.shared.clock.monotonic().since(started));
         reply
@@ -130,11 +132,12 @@ impl KvFront {
         }
     }
 
-    /// Everything that is decided before the body is polled.
+    /// Runs all checks that must pass before the body is polled.
     fn admit(&self, route: Route, head: Head, caller: Option<Caller>) -> Result<Admitted, KvError> {
         let shared = &self.shared;
         if let Some(reason) = shared.catalog.directory().unready() {
-            // What this node does not know yet is not answered as absent.
+            // The registry is not up to date, so an unknown bucket or credential must not be
+            // reported as absent.
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
         if head
@@ -167,7 +170,8 @@ impl KvFront {
             Operation::Put => {
                 let _permit = self.shared.admission.admit_value(&credential.owner)?;
                 let value = self.body(&head, body, &payload).await?;
-                // Not before: who sends slowly must not keep objects out.
+                // Take the permit only after the body has arrived, so that a slow sender cannot
+                // block object uploads.
                 let _place = catalog.kv_place()?;
                 value::put(&target, base, value).await
             }
@@ -176,17 +180,19 @@ impl KvFront {
         }
     }
 
-    /// Reads a value, which must be whole, small enough, and what was signed.
+    /// Reads the value from the request body, and verifies its size and signed hash.
     async fn body(&self, head: &Head, body: Body, payload: &Payload) -> Result<Bytes, KvError> {
         let most = KV_VALUE_MAX.as_usize();
         let too_large = || {
             let message = format!(
-                "a value has {KV_VALUE_MAX} at most; larger ones are objects for the S3 API"
+                "the value exceeds the limit of {KV_VALUE_MAX}; store larger data as an object \
+                 through the S3 API"
             );
             KvError::new(Kind::ValueTooLarge, message)
         };
         if matches!(payload, Payload::Chunked { .. }) {
-            let message = "a value is sent in one piece: aws-chunked bodies are not served here";
+            let message =
+                "aws-chunked bodies are not supported; send the value as a plain request body";
             return Err(KvError::new(Kind::NotImplemented, message));
         }
         let announced = head.header("content-length").and_then(|text| text.parse::<u64>().ok());
@@ -197,21 +203,21 @@ impl KvFront {
         let read = timeout_at(&*self.shared.clock, deadline, Limited::new(body, most).collect());
         let value = match read.await {
             None => {
-                let message = "the value did not come in time";
+                let message = "timed out while reading the request body";
                 return Err(KvError::new(Kind::RequestTimeout, message));
             }
             Some(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
                 return Err(too_large());
             }
             Some(Err(error)) => {
-                let message = format!("the value broke off: {error}");
+                let message = format!("cannot read the request body: {error}");
                 return Err(KvError::new(Kind::InvalidRequest, message));
             }
             Some(Ok(body)) => body.to_bytes(),
         };
         match payload {
             Payload::Signed(sum) if digest(&SHA256, &value).as_ref() != sum => {
-                let message = "the value is not what x-amz-content-sha256 says";
+                let message = "the request body does not match x-amz-content-sha256";
                 Err(KvError::new(Kind::InvalidRequest, message))
             }
             _ => Ok(value),
@@ -219,8 +225,8 @@ impl KvFront {
     }
 }
 
-/// The bucket, if the caller has that right in it: as its owner, or by a grant of the operator's.
-/// Policies and access control lists speak of S3's objects and open nothing here.
+/// Returns the bucket if the caller owns it or was granted `right` by the operator. Bucket policies
+/// and ACLs apply only to S3 objects and grant no access to this API.
 fn allowed(
     directory: &Directory,
     caller: &Credential,
@@ -231,11 +237,13 @@ fn allowed(
     if bucket.lets(&caller.owner, right) {
         return Ok(bucket);
     }
-    let message = "the bucket belongs to somebody else, and this credential has no grant for it";
+    let message = "access denied: the bucket belongs to another account, and this credential has no grant \
+         for the operation";
     Err(KvError::new(Kind::AccessDenied, message))
 }
 
-/// The same head, with the length that the body would have.
+/// Removes the body for a HEAD request, and sets `content-length` to the length of the removed
+/// body.
 fn without_body(reply: Reply) -> Reply {
     let length = http_body::Body::size_hint(reply.body()).exact();
     let (parts, _) = reply.into_parts();

@@ -1,4 +1,4 @@
-//! What the key-value front counts.
+//! Prometheus metrics of the key-value API.
 
 use std::sync::LazyLock;
 
@@ -6,12 +6,22 @@ use prometheus::{HistogramVec, IntCounterVec};
 
 use crate::env::metrics::{counters, latencies};
 
-/// Requests by operation and status class (`2xx`).
+/// The request count by operation and status class, such as `2xx`.
 pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    counters("quorate_kv_requests_total", "KV requests answered.", &["operation", "status"])
+    counters(
+        "quorate_kv_requests_total",
+        "Key-value API requests, by operation and HTTP status class. The operation is `refused` \
+         for requests that fail routing, authentication, validation or authorization.",
+        &["operation", "status"],
+    )
 });
 
-/// Time until the answer's head.
+/// The latency until the response headers are ready.
 pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
-    latencies("quorate_kv_request_seconds", "Time to the head of a KV answer.", &["operation"])
+    latencies(
+        "quorate_kv_request_seconds",
+        "Key-value API request latency in seconds, by operation, measured until the response \
+         headers are ready.",
+        &["operation"],
+    )
 });

@@ -1,15 +1,17 @@
-//! The key-value API: opaque values under keys, with the concurrent ones side by side
-//! (Dynamo §4.4, §6.3). Its document is `docs/openapi-kv.json`.
+//! The key-value API. It stores opaque values under keys and retains concurrent values as siblings
+//! (Dynamo §4.4, §6.3). `docs/openapi-kv.json` describes the API.
 //!
 //! # Invariants
-//! 1. Nothing is done for a caller that is not known (`auth`), nor in a bucket that is not the
-//!    caller's; no body is polled before that. What was signed for an object is no signature here.
-//! 2. A parameter, condition or header that is not served is refused, never ignored.
-//! 3. A client gets a causal context only for what it was shown or wrote itself, so what it then
-//!    supersedes is what it has seen.
-//! 4. Every answer carries its request id; every error says what is known of its outcome.
-//! 5. What a request holds in memory is bounded: one value in, one key's values out, and for
-//!    scans with values `scan::PAGE_BYTES_MAX` and one key more.
+//! 1. A request runs only if the caller is authenticated (`auth`) and has access to the bucket. The
+//!    request body is not polled before those checks. A signature for an S3 object is not valid for
+//!    this API.
+//! 2. An unsupported parameter, condition or header is rejected, never ignored.
+//! 3. A causal context covers only the values that the client read or wrote, so a write never
+//!    supersedes a value that the client has not seen.
+//! 4. Every response carries the request ID, and every error reports whether the operation may have
+//!    taken effect.
+//! 5. The memory of a request is bounded. A write holds one value, a read holds the values of one
+//!    key, and a scan with values holds `scan::PAGE_BYTES_MAX` plus the values of one more key.
 
 mod admission;
 mod auth;

@@ -1,4 +1,4 @@
-//! Answers: their bodies and the headers that they share.
+//! Builders for response bodies and for the headers that all operations share.
 
 use axum::body::Body;
 use base64::Engine as _;
@@ -12,31 +12,31 @@ use crate::replication::{Outcome, Served};
 use super::error::{Kind, KvError};
 use super::value::SiblingDocument;
 
-/// What every operation yields.
+/// An HTTP response of the key-value API.
 pub(super) type Reply = Response<Body>;
 
-/// The header that carries a causal context, in and out.
+/// The request and response header that carries a causal context.
 pub(super) const CONTEXT: &str = "x-quorate-context";
-/// The header that says how many values and deletions stand side by side.
+/// The response header that carries the number of siblings, including tombstones.
 pub(super) const SIBLINGS: &str = "x-quorate-siblings";
 
-/// An answer without body.
+/// Builds a response without a body.
 pub(super) fn empty(status: StatusCode) -> Reply {
     let mut reply = Response::new(Body::empty());
     *reply.status_mut() = status;
     reply
 }
 
-/// An answer with a JSON document.
+/// Builds a response with a JSON body.
 pub(super) fn json<T: Serialize>(status: StatusCode, document: &T) -> Reply {
     match serde_json::to_vec(document) {
         Ok(text) => typed(status, "application/json", text),
-        // A document of ours that cannot be written is a defect, and must not pass for empty.
+        // A serialization failure is a bug and must not look like a successful empty response.
         Err(_) => empty(StatusCode::INTERNAL_SERVER_ERROR),
     }
 }
 
-/// An answer with a body of that type.
+/// Builds a response with the given content type and body.
 pub(super) fn typed(status: StatusCode, kind: &'static str, body: impl Into<Body>) -> Reply {
     let mut reply = Response::new(body.into());
     *reply.status_mut() = status;
@@ -44,13 +44,13 @@ pub(super) fn typed(status: StatusCode, kind: &'static str, body: impl Into<Body
     reply
 }
 
-/// Sets a header; a value that no header can carry is left out.
+/// Sets a header, unless `value` is not a valid header value.
 pub(super) fn set(reply: &mut Reply, name: &'static str, value: &str) {
     let Ok(value) = HeaderValue::from_str(value) else { return };
     reply.headers_mut().insert(HeaderName::from_static(name), value);
 }
 
-/// Says which level served, and whether an owner was missing.
+/// Sets the headers that report the consistency level used and whether a replica was unavailable.
 pub(super) fn served(reply: &mut Reply, served: Served) {
     set(reply, "x-quorate-level", &served.level.to_string());
     if served.degraded {
@@ -58,33 +58,39 @@ pub(super) fn served(reply: &mut Reply, served: Served) {
     }
 }
 
-/// `2f1c….3.17:2`: node, boot, stint and counter.
+/// Formats a dot as node, boot, stint and counter, such as `2f1c….3.17:2`.
 pub(super) fn dot_text(dot: Dot) -> String {
     let actor = dot.actor;
     format!("{}.{}.{}:{}", actor.node, actor.boot, actor.stint, dot.counter)
 }
 
-/// `1700000000000.3-2f1c…`: Unix milliseconds, count within one, node.
+/// Formats an HLC timestamp as Unix milliseconds, logical counter and node, such as
+/// `1700000000000.3-2f1c…`.
 pub(super) fn stamp_text(stamp: Stamp) -> String {
     format!("{}.{}-{}", stamp.time.millis(), stamp.time.0 & 0xffff, stamp.node)
 }
 
-/// Bytes as JSON carries them.
+/// Encodes bytes as standard Base64 for a JSON body.
 pub(super) fn base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// An error's document.
+/// The JSON body of every error response.
 #[derive(Serialize)]
 struct ErrorDocument<'a> {
+    /// The machine-readable error code.
     code: &'static str,
+    /// A description of the failure.
     message: &'a str,
+    /// The request ID, which also appears in the `x-request-id` header and in logs.
     request_id: &'a str,
+    /// The key's readable values. Only an `undecryptable` error has this field, and only if the key
+    /// has such values.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     siblings: Vec<SiblingDocument>,
 }
 
-/// The answer that an error becomes; without body for HEAD.
+/// Converts an error into a response. The response to a HEAD request has no body.
 pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> Reply {
     let status = error.kind.status();
     let siblings = error.readable.iter().map(SiblingDocument::of).collect();
@@ -100,8 +106,8 @@ pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> Reply
     if let Some(context) = &error.context {
         set(&mut reply, CONTEXT, context);
     }
-    // Libraries repeat by themselves what this header invites to. Of a write in doubt the client would
-    // hear the second answer only: that its condition failed.
+    // HTTP libraries retry automatically when they see `retry-after`. If the first attempt of a
+    // write took effect, the client would see only the failed precondition of the retry.
     let may_repeat = method.is_safe() || error.outcome != Some(Outcome::Unknown);
     if status == StatusCode::SERVICE_UNAVAILABLE && may_repeat {
         set(&mut reply, "retry-after", "1");

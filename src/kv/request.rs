@@ -1,4 +1,5 @@
-//! What a request says besides its path: levels, contexts, and what is not served (pure).
+//! Parsing and validation of query parameters and request headers: consistency levels, causal
+//! contexts and unsupported features. This module performs no I/O.
 
 use crate::auth::Head;
 use crate::catalog::{KvBase, kv_context_scope};
@@ -12,10 +13,10 @@ use super::error::{Kind, KvError};
 use super::reply::CONTEXT;
 use super::route::Operation;
 
-/// The header by which a writer demands that there be nothing.
+/// The header that makes a write conditional on the key being absent.
 const IF_NONE_MATCH: &str = "if-none-match";
 
-/// Headers that ask for something that is not served.
+/// Request headers that select unsupported features.
 const NOT_SERVED: [&str; 7] = [
     "if-match",
     "if-modified-since",
@@ -26,82 +27,86 @@ const NOT_SERVED: [&str; 7] = [
     "content-md5",
 ];
 
-/// Refuses a host that is a bucket's in the S3 API: a URL that was signed for an object there would
-/// open a key of another bucket here.
+/// Rejects a host that names a virtual-hosted S3 bucket. Otherwise, a URL that was signed for an
+/// object in that bucket would give access to a key in another bucket through this API.
 ///
 /// # Errors
-/// Naming the bucket.
+/// Returns an access error that names the bucket.
 pub(super) fn check_host(head: &Head) -> Result<(), KvError> {
     let named = head.host_bucket.as_deref().filter(|name| name.parse::<BucketName>().is_ok());
     let Some(bucket) = named else { return Ok(()) };
     let message = format!(
-        "the host {} means the bucket '{bucket}' of the S3 API; ask for this API by another name \
-         of the node",
+        "the host {} refers to the S3 bucket '{bucket}'; use another host name of the node for \
+         the key-value API",
         head.host
     );
     Err(KvError::new(Kind::AccessDenied, message))
 }
 
-/// Refuses parameters and headers that `operation` does not take.
+/// Rejects parameters and headers that `operation` does not support.
 ///
 /// # Errors
-/// Naming the first of them.
+/// Returns an error that names the first such parameter or header.
 pub(super) fn check(operation: Operation, head: &Head) -> Result<(), KvError> {
     let known = operation.parameters();
     for (name, _) in &head.query.pairs {
         if !known.contains(&name.as_str()) && !name.starts_with("X-Amz-") {
             let message = format!(
-                "{} does not take the parameter '{name}'; it takes {}",
+                "{} does not support the parameter '{name}'; supported parameters: {}",
                 operation.name(),
                 known.join(", ")
             );
             return Err(KvError::new(Kind::InvalidRequest, message));
         }
         if head.query.pairs.iter().filter(|(other, _)| other == name).count() > 1 {
-            let message = format!("the parameter '{name}' is given twice");
+            let message = format!("the parameter '{name}' is specified more than once");
             return Err(KvError::new(Kind::InvalidRequest, message));
         }
     }
-    // `BUCKET/` is what is left of an empty key, and of `.`, which many libraries resolve: a list must not
-    // pass for its value.
+    // A request for an empty key has the path `BUCKET/`. So does a request for the key `.`, because
+    // many HTTP libraries normalize paths. The client must not mistake a listing for the value of
+    // that key.
     let is_of_lists = |name: &str| !matches!(name, "level" | "r") && !name.starts_with("X-Amz-");
     let wants_list = || head.query.pairs.iter().any(|(name, _)| is_of_lists(name));
     if operation == Operation::Scan && head.path.ends_with('/') && !wants_list() {
-        let message = "a key must not be empty; to list keys, leave out the slash after the bucket";
+        let message =
+            "the key must not be empty; to list keys, omit the slash after the bucket name";
         return Err(KvError::new(Kind::InvalidKey, message));
     }
     let encoded = head.header("content-encoding").is_some_and(|coding| coding != "identity");
     let unserved = NOT_SERVED.iter().find(|name| head.headers.contains_key(**name));
     if let Some(name) = unserved.copied().or(encoded.then_some("content-encoding")) {
-        let message = format!("the header {name} asks for something that is not served here");
+        let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));
     }
     if head.headers.contains_key(IF_NONE_MATCH) && operation != Operation::Put {
-        let message = format!("{} takes no {IF_NONE_MATCH}", operation.name());
+        let message = format!("{} does not support the header {IF_NONE_MATCH}", operation.name());
         return Err(KvError::new(Kind::NotImplemented, message));
     }
     if head.headers.contains_key(CONTEXT)
         && !matches!(operation, Operation::Put | Operation::Delete)
     {
-        let message = format!("{} takes no {CONTEXT}", operation.name());
+        let message = format!("{} does not support the header {CONTEXT}", operation.name());
         return Err(KvError::new(Kind::InvalidRequest, message));
     }
     Ok(())
 }
 
-/// The key that the path names.
+/// Validates the key from the request path.
 ///
 /// # Errors
-/// A key that no bucket may hold.
+/// Returns an error if `text` is not a valid key.
 pub(super) fn key(text: &str) -> Result<Key, KvError> {
     Key::new(text.to_owned()).map_err(|error| KvError::new(Kind::InvalidKey, error.to_string()))
 }
 
-/// The level of a request: what it asks for, else the bucket's. A bucket at S3's level `strict`
-/// is read and written at `quorum` here: concurrent values are kept, so others may stand in.
+/// Returns the consistency level that the request specifies, or the bucket's level by default. In a
+/// bucket with siblings, the S3 levels `strict` and `strong` default to `quorum`: concurrent values
+/// are retained, so fallback nodes can safely accept writes.
 ///
 /// # Errors
-/// A level that there is not, or numbers beyond the bucket's copies.
+/// Returns an error if the level is invalid for the bucket, or if `r` or `w` exceeds the
+/// replication factor.
 pub(super) fn level(head: &Head, bucket: &BucketRecord) -> Result<Level, KvError> {
     if bucket.settings.kv == KvMode::Strong {
         return strong_level(head);
@@ -118,7 +123,7 @@ pub(super) fn level(head: &Head, bucket: &BucketRecord) -> Result<Level, KvError
         return Ok(w.map_or(usual, |w| usual.with_writes(w, owners)));
     };
     if r.is_some() || w.is_some() {
-        let message = "give either a level, or r and w";
+        let message = "the parameter 'level' cannot be combined with 'r' or 'w'";
         return Err(KvError::new(Kind::InvalidLevel, message));
     }
     let level: Level =
@@ -126,15 +131,15 @@ pub(super) fn level(head: &Head, bucket: &BucketRecord) -> Result<Level, KvError
     match level {
         Level::Numbers { r, w } if r.max(w) > bucket.n => Err(beyond(r.max(w), bucket.n)),
         Level::Strong => {
-            let message = "the bucket keeps concurrent values side by side; one that is strong is \
-                           created with 'quorate bucket create NAME --kv strong'";
+            let message = "the level strong is not available because the bucket stores siblings; create a \
+                 strong bucket with 'quorate bucket create NAME --kv strong'";
             Err(KvError::new(Kind::InvalidLevel, message))
         }
         level => Ok(level),
     }
 }
 
-/// Where a key has one value all requests are strong.
+/// Returns `Level::Strong`, the only level that a bucket in strong mode allows.
 fn strong_level(head: &Head) -> Result<Level, KvError> {
     let asked =
         ["level", "r", "w"].into_iter().filter_map(|name| Some((name, head.query.get(name)?)));
@@ -142,8 +147,8 @@ fn strong_level(head: &Head) -> Result<Level, KvError> {
         None => Ok(Level::Strong),
         Some((name, asked)) => {
             let message = format!(
-                "the bucket's keys are strong: a request may not ask for {name}={asked}, which \
-                 promises less or costs more"
+                "{name}={asked} is not allowed: the bucket was created with --kv strong and \
+                 supports only level=strong"
             );
             Err(KvError::new(Kind::InvalidLevel, message))
         }
@@ -153,32 +158,38 @@ fn strong_level(head: &Head) -> Result<Level, KvError> {
 fn copies(head: &Head, name: &str, n: u8) -> Result<Option<u8>, KvError> {
     let Some(text) = head.query.get(name) else { return Ok(None) };
     let number = text.parse::<u8>().ok().filter(|number| *number > 0).ok_or_else(|| {
-        KvError::new(Kind::InvalidLevel, format!("{name} is a number from 1 to {n}, not '{text}'"))
+        KvError::new(
+            Kind::InvalidLevel,
+            format!("{name} must be a number from 1 to {n}, not '{text}'"),
+        )
     })?;
     if number > n { Err(beyond(number, n)) } else { Ok(Some(number)) }
 }
 
 fn beyond(asked: u8, n: u8) -> KvError {
-    let message = format!("{asked} replicas are asked for; the bucket keeps {n} copies");
+    let message = format!(
+        "the request requires {asked} replicas, but the bucket's replication factor is {n}"
+    );
     KvError::new(Kind::InvalidLevel, message)
 }
 
-/// What a write builds on.
+/// Returns the causal context or precondition of a write.
 ///
 /// # Errors
-/// A context that was not given out for that key, and a demand that the bucket cannot keep.
+/// Returns an error if the context was not issued for this key, or if the precondition is invalid
+/// or unsupported in this bucket.
 pub(super) fn base(head: &Head, bucket: &BucketRecord, key: &Key) -> Result<KvBase, KvError> {
     let context = context(head, bucket, key)?;
     let Some(nothing) = head.header(IF_NONE_MATCH) else {
         return Ok(context.into());
     };
     if bucket.settings.kv != KvMode::Strong {
-        let message = "the bucket keeps concurrent values side by side, so nobody can be the first; \
-                       if-none-match needs one that was created with --kv strong";
+        let message = "if-none-match is not supported because the bucket stores siblings; use a bucket \
+             that was created with --kv strong";
         return Err(KvError::new(Kind::NotImplemented, message));
     }
     if nothing != "*" || context.is_some() {
-        let message = "if-none-match takes '*', and no context beside it";
+        let message = "if-none-match must be '*' and cannot be combined with x-quorate-context";
         return Err(KvError::new(Kind::InvalidRequest, message));
     }
     Ok(KvBase::Nothing)
@@ -191,9 +202,12 @@ fn context(
 ) -> Result<Option<CausalContext>, KvError> {
     let Some(value) = head.headers.get(CONTEXT) else { return Ok(None) };
     let invalid = |reason: String| KvError::new(Kind::InvalidContext, reason);
-    let text = value.to_str().map_err(|_| invalid("the context is no text".into()))?.trim();
+    let text = value
+        .to_str()
+        .map_err(|_| invalid("the x-quorate-context header is not valid ASCII".into()))?
+        .trim();
     if head.headers.get_all(CONTEXT).iter().count() > 1 {
-        return Err(invalid("the context is given twice".into()));
+        return Err(invalid("the x-quorate-context header is specified more than once".into()));
     }
     CausalContext::decode(text, &kv_context_scope(bucket, key))
         .map(Some)
@@ -234,7 +248,7 @@ mod tests {
         assert!(!taken("photos.s3.example.org:9004") && !taken("photos.example.org"));
         assert!(!taken("photos.s3.example.org.") && !taken("photos.localhost:9004"));
         assert!(taken("quorate.localhost:9004"));
-        // No bucket has so short a name.
+        // These prefixes are too short to be bucket names.
         assert!(taken("kv.example.org") && taken("s3.example.org") && taken("127.0.0.1:9004"));
     }
 
@@ -326,7 +340,7 @@ mod tests {
         assert_eq!(of("/kv/v1/b/"), Some(Kind::InvalidKey));
         assert_eq!(of("/kv/v1/b/?level=all&X-Amz-Date=1"), Some(Kind::InvalidKey));
         assert_eq!(of("/kv/v1/b"), None);
-        assert_eq!(of("/kv/v1/b/?limit=1000"), None, "so the command line asks");
+        assert_eq!(of("/kv/v1/b/?limit=1000"), None, "the CLI lists keys with this form");
     }
 
     #[test]

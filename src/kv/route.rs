@@ -1,5 +1,5 @@
-//! From method and path to an operation (pure). The document lists the same routes; a test
-//! compares them.
+//! The router of the key-value API, which maps a method and path to an operation without performing
+//! I/O. The OpenAPI document is generated from the same routes.
 
 use http::Method;
 
@@ -7,29 +7,29 @@ use crate::directory::settings::Right;
 
 use super::error::{Kind, KvError};
 
-/// What may be asked.
+/// An operation of the key-value API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// A key's values.
+    /// Reads the values of a key.
     Get,
-    /// The same, without body.
+    /// Reads a key and returns only the response headers.
     Head,
-    /// Write a value.
+    /// Writes a value.
     Put,
-    /// Delete a key.
+    /// Deletes a key.
     Delete,
-    /// A page of keys.
+    /// Lists one page of keys.
     Scan,
-    /// The API's document.
+    /// Returns the OpenAPI document.
     Document,
 }
 
-/// Where every path begins.
+/// The prefix of every path.
 pub(super) const BASE: &str = "/kv/v1/";
-/// The path of the document.
+/// The path of the OpenAPI document.
 pub(super) const DOCUMENT: &str = "/kv/v1/openapi.json";
 
-/// Every route: method, path as the document writes it, operation.
+/// The method, OpenAPI path template and operation of every route.
 #[cfg(test)]
 pub(super) const ROUTES: [(&str, &str, Operation); 6] = [
     ("get", "/kv/v1/{bucket}/{key}", Operation::Get),
@@ -41,7 +41,7 @@ pub(super) const ROUTES: [(&str, &str, Operation); 6] = [
 ];
 
 impl Operation {
-    /// Its name in metrics, and in the document.
+    /// Returns the name that is used as the metric label and the OpenAPI operation ID.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -53,7 +53,7 @@ impl Operation {
         }
     }
 
-    /// The part of an owner's rights that it needs.
+    /// Returns the bucket permission that the operation requires.
     pub(super) const fn right(self) -> Right {
         match self {
             Self::Put | Self::Delete => Right::Write,
@@ -61,12 +61,12 @@ impl Operation {
         }
     }
 
-    /// The query parameters that it takes.
+    /// Returns the query parameters that the operation accepts.
     pub(super) const fn parameters(self) -> &'static [&'static str] {
         match self {
             Self::Get | Self::Head => &["level", "r"],
             Self::Put => &["level", "w"],
-            // A deletion without a context reads first.
+            // A delete without a context reads the key first.
             Self::Delete => &["level", "r", "w"],
             Self::Scan => {
                 &["level", "r", "prefix", "from", "after", "delimiter", "limit", "token", "values"]
@@ -76,24 +76,24 @@ impl Operation {
     }
 }
 
-/// Where a request goes.
+/// The operation and target of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Route {
-    /// What is asked.
+    /// The requested operation.
     pub(super) operation: Operation,
-    /// The bucket.
+    /// The bucket name.
     pub(super) bucket: String,
-    /// The key, all that follows the bucket; empty for scans.
+    /// The key, which is the rest of the path after the bucket. It is empty for scans.
     pub(super) key: String,
 }
 
-/// The route of a request for the decoded `path`.
+/// Returns the route for a method and a percent-decoded `path`.
 ///
 /// # Errors
-/// A path or method that the API does not have.
+/// Returns an error if the API does not support the path or the method.
 pub(super) fn route(method: &Method, path: &str) -> Result<Route, KvError> {
     let rest = path.strip_prefix(BASE).filter(|rest| !rest.is_empty()).ok_or_else(|| {
-        let message = format!("there is no {path}: paths are {BASE}BUCKET and {BASE}BUCKET/KEY");
+        let message = format!("unknown path {path}: expected {BASE}BUCKET or {BASE}BUCKET/KEY");
         KvError::new(Kind::NoSuchPath, message)
     })?;
     let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -107,10 +107,12 @@ pub(super) fn route(method: &Method, path: &str) -> Result<Route, KvError> {
         (method, _) => {
             let message = match key.is_empty() {
                 true => format!(
-                    "{method} needs a key; buckets are created and deleted through S3 or \
+                    "{method} requires a key; to create or delete a bucket, use the S3 API or \
                      'quorate bucket'"
                 ),
-                false => format!("a key takes GET, HEAD, PUT and DELETE, not {method}"),
+                false => {
+                    format!("{method} is not supported on a key; use GET, HEAD, PUT or DELETE")
+                }
             };
             return Err(KvError::new(Kind::MethodNotAllowed, message));
         }

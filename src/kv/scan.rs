@@ -1,4 +1,5 @@
-//! Scans: keys in the order of their bytes, a page at a time, with their values if asked for.
+//! The scan operation, which lists keys in byte order, one page at a time and optionally with their
+//! values.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -17,18 +18,18 @@ use super::error::{Kind, KvError};
 use super::reply::{self, Reply, stamp_text};
 use super::value::SiblingDocument;
 
-/// Entries of a page, unless fewer are asked for.
+/// The default number of entries in a page.
 const LIMIT_DEFAULT: usize = 100;
-/// Entries of a page at most.
+/// The maximum number of entries in a page.
 const LIMIT_MAX: usize = 1_000;
-/// A page with values ends when they have so many bytes.
+/// The limit on the total size of the values in a page, in bytes.
 pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
-/// Keys of a page with values that are read at once.
+/// The maximum number of concurrent reads for a page with values.
 const READS_MAX: usize = 4;
-/// Paging tokens begin so.
+/// The format version, which is the first byte of a pagination token.
 const TOKEN_FORMAT: u8 = 1;
 
-/// What a scan asks for.
+/// The parsed query parameters of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Asked {
     prefix: Bytes,
@@ -38,7 +39,7 @@ pub(super) struct Asked {
     values: Values,
 }
 
-/// Whether values come with their keys.
+/// Whether a page includes the values of its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Values {
     Wanted,
@@ -54,22 +55,26 @@ impl Asked {
         let invalid = |message: String| KvError::new(Kind::InvalidRequest, message);
         let limit = match given("limit") {
             None => LIMIT_DEFAULT,
-            Some(limit) => limit
-                .parse()
-                .ok()
-                .filter(|limit| (1..=LIMIT_MAX).contains(limit))
-                .ok_or_else(|| invalid(format!("limit is a number from 1 to {LIMIT_MAX}")))?,
+            Some(limit) => {
+                limit.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)).ok_or_else(
+                    || invalid(format!("limit must be a number from 1 to {LIMIT_MAX}")),
+                )?
+            }
         };
         let values = match given("values") {
             None | Some("false") => Values::LeftOut,
             Some("true") => Values::Wanted,
-            Some(other) => return Err(invalid(format!("values is true or false, not '{other}'"))),
+            Some(other) => {
+                return Err(invalid(format!("values must be true or false, not '{other}'")));
+            }
         };
         let prefix = text("prefix");
         let delimiter = given("delimiter").map(|text| Bytes::copy_from_slice(text.as_bytes()));
         let starts = ["from", "after", "token"].iter().filter(|name| given(name).is_some());
         if starts.count() > 1 {
-            return Err(invalid("give one of from, after and token".into()));
+            return Err(invalid(
+                "only one of the parameters from, after and token can be specified".into(),
+            ));
         }
         let from = match (given("after"), given("token")) {
             (Some(after), _) => after_key(after, &prefix, delimiter.as_deref())?,
@@ -80,8 +85,8 @@ impl Asked {
     }
 }
 
-/// The first key after `after`, or after all that it stands for if it is a prefix as a page of
-/// this scan shows them.
+/// Returns the first possible key after `after`. If `after` is a common prefix of this scan,
+/// returns the first possible key after all keys with that prefix.
 fn after_key(after: &str, prefix: &[u8], delimiter: Option<&[u8]>) -> Result<Bytes, KvError> {
     let shown_as_prefix = delimiter.is_some_and(|delimiter| {
         let rest = after.as_bytes().strip_prefix(prefix).unwrap_or_default();
@@ -90,7 +95,10 @@ fn after_key(after: &str, prefix: &[u8], delimiter: Option<&[u8]>) -> Result<Byt
     });
     if shown_as_prefix {
         return kv_after_prefix(after.as_bytes()).ok_or_else(|| {
-            KvError::new(Kind::InvalidRequest, "nothing can come after that prefix")
+            KvError::new(
+                Kind::InvalidRequest,
+                "invalid parameter 'after': no key can sort after this prefix",
+            )
         });
     }
     Ok([after.as_bytes(), &[0]].concat().into())
@@ -106,43 +114,60 @@ pub(super) fn read_token(text: &str) -> Result<Bytes, KvError> {
         Some((&TOKEN_FORMAT, next)) if next.len() <= KEY_BYTES_MAX + 1 => {
             Ok(Bytes::copy_from_slice(next))
         }
-        _ => Err(KvError::new(Kind::InvalidRequest, "the token is none that a page returned")),
+        _ => Err(KvError::new(
+            Kind::InvalidRequest,
+            "invalid pagination token; use the 'next' value of the previous page",
+        )),
     }
 }
 
-/// A page in JSON.
+/// One page of a scan.
 #[derive(Serialize)]
 struct PageDocument<'a> {
+    /// The bucket name.
     bucket: &'a str,
+    /// The keys and common prefixes, in byte order.
     entries: Vec<EntryDocument>,
+    /// The `token` for the next page; `null` after the last page.
     next: Option<String>,
 }
 
-/// One line of a page.
+/// One entry of a page: a key or a common prefix.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum EntryDocument {
+    /// A key.
     Key(KeyDocument),
-    Prefix { prefix: String },
+    /// A group of keys that share a prefix.
+    Prefix {
+        /// The common prefix, up to and including the delimiter.
+        prefix: String,
+    },
 }
 
-/// A key of a page.
+/// A key in a page.
 #[derive(Serialize)]
 struct KeyDocument {
+    /// The key.
     key: String,
+    /// The number of concurrent values.
     siblings: usize,
+    /// The total size of the values in bytes.
     bytes: u64,
+    /// The timestamp of the newest value: Unix milliseconds, a logical counter and the node ID.
     stamp: String,
+    /// The key's causal context; present only with `values=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     context: Option<String>,
+    /// The key's values; present only with `values=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     values: Option<Vec<SiblingDocument>>,
 }
 
-/// Answers a page.
+/// Returns one page of keys.
 ///
 /// # Errors
-/// Parameters that make no sense; too few replicas.
+/// Returns an error if a parameter is invalid or too few replicas respond.
 pub(super) async fn scan(
     (catalog, bucket): (&Catalog, &BucketRecord),
     head: &Head,
@@ -187,13 +212,15 @@ fn line(entry: &KvEntry) -> EntryDocument {
 }
 
 fn prefix_line(prefix: &Bytes) -> EntryDocument {
-    // A delimiter that was given as text cuts text, so this loses nothing.
+    // The delimiter is valid UTF-8 and splits keys at character boundaries, so the conversion is
+    // lossless.
     EntryDocument::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() }
 }
 
 type Lines = (Vec<EntryDocument>, Option<Bytes>, bool);
 
-/// Reads each key of a page at the scan's level, a few at a time, until there are enough bytes.
+/// Reads the values of a page's keys at the scan's consistency level, `READS_MAX` keys at a time.
+/// Ends the page early at `PAGE_BYTES_MAX`.
 async fn with_values(
     (catalog, bucket): (&Catalog, &BucketRecord),
     level: Level,
@@ -234,7 +261,8 @@ async fn with_values(
     Ok((lines, next, degraded))
 }
 
-/// A key with its values; none if it was deleted since the page was made.
+/// Builds the entry for a key and its values. Returns `None` if the key was deleted after it was
+/// listed.
 fn full_line(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDocument> {
     let newest = read.values.iter().map(|value| value.stamp).max()?;
     let context = read.context.as_ref();

@@ -1,4 +1,4 @@
-//! One key: read, write, delete.
+//! The read, write and delete operations on a single key.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
@@ -16,7 +16,7 @@ use crate::types::Key;
 use super::error::{Kind, KvError};
 use super::reply::{self, CONTEXT, Reply, SIBLINGS};
 
-/// The key of a request, and how it is to be served.
+/// The key that a request addresses, with its bucket and consistency level.
 pub(super) struct Target<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) bucket: &'a BucketRecord,
@@ -25,24 +25,25 @@ pub(super) struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// A context as text; none if the key's vector is too long for a header. Then a deletion
-    /// without a context still supersedes all that it finds.
+    /// Encodes a causal context for a header. Returns `None` if the key's version vector is too
+    /// long. The client can still delete the key without a context, which supersedes all values
+    /// that the delete finds.
     fn text(&self, context: Option<&CausalContext>) -> Option<String> {
         let encoded = context?.encode(&kv_context_scope(self.bucket, &self.key));
         encoded
-            .inspect_err(|error| tracing::warn!(bucket = %self.bucket.name, %error, "no context"))
+            .inspect_err(|error| tracing::warn!(bucket = %self.bucket.name, %error, "failed to encode the causal context"))
             .ok()
     }
 }
 
-/// How the values of a key are sent.
+/// The response format for the values of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// One value as it is; several as JSON.
+    /// Raw bytes for one value, and JSON for several values.
     Plain,
-    /// JSON, also for one value.
+    /// JSON for any number of values.
     Json,
-    /// One value as it is; several as multipart/mixed.
+    /// Raw bytes for one value, and `multipart/mixed` for several values.
     Multipart,
 }
 
@@ -65,21 +66,30 @@ fn form(headers: &HeaderMap) -> Form {
     }
 }
 
-/// A key's values in JSON.
+/// The values of a key.
 #[derive(Serialize)]
 struct ValuesDocument<'a> {
+    /// The opaque causal context to send with a write that supersedes these values; `null` if the
+    /// context is too long to encode.
     context: Option<&'a str>,
+    /// The concurrent values of the key.
     siblings: Vec<SiblingDocument>,
+    /// The number of deletions that are concurrent with the values.
     deletions: usize,
 }
 
-/// One value in JSON.
+/// One value of a key.
 #[derive(Serialize)]
 pub(super) struct SiblingDocument {
+    /// The value, encoded as Base64.
     value: String,
+    /// The size of the value in bytes.
     bytes: usize,
+    /// The CRC-32C of the value, in hexadecimal.
     crc32c: String,
+    /// The unique identifier of the write that stored the value.
     dot: String,
+    /// The timestamp of the write: Unix milliseconds, a logical counter and the node ID.
     stamp: String,
 }
 
@@ -98,8 +108,8 @@ impl SiblingDocument {
 /// Reads a key.
 ///
 /// # Errors
-/// 404 with the context of the deletions that stand there, if any do. 500 with the context and the readable
-/// values if a value cannot be decrypted.
+/// Returns a 404 error if the key has no values; the error carries the context of any tombstones.
+/// Returns a 500 error with the context and the readable values if a value cannot be decrypted.
 pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Reply, KvError> {
     let PartialRead { read, undecryptable } =
         target.catalog.kv_get_partial(target.bucket, &target.key, target.level).await?;
@@ -109,7 +119,7 @@ pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Repl
         return Err(KvError { context, readable: read.values, ..error });
     }
     if read.values.is_empty() {
-        let absent = KvError::new(Kind::NoSuchKey, "there is no such key");
+        let absent = KvError::new(Kind::NoSuchKey, "the key does not exist");
         return Err(KvError { context, ..absent });
     }
     let mut reply = match (read.values.as_slice(), form(headers)) {
@@ -139,8 +149,8 @@ fn document(status: StatusCode, read: &KvRead, context: Option<&str>) -> Reply {
     reply::json(status, &document)
 }
 
-/// Values as parts, between boundaries that occur in none of them: nobody can write a value that
-/// contains the digest of itself and the others.
+/// Builds a `multipart/mixed` response with one part per value. The boundary is the SHA-256 hash of
+/// all values, so a client cannot construct a value that contains it.
 fn multipart(read: &KvRead) -> Reply {
     let mut digest = Context::new(&SHA256);
     for value in &read.values {
@@ -177,8 +187,8 @@ fn with_context(reply: &mut Reply, siblings: usize, context: Option<&str>) {
 /// Writes a value.
 ///
 /// # Errors
-/// 409 if the key would have too many concurrent values; 412 if it has one, which is not what the
-/// write builds on.
+/// Returns a 409 error if the key would have too many siblings. In a bucket in strong mode, returns
+/// a 412 error if the current value does not match `base`.
 pub(super) async fn put(target: &Target<'_>, base: KvBase, value: Bytes) -> Result<Reply, KvError> {
     let asked = (target.level, base);
     let written = target.catalog.kv_put(target.bucket, &target.key, asked, value).await?;
@@ -188,7 +198,7 @@ pub(super) async fn put(target: &Target<'_>, base: KvBase, value: Bytes) -> Resu
 /// Deletes a key.
 ///
 /// # Errors
-/// As [`put`].
+/// Returns the same errors as [`put`].
 pub(super) async fn delete(target: &Target<'_>, base: KvBase) -> Result<Reply, KvError> {
     let asked = (target.level, base);
     let written = target.catalog.kv_delete(target.bucket, &target.key, asked).await?;
@@ -253,7 +263,7 @@ mod tests {
         let other = boundary(&multipart(&siblings(["mine", "theirs"])));
 
         assert_ne!(one, other);
-        assert!(one.len() <= 70, "RFC 2046 allows no more: {one}");
+        assert!(one.len() <= 70, "RFC 2046 limits a boundary to 70 characters: {one}");
     }
 
     #[tokio::test]
