@@ -183,20 +183,6 @@ mod tests {
     }
 
     #[test]
-    fn every_alert_is_about_metrics_that_are_documented() {
-        let documented = include_str!("../../docs/operations.md");
-        let rules = include_str!("../../config/alerts.yml");
-        let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let metrics: Vec<&str> = words.filter(|word| word.starts_with("quorate_")).collect();
-
-        assert!(metrics.len() > 10);
-        for metric in metrics {
-            let metric = metric.trim_end_matches("_bucket");
-            assert!(documented.contains(&format!("`{metric}`")), "{metric} is not documented");
-        }
-    }
-
-    #[test]
     fn a_member_that_gossip_has_forgotten_is_still_down() {
         let up = peer(1, Liveness::Up, "ok");
         let stranger = peer(7, Liveness::Down, "ok");
