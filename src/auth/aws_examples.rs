@@ -1,6 +1,6 @@
-//! The examples that AWS publishes with their signatures (S3 API reference, "Signature
-//! calculations for the Authorization header", "Using query parameters", "Transferring payload
-//! in multiple chunks").
+//! Tests against the signed examples that AWS publishes (S3 API reference, "Signature calculations
+//! for the Authorization header", "Using query parameters", "Transferring payload in multiple
+//! chunks").
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const HOST: &str = "examplebucket.s3.amazonaws.com";
 const DATE: &str = "20130524T000000Z";
 const SCOPE: &str = "20130524/us-east-1/s3/aws4_request";
 
-/// AWS's example user.
+/// The credential used in the AWS examples.
 pub(super) struct Example;
 
 impl Signatory for Example {
@@ -152,7 +152,7 @@ fn chunks_and_their_seed() {
     let caller = Authenticator::new(Some("us-east-1")).authenticate(&put, at(DATE), find).unwrap();
 
     let Payload::Chunked { signer: Some(mut signer), trailers: false } = caller.payload else {
-        panic!("a signed stream was expected");
+        panic!("expected a signed chunked payload");
     };
     for (size, signature) in [
         (65_536, "ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648"),
@@ -207,7 +207,7 @@ fn each_way_to_fail_has_its_code() {
         (signed_get(), "20130523T234459Z", "RequestTimeTooSkewed"),
         (signed_get().header("x-amz-meta-a", "unsigned"), DATE, "AccessDenied"),
         (signed_get().header("x-amz-security-token", "t"), DATE, "InvalidToken"),
-        // It is no token, but it was not signed either.
+        // An empty token is not an invalid token, but the header is unsigned.
         (signed_get().header("x-amz-security-token", ""), DATE, "AccessDenied"),
     ] {
         let error = authenticate(builder, at(now)).err().unwrap();
@@ -215,7 +215,8 @@ fn each_way_to_fail_has_its_code() {
     }
 }
 
-/// A PUT of nothing, signed by botocore's algorithm over these headers.
+/// Returns whether an empty PUT is accepted when it arrives with the headers `came`. `signature`
+/// was computed over the `signed` headers with botocore's algorithm.
 fn put_through_proxy(signed: &str, signature: &str, came: &[(&str, &str)]) -> bool {
     let signed = format!("{signed}x-amz-content-sha256;x-amz-date");
     let put = http::Request::put("/test.txt")
@@ -228,7 +229,8 @@ fn put_through_proxy(signed: &str, signature: &str, came: &[(&str, &str)]) -> bo
 
 #[test]
 fn headers_that_proxies_take_off_or_rewrite_may_be_signed() {
-    // accept-encoding: identity, expect: 100-continue, transfer-encoding: chunked
+    // Signed values: `accept-encoding: identity`, `expect: 100-continue`,
+    // `transfer-encoding: chunked`.
     let all = "accept-encoding;expect;host;transfer-encoding;";
     let signature = "12f7d9b9556706599af75d69a46b42c2e3f5d305b53d9218c09ec8667fc2ac01";
     let sent = [
@@ -240,11 +242,14 @@ fn headers_that_proxies_take_off_or_rewrite_may_be_signed() {
         assert!(put_through_proxy(all, signature, came), "{came:?}");
     }
 
-    // accept-encoding: gzip, expect: 100-continue
+    // Signed values: `accept-encoding: gzip`, `expect: 100-continue`.
     let (two, gzip) = ("accept-encoding;expect;host;", ("accept-encoding", "gzip"));
     let signature = "72d0b300cdd5c71b169447dfbde74c2c1e4b3362b71e0bc5be9126d5f5ced788";
     assert!(put_through_proxy(two, signature, &[gzip]));
-    assert!(!put_through_proxy(two, signature, &[]), "what it was cannot be known");
+    assert!(
+        !put_through_proxy(two, signature, &[]),
+        "the server cannot guess a removed header with a non-default value"
+    );
 }
 
 #[test]
@@ -267,7 +272,7 @@ fn any_region_is_taken_where_none_is_expected() {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 fn a_signature_check_takes_microseconds() {
     let authenticator = Authenticator::new(Some("us-east-1"));
     let clock = crate::env::OsClock::new();

@@ -1,4 +1,4 @@
-//! The canonical request of signature version 4 (S3 API reference, "Signature calculations").
+//! The canonical request of Signature Version 4 (S3 API reference, "Signature calculations").
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,43 +10,45 @@ use super::error::{AuthCode, AuthError};
 use super::head::Head;
 use super::percent;
 
-/// SHA-256 of nothing.
+/// SHA-256 of the empty string, in hexadecimal.
 pub(crate) const EMPTY_SHA256: &str =
     "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Headers that clients sign though proxies may take them off or rewrite them, with the one value that
-/// clients give them. They do not change what a request asks for: two are about one connection (RFC
-/// 9110 §7.6.1 and §10.1.1), and no answer is ever compressed.
+/// Headers that clients sign but that proxies may remove or rewrite, each with the only value that
+/// clients send. These headers do not affect the meaning of a request: two apply to a single
+/// connection (RFC 9110 §7.6.1 and §10.1.1), and responses are never compressed.
 const LOST_ON_THE_WAY: [(&str, &str); 3] =
     [("accept-encoding", "identity"), ("expect", "100-continue"), ("transfer-encoding", "chunked")];
 
-/// How the request came here.
+/// The assumption about proxies under which the canonical request is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// With the headers that it was sent with, but that some may have been taken off.
+    /// The headers have their original values, although a proxy may have removed some of them.
     Straight,
-    /// Through somebody who put in their own.
+    /// A proxy replaced the values of the headers in [`LOST_ON_THE_WAY`].
     Rewritten,
 }
 
-/// Whether a signed header is there that may have had another value.
+/// Returns whether the request has a signed header that a proxy may have rewritten.
 pub(super) fn may_have_changed(request: &Head, signed: &[&str]) -> bool {
     let mut names = LOST_ON_THE_WAY.iter().map(|(name, _)| name);
     names.any(|name| signed.contains(name) && request.headers.contains_key(*name))
 }
 
-/// The SHA-256, in hexadecimal, of the canonical form of `request`.
+/// Returns the SHA-256 of the canonical form of `request`, in hexadecimal.
 pub(super) fn hash(request: &Head, signed: (&[&str], Way), payload_hash: &str) -> String {
     let canonical = text(request, signed, payload_hash);
     hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()))
 }
 
-/// What a signing key signs for a request that was made at `date`, of that scope and canonical hash.
+/// Returns the string to sign for a request with the given date, credential scope and canonical
+/// request hash.
 pub(super) fn string_to_sign(date: &str, scope: &str, hash: &str) -> String {
     format!("{ALGORITHM}\n{date}\n{scope}\n{hash}")
 }
 
-/// The canonical form of `request`. `signed` are the names of the signed headers, lower case.
+/// Returns the canonical form of `request`. `signed` lists the names of the signed headers in lower
+/// case.
 pub(super) fn text(request: &Head, (signed, way): (&[&str], Way), payload_hash: &str) -> String {
     let mut text = String::with_capacity(1024);
     text.push_str(request.method.as_str());
@@ -83,7 +85,8 @@ fn query(request: &Head) -> String {
     text
 }
 
-/// All values of a header, trimmed, runs of spaces made one, joined by commas.
+/// Appends the canonical value of a header: each value is trimmed, runs of spaces are collapsed,
+/// and the values are joined with commas.
 fn push_header(text: &mut String, request: &Head, (name, way): (&str, Way)) {
     if name == "host" {
         text.push_str(&request.host);
@@ -108,8 +111,8 @@ fn push_header(text: &mut String, request: &Head, (name, way): (&str, Way)) {
     }
 }
 
-/// A header's value as clients sign it: UTF-8 as it is, other bytes as the UTF-8 of the Latin-1
-/// text that they stand for.
+/// Returns a header value in the form that clients sign. Valid UTF-8 is unchanged, and any other
+/// value is decoded as Latin-1.
 pub(super) fn signed_text(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -117,10 +120,10 @@ pub(super) fn signed_text(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Refuses a request that carries what its signature does not cover.
+/// Checks that the signature covers `host` and every `x-amz-*` header except `exempt`.
 ///
 /// # Errors
-/// AccessDenied, naming the headers that should have been signed.
+/// Returns `AccessDenied` with the names of the unsigned headers.
 pub(super) fn require_signed(
     request: &Head,
     signed: &[&str],

@@ -1,30 +1,32 @@
-//! What a signature says of itself: who signed, for which day, region and service.
+//! Parser for the fields of a Version 4 signature: the credential scope, the list of signed
+//! headers, and the signature itself.
 
 use super::error::{AuthCode, AuthError};
 use super::head::Head;
 
-/// The only algorithm of version 4 served here.
+/// The only supported algorithm of Signature Version 4.
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-/// More signed headers than any client sends; bounds the work on a hostile one.
+/// Maximum number of signed headers. It exceeds what any client sends and bounds the work that a
+/// malicious request can cause.
 const SIGNED_HEADERS_MAX: usize = 128;
 
-/// `AKID/20130524/us-east-1/s3/aws4_request`, taken apart.
+/// A parsed credential scope, such as `AKID/20130524/us-east-1/s3/aws4_request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Scope<'a> {
-    /// The access key id.
+    /// The access key ID.
     pub(super) access_key_id: &'a str,
-    /// The day, `20130524`.
+    /// The date in the form `YYYYMMDD`.
     pub(super) day: &'a str,
-    /// The region.
+    /// The region that the client signed for.
     pub(super) region: &'a str,
-    /// Day, region, service and terminator, as signed.
+    /// The date, region, service and terminator, exactly as signed.
     pub(super) text: &'a str,
 }
 
 impl<'a> Scope<'a> {
-    /// The scope in a credential's text; `None` if it is none.
+    /// Parses the value of a `Credential` field. Returns `None` if it is malformed.
     pub(super) fn parse(credential: &'a str) -> Option<Self> {
-        // An access key id may hold slashes; the rest may not.
+        // Split from the right, because only the access key ID may contain slashes.
         let mut parts = credential.rsplitn(5, '/');
         let (terminator, service) = (parts.next()?, parts.next()?);
         let (region, day, access_key_id) = (parts.next()?, parts.next()?, parts.next()?);
@@ -37,22 +39,22 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// A signature and what it covers.
+/// The unverified signature fields of a request.
 #[derive(Debug)]
 pub(super) struct Claim<'a> {
-    /// Who signed, and for what.
+    /// The signer's access key ID and the scope of the signing key.
     pub(super) scope: Scope<'a>,
-    /// Names of the signed headers, lower case, in the order signed.
+    /// Lower-case names of the signed headers, in the order in which they were signed.
     pub(super) signed: Vec<&'a str>,
-    /// The signature, hexadecimal.
+    /// The signature, in hexadecimal.
     pub(super) signature: &'a str,
 }
 
 impl<'a> Claim<'a> {
-    /// The claim of an `Authorization` header.
+    /// Parses the value of an `Authorization` header.
     ///
     /// # Errors
-    /// AuthorizationHeaderMalformed.
+    /// Returns `AuthorizationHeaderMalformed` if a field is missing or invalid.
     pub(super) fn of_header(value: &'a str) -> Result<Self, AuthError> {
         let malformed = |what: &str| {
             let message = format!("The authorization header is malformed; {what}.");
@@ -65,7 +67,7 @@ impl<'a> Claim<'a> {
         };
         let missing = |name: &str| malformed(&format!("{name} is missing"));
         let credential = field("Credential").ok_or_else(|| missing("the Credential"))?;
-        let signed = field("SignedHeaders").ok_or_else(|| missing("the list SignedHeaders"))?;
+        let signed = field("SignedHeaders").ok_or_else(|| missing("the SignedHeaders list"))?;
         let signature = field("Signature").ok_or_else(|| missing("the Signature"))?;
         let scope = Scope::parse(credential).ok_or_else(|| {
             malformed("the Credential is mal-formed; expecting \"<AKID>/YYYYMMDD/REGION/s3/aws4_request\"")
@@ -74,10 +76,10 @@ impl<'a> Claim<'a> {
         Ok(Self { scope, signed, signature })
     }
 
-    /// The claim of a presigned URL.
+    /// Parses the query parameters of a presigned URL.
     ///
     /// # Errors
-    /// AuthorizationQueryParametersError.
+    /// Returns `AuthorizationQueryParametersError` if a parameter is missing or invalid.
     pub(super) fn of_query(request: &'a Head) -> Result<Self, AuthError> {
         let malformed = |what: &str| {
             AuthError::with(AuthCode::AuthorizationQueryParametersError, what.to_owned())
@@ -101,13 +103,13 @@ impl<'a> Claim<'a> {
             )
         })?;
         let signed = split_signed(parameter("X-Amz-SignedHeaders")?)
-            .ok_or_else(|| malformed("X-Amz-SignedHeaders names too many headers"))?;
+            .ok_or_else(|| malformed("X-Amz-SignedHeaders lists too many headers"))?;
         Ok(Self { scope, signed, signature: parameter("X-Amz-Signature")? })
     }
 }
 
-/// The region that `request` was signed for; `None` if it names none. Nobody vouches for it before the
-/// signature was verified.
+/// Returns the region in the signature of `request`, or `None` if there is none. The value is
+/// untrusted until the signature has been verified.
 pub(crate) fn signed_region(request: &Head) -> Option<&str> {
     let claim = match request.header("authorization") {
         Some(value) => Claim::of_header(value),

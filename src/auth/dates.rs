@@ -1,4 +1,4 @@
-//! Dates as HTTP, S3's documents and its signatures write them.
+//! Date formats used by HTTP, S3 documents and signatures.
 
 use std::time::UNIX_EPOCH;
 
@@ -18,34 +18,37 @@ const BASIC: &[BorrowedFormatItem<'static>] =
     format_description!("[year][month][day]T[hour][minute][second]Z");
 
 fn moment(time: UnixMillis) -> OffsetDateTime {
-    // Not by nanoseconds, whose 128 bits are slow to divide: a listing has a thousand dates.
+    // Avoid the conversion from nanoseconds: 128-bit division is slow, and a listing formats up to
+    // a thousand dates.
     let millis = u16::try_from(time.0 % 1000).unwrap_or_default();
     OffsetDateTime::from_unix_timestamp(seconds(time))
         .and_then(|whole| whole.replace_millisecond(millis))
         .unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
 
-/// `Wed, 21 Oct 2015 07:28:00 GMT`.
+/// Formats `time` as an HTTP date: `Wed, 21 Oct 2015 07:28:00 GMT`.
 pub(crate) fn http(time: UnixMillis) -> String {
     moment(time).format(HTTP).unwrap_or_default()
 }
 
-/// `2015-10-21T07:28:00.123Z`.
+/// Formats `time` as ISO 8601 with milliseconds: `2015-10-21T07:28:00.123Z`.
 pub(crate) fn iso(time: UnixMillis) -> String {
     moment(time).format(ISO).unwrap_or_default()
 }
 
-/// `2015-10-21T07:28:00.000Z`: when something was made or written, as exactly as `Last-Modified` tells it. Clients
-/// compare the two, as `aws s3 sync --exact-timestamps` does.
+/// Formats `time` as ISO 8601, truncated to the second: `2015-10-21T07:28:00.000Z`. Creation and
+/// modification times use this form to match the precision of `Last-Modified`, because clients such
+/// as `aws s3 sync --exact-timestamps` compare the two.
 pub(crate) fn iso_of_second(time: UnixMillis) -> String {
-    // A listing has a thousand, and `time` writes its own formats much faster than described ones.
+    // A listing formats up to a thousand dates, and the built-in formats of the `time` crate are
+    // much faster than custom format descriptions.
     let mut text = moment(UnixMillis(time.0 / 1000 * 1000)).format(&Rfc3339).unwrap_or_default();
     text.pop();
     text + ".000Z"
 }
 
-/// Seconds since 1970 of an HTTP date in any of its three forms (RFC 9110 §5.6.7), or of a date as mail has it, with
-/// a time zone.
+/// Parses an HTTP date in any of its three forms (RFC 9110 §5.6.7), or an RFC 2822 date with a time
+/// zone, into Unix seconds.
 pub(crate) fn parse_http(text: &str) -> Option<i64> {
     let text = text.trim();
     let in_mail = OffsetDateTime::parse(text, &Rfc2822).ok().map(OffsetDateTime::unix_timestamp);
@@ -55,22 +58,22 @@ pub(crate) fn parse_http(text: &str) -> Option<i64> {
     })
 }
 
-/// Seconds since 1970 of a date in an S3 document.
+/// Parses an ISO 8601 date from an S3 document into Unix seconds.
 pub(crate) fn parse_iso(text: &str) -> Option<i64> {
     OffsetDateTime::parse(text.trim(), &Rfc3339).ok().map(OffsetDateTime::unix_timestamp)
 }
 
-/// Seconds since 1970 of a signature's date, `20151021T072800Z`.
+/// Parses a signature date such as `20151021T072800Z` into Unix seconds.
 pub(crate) fn parse_basic(text: &str) -> Option<i64> {
     PrimitiveDateTime::parse(text, BASIC).ok().map(|date| date.assume_utc().unix_timestamp())
 }
 
-/// `20151021T072800Z` of seconds since 1970.
+/// Formats Unix seconds as a signature date such as `20151021T072800Z`.
 pub(crate) fn basic(seconds: i64) -> Option<String> {
     OffsetDateTime::from_unix_timestamp(seconds).ok()?.format(BASIC).ok()
 }
 
-/// Whole seconds since 1970.
+/// Converts `time` to Unix seconds, rounding down.
 pub(crate) fn seconds(time: UnixMillis) -> i64 {
     i64::try_from(time.0 / 1000).unwrap_or(i64::MAX)
 }
@@ -82,7 +85,7 @@ mod tests {
     use super::{basic, http, iso, iso_of_second, parse_basic, parse_http, parse_iso};
     use crate::env::UnixMillis;
 
-    /// The examples of RFC 9110, §5.6.7.
+    /// Uses the examples from RFC 9110 §5.6.7.
     #[test]
     fn the_older_forms_of_dates_are_read() {
         for date in [

@@ -1,23 +1,23 @@
-//! Why a request is not taken for anybody's, with the codes that AWS gives it.
+//! Authentication errors, with the error codes that AWS uses for them.
 
 use std::borrow::Cow;
 use std::fmt;
 
 macro_rules! codes {
     ($($name:ident $text:literal $message:literal;)*) => {
-        /// A way in which a request's head or signature can fail.
+        /// The error code for a malformed request or an invalid signature.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum AuthCode {
             $(#[doc = $message] $name,)*
         }
 
         impl AuthCode {
-            /// AWS's name for it.
+            /// Returns the code as AWS spells it.
             pub(crate) const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// The message, where nothing more precise is known.
+            /// Returns the default message for the code.
             const fn message(self) -> &'static str {
                 match self { $(Self::$name => $message,)* }
             }
@@ -46,46 +46,46 @@ codes! {
          your key and signing method.";
 }
 
-/// A refusal on its way to a front, which has its own form for it.
+/// An authentication failure. Each frontend converts it to its own error format.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthError {
-    /// The way in which the request failed.
+    /// The error code.
     pub(crate) code: AuthCode,
-    /// What a person reads.
+    /// The human-readable message.
     pub(crate) message: Cow<'static, str>,
-    /// Further facts, as AWS adds them to its error bodies.
+    /// Additional elements for the error body, as name and value. They match those that AWS sends.
     pub(crate) details: Vec<(&'static str, String)>,
 }
 
 impl AuthError {
-    /// The code with its usual message.
+    /// Creates an error with the default message for `code`.
     pub(crate) fn new(code: AuthCode) -> Self {
         Self { code, message: Cow::Borrowed(code.message()), details: Vec::new() }
     }
 
-    /// The code with a message of its own.
+    /// Creates an error with a custom message.
     pub(crate) fn with(code: AuthCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self { message: message.into(), ..Self::new(code) }
     }
 
-    /// Adds a fact.
+    /// Adds an element to the error body.
     pub(crate) fn detail(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.details.push((name, value.into()));
         self
     }
 
-    /// That argument is wrong.
+    /// Creates an `InvalidArgument` error that reports the argument's name and value.
     pub(crate) fn argument(name: &str, value: &str, message: impl Into<Cow<'static, str>>) -> Self {
         Self::with(AuthCode::InvalidArgument, message)
             .detail("ArgumentName", name)
             .detail("ArgumentValue", value)
     }
 
-    /// A header that this release does not serve.
+    /// Creates a `NotImplemented` error for an unsupported header.
     pub(crate) fn header_not_served(name: &str) -> Self {
         Self::with(
             AuthCode::NotImplemented,
-            format!("The header {name} implies functionality that this release does not serve."),
+            format!("The header {name} implies functionality that is not implemented."),
         )
         .detail("Header", name)
     }

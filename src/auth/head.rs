@@ -1,14 +1,15 @@
-//! What a signature covers of a request: method, path, query, headers and host, taken apart once.
+//! The parts of a request that a signature covers: method, path, query, headers and host. They are
+//! parsed once per request.
 
 use http::{HeaderMap, Method, header, request::Parts};
 
 use super::error::{AuthCode, AuthError};
 use super::percent;
 
-/// The decoded query, in the order sent.
+/// The decoded query parameters, in the order in which the client sent them.
 #[derive(Debug, Default)]
 pub(crate) struct Query {
-    /// Names and values; `None` where there was no `=`.
+    /// Names and values. The value is `None` if the parameter has no `=`.
     pub(crate) pairs: Vec<(String, Option<String>)>,
 }
 
@@ -24,41 +25,41 @@ impl Query {
         Ok(Self { pairs: pairs.collect::<Result<_, AuthError>>()? })
     }
 
-    /// The value of that parameter, empty if it has none.
+    /// Returns the first value of the parameter `name`. A parameter without `=` has an empty value.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.pairs.iter().find(|(other, _)| other == name)?;
         Some(value.as_deref().unwrap_or_default())
     }
 
-    /// Whether the parameter is there.
+    /// Returns whether the parameter `name` is present.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.pairs.iter().any(|(other, _)| other == name)
     }
 }
 
-/// A request's head.
+/// The parsed request line and headers of a request.
 #[derive(Debug)]
 pub(crate) struct Head {
-    /// GET, PUT, …
+    /// The HTTP method.
     pub(crate) method: Method,
-    /// The decoded path, for signatures and error bodies.
+    /// The percent-decoded path, used in signatures and error bodies.
     pub(crate) path: String,
-    /// The query.
+    /// The query parameters.
     pub(crate) query: Query,
-    /// The headers.
+    /// The request headers.
     pub(crate) headers: HeaderMap,
-    /// The host as the client named it, with port.
+    /// The host as the client sent it, including any port.
     pub(crate) host: String,
-    /// The bucket that the host names, if the front that was asked knows such hosts: version 2
-    /// signs it before the path.
+    /// The bucket in the host name, if the frontend supports virtual-hosted-style requests.
+    /// Signature Version 2 signs it as a prefix of the path.
     pub(crate) host_bucket: Option<String>,
 }
 
 impl Head {
-    /// Takes `parts` apart; `bucket_of_host` finds the bucket that a host names.
+    /// Parses `parts`. `bucket_of_host` extracts the bucket from a host name.
     ///
     /// # Errors
-    /// InvalidURI if the path or query is not decodable.
+    /// Returns `InvalidURI` if the host, path or query cannot be decoded.
     pub(crate) fn parse(
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
@@ -73,12 +74,12 @@ impl Head {
         Ok(Self { method: parts.method, path, query, headers: parts.headers, host, host_bucket })
     }
 
-    /// Whether the header is there and says something.
+    /// Returns whether the header is present with a non-empty value.
     pub(crate) fn says(&self, name: &str) -> bool {
         self.headers.get_all(name).iter().any(|value| !value.is_empty())
     }
 
-    /// The header as text; a value that is no visible ASCII counts as absent.
+    /// Returns the value of a header. A value that is not visible ASCII is treated as absent.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }

@@ -1,18 +1,20 @@
-//! Which bucket a host names: virtual-host style (pure).
+//! Extraction of the bucket name from the host of a virtual-hosted-style request. This module does
+//! no I/O.
 
-/// The name by which programs reach their own machine, with all names below it (RFC 6761 §6.3).
+/// The loopback domain, which includes all of its subdomains (RFC 6761 §6.3).
 const LOCAL: &str = "localhost";
 
-/// The bucket that `host` names, of which the root domains are the suffixes. Below `localhost`, which
-/// needs no configuration, only what `is_bucket` is one: a proxy may serve path style there, at a name
-/// of its own.
+/// Returns the bucket name that precedes one of `root_domains` in `host`.
+///
+/// Subdomains of `localhost` work without configuration, but only for names that `is_bucket`
+/// accepts, because a proxy may serve path-style requests under its own `localhost` subdomain.
 pub(crate) fn bucket_of_host(
     host: &str,
     root_domains: &[String],
     is_bucket: impl FnOnce(&str) -> bool,
 ) -> Option<String> {
     let name = name_of(host);
-    // Of domains within one another the longest is meant: it leaves the shortest name.
+    // If root domains are nested, the longest one applies. It leaves the shortest bucket name.
     let under =
         root_domains.iter().filter_map(|root| before(&name, root)).min_by_key(|it| it.len());
     let bucket = match under {
@@ -22,14 +24,14 @@ pub(crate) fn bucket_of_host(
     bucket.filter(|bucket| !bucket.is_empty()).map(str::to_owned)
 }
 
-/// Whether `host` is a root domain itself, so that its requests are in path style.
+/// Returns whether `host` is itself a root domain, in which case the request is path-style.
 pub(crate) fn is_root_domain(host: &str, root_domains: &[String]) -> bool {
     let name = name_of(host);
     root_domains.iter().any(|root| before(&name, root) == Some(""))
 }
 
-/// Each way to read a host as a bucket's name and a domain: `a.b.org` is `a` of `b.org`, or `a.b` of `org`.
-/// None for addresses.
+/// Returns every way to split `host` into a bucket name and a domain. For example, `a.b.org` yields
+/// (`a`, `b.org`) and (`a.b`, `org`). An IP address yields nothing.
 pub(crate) fn readings(host: &str) -> Vec<(String, String)> {
     let name = name_of(host);
     let is_address = name.contains(':') || name.bytes().all(|it| it == b'.' || it.is_ascii_digit());
@@ -37,7 +39,8 @@ pub(crate) fn readings(host: &str) -> Vec<(String, String)> {
     dots.map(|(at, _)| (name[..at].to_owned(), name[at + 1..].to_owned())).collect()
 }
 
-/// The host's name alone, in lower case: without port, and without the dot that may end it (RFC 3986 §3.2.2).
+/// Returns the host name in lower case, without the port and without a trailing dot (RFC 3986
+/// §3.2.2).
 fn name_of(host: &str) -> String {
     let name = host.rsplit_once(':').map_or(host, |(name, port)| {
         if port.bytes().all(|byte| byte.is_ascii_digit()) { name } else { host }
@@ -45,7 +48,7 @@ fn name_of(host: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
-/// What stands before `root` in `name`: nothing if they are the same.
+/// Returns the labels that precede `root` in `name`. The result is empty if the two are equal.
 fn before<'a>(name: &'a str, root: &str) -> Option<&'a str> {
     let root = root.trim_matches('.').to_ascii_lowercase();
     let before = name.strip_suffix(&root)?;

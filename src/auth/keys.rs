@@ -1,4 +1,4 @@
-//! Derived signing keys, kept for the day: deriving one costs four HMACs.
+//! Cache of derived signing keys. A key is valid for one day, and deriving it costs four HMACs.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,10 @@ use parking_lot::Mutex;
 use super::signature::SigningKey;
 use super::verify::Signatory;
 
-/// So many keys are kept; at the limit all are dropped and derived again as needed.
+/// Maximum number of cached keys. The cache is cleared when it is full.
 const KEYS_MAX: usize = 1024;
-/// No region has a longer name, and clients may make up theirs.
+/// Maximum length of a region name in the cache. Real regions are shorter, but clients can send
+/// arbitrary names.
 const REGION_BYTES_MAX: usize = 64;
 
 struct Kept {
@@ -17,18 +18,20 @@ struct Kept {
     key: SigningKey,
 }
 
-/// Keys by access key id, day and region.
+/// Signing keys indexed by access key ID, date and region.
 #[derive(Default)]
 pub(super) struct KeyCache {
     keys: Mutex<BTreeMap<(String, String, String), Kept>>,
 }
 
 impl KeyCache {
-    /// The credential's key for that day and region.
+    /// Returns the signing key for the credential, date and region. On a cache miss, the key is
+    /// derived but not cached.
     pub(super) fn key(&self, credential: &impl Signatory, day: &str, region: &str) -> SigningKey {
         let secret = credential.secret_access_key();
         let name = (credential.access_key_id().to_owned(), day.to_owned(), region.to_owned());
-        // A credential deleted and created again under the same id has another secret.
+        // Compare the secret, because a credential may have been deleted and recreated with the
+        // same ID.
         let kept = self
             .keys
             .lock()
@@ -38,7 +41,7 @@ impl KeyCache {
         kept.unwrap_or_else(|| SigningKey::derive(secret, day, region))
     }
 
-    /// Keeps a key that a request was verified with.
+    /// Caches a key. Servers call this only after the key has verified a request.
     pub(super) fn keep(
         &self,
         credential: &impl Signatory,

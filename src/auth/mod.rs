@@ -1,12 +1,13 @@
-//! Who sends a request: AWS signature version 4 in all its forms, and version 2 in old
-//! presigned URLs and forms. Both client fronts use it, and the clients in this crate to sign; it knows
-//! neither buckets nor what is asked.
+//! Request authentication: AWS Signature Version 4 in all its forms, and Version 2 for presigned
+//! URLs and browser forms. The S3 and key-value frontends use this module to verify signatures, and
+//! the clients in this crate use it to sign requests. It has no knowledge of buckets or operations.
 //!
 //! # Invariants
-//! 1. No caller without a verified signature over the method, path, query, host and every
-//!    `x-amz-*` header of the request, or over the policy of the form that it sends.
-//! 2. Signatures are compared in constant time; secrets and derived keys are never printed.
-//! 3. The cache of derived keys is bounded and fed by verified requests only.
+//! 1. A caller is authenticated only by a verified signature. The signature covers either the
+//!    method, path, query, host and every `x-amz-*` header of the request, or the policy of the
+//!    submitted form.
+//! 2. Signatures are compared in constant time. Secrets and derived keys are never printed.
+//! 3. The cache of derived keys is bounded, and only verified requests add entries to it.
 
 mod canonical;
 mod credential_scope;

@@ -1,28 +1,29 @@
-//! Percent-encoding as signatures and `encoding-type=url` want it.
+//! Percent-encoding as required by signatures and by `encoding-type=url`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::error::{AuthCode, AuthError};
 
-/// Everything but RFC 3986's unreserved characters.
+/// All characters except the unreserved characters of RFC 3986.
 const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// As [`COMPONENT`], but slashes stay.
+/// The same set as [`COMPONENT`], without the slash.
 const PATH: &AsciiSet = &COMPONENT.remove(b'/');
 
-/// Encodes a query name or value.
+/// Appends the encoding of a query parameter name or value to `out`.
 pub(crate) fn encode_component(out: &mut String, text: &str) {
     out.extend(utf8_percent_encode(text, COMPONENT));
 }
 
-/// Encodes a path; slashes stay.
+/// Encodes a path, leaving slashes unchanged.
 pub(crate) fn encode_path(text: &str) -> String {
     utf8_percent_encode(text, PATH).to_string()
 }
 
-/// Decodes a path or header; `+` stays.
+/// Decodes a path or a header value, leaving `+` unchanged.
 ///
 /// # Errors
-/// InvalidURI if a `%` is not followed by two hexadecimal digits, or the result is not UTF-8.
+/// Returns `InvalidURI` if a `%` is not followed by two hexadecimal digits or the result is not
+/// UTF-8.
 pub(crate) fn decode(text: &str) -> Result<String, AuthError> {
     let bytes = text.as_bytes();
     let broken = bytes.iter().enumerate().any(|(at, byte)| {
@@ -36,10 +37,10 @@ pub(crate) fn decode(text: &str) -> Result<String, AuthError> {
     Ok(decoded.into_owned())
 }
 
-/// Decodes a query name or value; `+` is a space.
+/// Decodes a query parameter name or value, treating `+` as a space.
 ///
 /// # Errors
-/// As [`decode`].
+/// Returns the same errors as [`decode`].
 pub(crate) fn decode_query(text: &str) -> Result<String, AuthError> {
     if text.contains('+') { decode(&text.replace('+', " ")) } else { decode(text) }
 }

@@ -1,10 +1,11 @@
-//! Presigned URLs of signature version 2: what boto3 makes unless told otherwise.
+//! Verification of presigned URLs with Signature Version 2, which boto3 generates by default.
 //!
 //! # Invariants
-//! 1. Whoever holds a URL changes neither the operation nor its `x-amz-*` headers, wherever these are:
-//!    clients sign them as headers and put them into the query.
-//! 2. The text that is signed does not separate its parts safely. What could be read as another
-//!    request with the same text is refused.
+//! 1. The holder of a URL cannot change the operation or its `x-amz-*` headers. This also applies
+//!    to headers in the query, because clients sign them as headers and then move them to the
+//!    query.
+//! 2. The string to sign does not delimit its parts unambiguously. A request is rejected if a
+//!    different request could produce the same string.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,8 +22,9 @@ use super::head::Head;
 use super::percent;
 use super::verify::{Authenticated, Payload, Signatory, expired};
 
-/// The query parameters that version 2 signs, sorted: all that choose another operation, or what it is
-/// done to. Some clients sign fewer; their URLs for those operations are refused.
+/// The query parameters that Version 2 signs, in sorted order. The list has every parameter that
+/// selects an operation or its target. Some clients sign fewer parameters, and their URLs for those
+/// operations are rejected.
 pub(crate) const SIGNED_PARAMETERS: [&str; 54] = [
     "abac",
     "accelerate",
@@ -80,10 +82,11 @@ pub(crate) const SIGNED_PARAMETERS: [&str; 54] = [
     "writeOffsetBytes",
 ];
 
-/// Who made the URL of `request`.
+/// Verifies a presigned URL and returns the credential that signed it.
 ///
 /// # Errors
-/// InvalidAccessKeyId, SignatureDoesNotMatch, AccessDenied if it has expired.
+/// Returns `InvalidAccessKeyId` or `SignatureDoesNotMatch`, or `AccessDenied` if the URL has
+/// expired or is ambiguous.
 pub(super) fn authenticate<C: Signatory>(
     request: &Head,
     now: i64,
@@ -111,7 +114,7 @@ pub(super) fn authenticate<C: Signatory>(
         credential.secret_access_key().as_bytes(),
     );
     let text = string_to_sign(request, expires).ok_or_else(|| {
-        let message = "The query of this URL could be read in more than one way.";
+        let message = "The query string of this presigned URL is ambiguous.";
         AuthError::with(AuthCode::AccessDenied, message)
     })?;
     let tag = STANDARD.decode(signature).unwrap_or_default();
@@ -123,7 +126,7 @@ pub(super) fn authenticate<C: Signatory>(
     Ok(Authenticated { credential, payload: Payload::Unsigned })
 }
 
-/// What the signature of `request` covers; `None` if another request could have the same text.
+/// Returns the string to sign, or `None` if a different request could produce the same string.
 fn string_to_sign(request: &Head, expires: &str) -> Option<String> {
     let header = |name| request.header(name).unwrap_or_default();
     let mut text = format!(
@@ -153,8 +156,8 @@ fn string_to_sign(request: &Head, expires: &str) -> Option<String> {
     Some(text)
 }
 
-/// The `x-amz-*` headers by name, with those that are in the query; `None` if the query has one twice,
-/// or what can be no header.
+/// Collects the `x-amz-*` headers by name, including those in the query. Returns `None` if the
+/// query repeats a header or contains an invalid header name or value.
 fn amz_headers(request: &Head) -> Option<BTreeMap<String, Vec<String>>> {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, value) in &request.headers {
@@ -165,7 +168,7 @@ fn amz_headers(request: &Head) -> Option<BTreeMap<String, Vec<String>>> {
     }
     for (name, value) in &request.query.pairs {
         let name = name.to_ascii_lowercase();
-        // The header is what counts if there are both.
+        // A header takes precedence over a query parameter of the same name.
         if !name.starts_with("x-amz-") || request.headers.contains_key(&name) {
             continue;
         }
@@ -179,7 +182,7 @@ fn amz_headers(request: &Head) -> Option<BTreeMap<String, Vec<String>>> {
     Some(found)
 }
 
-/// Whether a parameter's value looks as if other parameters followed it.
+/// Returns whether a parameter value contains text that would read as another signed parameter.
 fn hides_parameter(value: &str) -> bool {
     let mut names = value.split('&').skip(1).map(|pair| pair.split('=').next().unwrap_or_default());
     names.any(|name| SIGNED_PARAMETERS.contains(&name))
@@ -208,7 +211,7 @@ mod tests {
         }
     }
 
-    /// The query by which `Key` signs that text.
+    /// Returns the query parameters with which `Key` signs `text`.
     fn signed(text: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"hush");
         let signature = STANDARD.encode(hmac::sign(&key, text.as_bytes()));
@@ -258,7 +261,7 @@ mod tests {
             "x-amz-meta-a=b%20c",
             "x-amz-acl=public-read&x-amz-meta-a=b%20c",
             "x-amz-acl=private&x-amz-acl=public-read&x-amz-meta-a=b%20c",
-            // The same text, and no list at all.
+            // This produces the same string to sign, but without a valid ACL header.
             "x-amz-acl=private%0Ax-amz-meta-a:b%20c",
         ] {
             assert!(!passes("PUT", &format!("{url}&{changed}"), &[]), "{changed}");

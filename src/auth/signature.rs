@@ -1,16 +1,16 @@
-//! Derived keys, signatures over strings, and the chain of signatures over a streamed body.
+//! Version 4 signing keys, and verification of the signature chain of a streamed body.
 
 use ring::hmac;
 
 use super::canonical::EMPTY_SHA256;
 use super::error::{AuthCode, AuthError};
 
-/// A signing key of one credential, day and region. Never printed.
+/// The signing key for one credential, date and region. It must never be printed.
 #[derive(Clone)]
 pub(crate) struct SigningKey(hmac::Key);
 
 impl SigningKey {
-    /// Derives the key for `day` (`20130524`) and `region`.
+    /// Derives the key for `day` (`YYYYMMDD`) and `region`.
     pub(crate) fn derive(secret: &str, day: &str, region: &str) -> Self {
         let step = |key: &[u8], text: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes())
@@ -22,12 +22,13 @@ impl SigningKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, last.as_ref()))
     }
 
-    /// This key's signature over `text`, hexadecimal.
+    /// Returns the signature of `text`, in hexadecimal.
     pub(super) fn sign(&self, text: &str) -> String {
         hex::encode(hmac::sign(&self.0, text.as_bytes()))
     }
 
-    /// Whether `signature`, hexadecimal, is this key's over `text`; in constant time.
+    /// Returns whether the hexadecimal `signature` is valid for `text`. The comparison takes
+    /// constant time.
     pub(crate) fn verifies(&self, text: &str, signature: &str) -> bool {
         let mut tag = [0; 32];
         hex::decode_to_slice(signature, &mut tag).is_ok()
@@ -35,7 +36,7 @@ impl SigningKey {
     }
 }
 
-/// Checks the chunks of a signed stream: each signature covers the one before it.
+/// Verifier for the chunks of a signed stream. Each signature covers the previous signature.
 pub(crate) struct ChunkSigner {
     key: SigningKey,
     date: String,
@@ -44,24 +45,24 @@ pub(crate) struct ChunkSigner {
 }
 
 impl ChunkSigner {
-    /// A chain that starts with the request's own signature (the seed).
+    /// Starts a chain from `seed`, the signature of the request itself.
     pub(crate) fn new(key: SigningKey, date: &str, scope: &str, seed: &str) -> Self {
         Self { key, date: date.to_owned(), scope: scope.to_owned(), previous: seed.to_owned() }
     }
 
-    /// Checks the next chunk, given the SHA-256 of its bytes.
+    /// Verifies the signature of the next chunk, given the SHA-256 of its data.
     ///
     /// # Errors
-    /// SignatureDoesNotMatch.
+    /// Returns `SignatureDoesNotMatch` if the signature is invalid.
     pub(crate) fn chunk(&mut self, sha256: &[u8], signature: &str) -> Result<(), AuthError> {
         let tail = format!("{EMPTY_SHA256}\n{}", hex::encode(sha256));
         self.step("AWS4-HMAC-SHA256-PAYLOAD", &tail, signature)
     }
 
-    /// Checks the trailers, given the SHA-256 of their canonical lines.
+    /// Verifies the signature of the trailers, given the SHA-256 of their canonical form.
     ///
     /// # Errors
-    /// SignatureDoesNotMatch.
+    /// Returns `SignatureDoesNotMatch` if the signature is invalid.
     pub(crate) fn trailer(&mut self, sha256: &[u8], signature: &str) -> Result<(), AuthError> {
         self.step("AWS4-HMAC-SHA256-TRAILER", &hex::encode(sha256), signature)
     }

@@ -1,5 +1,5 @@
-//! Signatures over the policy of a browser's form (S3 API reference, "Authenticating requests in
-//! browser-based uploads using POST"), version 4 and 2.
+//! Verification of the policy signature in a browser form, for Signature Versions 4 and 2 (S3 API
+//! reference, "Authenticating requests in browser-based uploads using POST").
 
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ use super::error::{AuthCode, AuthError};
 use super::verify::{Authenticator, Signatory};
 
 impl Authenticator {
-    /// Who signed `policy`, the text of a form's field; `field` gives the form's other fields by
-    /// their lower-case names.
+    /// Verifies the signature of `policy`, the raw value of the form's policy field, and returns
+    /// the credential that signed it. `field` looks up the other form fields by lower-case name.
     ///
     /// # Errors
-    /// InvalidArgument naming a field that is missing, InvalidAccessKeyId, SignatureDoesNotMatch.
+    /// Returns `InvalidArgument` if a field is missing or malformed, and `InvalidAccessKeyId` or
+    /// `SignatureDoesNotMatch` if verification fails.
     pub(crate) fn authenticate_policy<'a, C: Signatory>(
         &self,
         policy: &str,
@@ -94,7 +95,7 @@ mod tests {
     use super::Authenticator;
     use crate::auth::aws_examples::find;
 
-    /// The example of AWS's reference, with its signature.
+    /// The example policy from the S3 API reference. Its signature follows.
     const POLICY: &str = "eyAiZXhwaXJhdGlvbiI6ICIyMDE1LTEyLTMwVDEyOjAwOjAwLjAwMFoiLA0KICAiY29uZGl0aW9ucyI6IFsNCiAgICB7ImJ1Y2tldCI6ICJzaWd2NGV4YW1wbGVidWNrZXQifSwNCiAgICBbInN0YXJ0cy13aXRoIiwgIiRrZXkiLCAidXNlci91c2VyMS8iXSwNCiAgICB7ImFjbCI6ICJwdWJsaWMtcmVhZCJ9LA0KICAgIHsic3VjY2Vzc19hY3Rpb25fcmVkaXJlY3QiOiAiaHR0cDovL3NpZ3Y0ZXhhbXBsZWJ1Y2tldC5zMy5hbWF6b25hd3MuY29tL3N1Y2Nlc3NmdWxfdXBsb2FkLmh0bWwifSwNCiAgICBbInN0YXJ0cy13aXRoIiwgIiRDb250ZW50LVR5cGUiLCAiaW1hZ2UvIl0sDQogICAgeyJ4LWFtei1tZXRhLXV1aWQiOiAiMTQzNjUxMjM2NTEyNzQifSwNCiAgICB7IngtYW16LXNlcnZlci1zaWRlLWVuY3J5cHRpb24iOiAiQUVTMjU2In0sDQogICAgWyJzdGFydHMtd2l0aCIsICIkeC1hbXotbWV0YS10YWciLCAiIl0sDQoNCiAgICB7IngtYW16LWNyZWRlbnRpYWwiOiAiQUtJQUlPU0ZPRE5ON0VYQU1QTEUvMjAxNTEyMjkvdXMtZWFzdC0xL3MzL2F3czRfcmVxdWVzdCJ9LA0KICAgIHsieC1hbXotYWxnb3JpdGhtIjogIkFXUzQtSE1BQy1TSEEyNTYifSwNCiAgICB7IngtYW16LWRhdGUiOiAiMjAxNTEyMjlUMDAwMDAwWiIgfQ0KICBdDQp9";
     const SIGNATURE: &str = "8afdbf4008c03f22c2cd3cdb72e4afbb1f6a588f3255ac628749a66d7f09699e";
 

@@ -1,4 +1,4 @@
-//! The clients' side of signatures: requests are signed over the text that servers verify.
+//! Client-side request signing. It builds the canonical request with the same code as the verifier.
 
 use std::time::Duration;
 
@@ -15,17 +15,18 @@ use super::keys::KeyCache;
 use super::percent;
 use super::verify::Signatory;
 
-/// Stands in for the body's hash: a client would spend more on it than on all else.
+/// Placeholder for the payload hash. Hashing the body would cost a client more than the rest of the
+/// request.
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
-/// A credential, and the region that its requests are signed for.
+/// A credential and the region for which it signs requests.
 #[derive(Clone)]
 pub struct Credentials {
-    /// The public half.
+    /// The access key ID, which is not secret.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: String,
-    /// The region.
+    /// The region in the credential scope, such as `us-east-1`.
     pub region: String,
 }
 
@@ -39,24 +40,25 @@ impl Signatory for Credentials {
     }
 }
 
-/// Signs the requests of one credential, all but their bodies.
+/// A request signer for one credential. It does not sign request bodies.
 pub struct Signer {
     credentials: Credentials,
     keys: KeyCache,
 }
 
 impl Signer {
-    /// A signer for `credentials`.
+    /// Creates a signer for `credentials`.
     #[must_use]
     pub fn new(credentials: Credentials) -> Self {
         Self { credentials, keys: KeyCache::default() }
     }
 
-    /// `request`, which names its host, with its date and a signature over its method, path, query, host
-    /// and every `x-amz-*` header.
+    /// Adds the date and a signature to `request`, which must specify its host. The signature
+    /// covers the method, path, query, host and every `x-amz-*` header.
     ///
     /// # Errors
-    /// If the path or query cannot be decoded, or the access key id can be in no header.
+    /// Returns an error if the path or query cannot be decoded, or if the access key ID is not
+    /// valid in a header.
     pub(crate) fn sign<B>(
         &self,
         request: Request<B>,
@@ -67,7 +69,8 @@ impl Signer {
         let day = date.get(..8).unwrap_or_default();
         let value = |text: &str| {
             HeaderValue::from_str(text).map_err(|_| {
-                let message = "the access key id holds characters that no header may have";
+                let message =
+                    "the access key ID contains characters that are not allowed in an HTTP header";
                 AuthError::with(AuthCode::InvalidAccessKeyId, message)
             })
         };
@@ -92,8 +95,9 @@ impl Signer {
         Ok(Request::from_parts(parts, body))
     }
 
-    /// `target`, an encoded path with or without a query, with a signature that lets anybody GET it from `host` for
-    /// the time of its `life`. `None` if they make no request.
+    /// Presigns a GET of `target`, an encoded path with an optional query, on `host`. Returns
+    /// `target` with a signature that is valid for `life`, or `None` if the arguments do not form a
+    /// valid request.
     pub(crate) fn presign(
         &self,
         host: &str,
@@ -132,7 +136,7 @@ mod tests {
     use crate::auth::{Authenticator, Head};
     use crate::env::UnixMillis;
 
-    /// 2013-05-24T00:00:00Z, the day of the examples in AWS's specification.
+    /// 2013-05-24T00:00:00Z, the date of the examples in the AWS specification.
     const NOW: UnixMillis = UnixMillis(1_369_353_600_000);
 
     fn credentials() -> Credentials {

@@ -1,4 +1,4 @@
-//! Requests that nobody signed: whether they claim to be somebody's, and how their body comes.
+//! Detection of anonymous requests and of the framing of their bodies.
 
 use http::header;
 
@@ -6,7 +6,7 @@ use super::error::{AuthCode, AuthError};
 use super::head::Head;
 use super::verify::Payload;
 
-/// Query parameters that belong to a signature of either version.
+/// Query parameters that belong to a Version 2 or Version 4 signature.
 const SIGNING: [&str; 7] = [
     "AWSAccessKeyId",
     "Signature",
@@ -17,11 +17,11 @@ const SIGNING: [&str; 7] = [
     "X-Amz-SignedHeaders",
 ];
 
-/// What a request without any sign of a signature says of its body; `None` if it has one, whether
-/// it is good or not.
+/// Returns the payload framing of an anonymous request. Returns `None` if the request carries any
+/// part of a signature, whether valid or not.
 ///
 /// # Errors
-/// InvalidRequest for a body whose pieces are said to be signed.
+/// Returns `InvalidRequest` if an anonymous request declares signed chunks.
 pub(crate) fn unsigned_payload(request: &Head) -> Result<Option<Payload>, AuthError> {
     let is_signed = request.headers.contains_key(header::AUTHORIZATION)
         || request.says("x-amz-security-token")
@@ -29,7 +29,8 @@ pub(crate) fn unsigned_payload(request: &Head) -> Result<Option<Payload>, AuthEr
     if is_signed {
         return Ok(None);
     }
-    // SDKs that do not sign leave out the header that says how the body is framed.
+    // SDKs omit `x-amz-content-sha256` from anonymous requests, so only `Content-Encoding` reveals
+    // the framing.
     let framed = request.header("content-encoding").is_some_and(|codings| {
         codings.split(',').any(|coding| coding.trim().eq_ignore_ascii_case("aws-chunked"))
     });

@@ -1,4 +1,4 @@
-//! Authenticates a request before anything else looks at it.
+//! Signature verification, which runs before any other processing of a request.
 
 use std::sync::Arc;
 
@@ -13,59 +13,61 @@ use super::keys::KeyCache;
 use super::presigned_v2;
 use super::signature::{ChunkSigner, SigningKey};
 
-/// Clocks of clients may be off by so many seconds.
+/// Maximum difference between the client's clock and the server's clock.
 pub(super) const SKEW_SECONDS_MAX: i64 = 15 * 60;
-/// A presigned URL lives at most a week.
+/// Maximum lifetime of a presigned URL (one week).
 pub(super) const EXPIRES_SECONDS_MAX: i64 = 7 * 86_400;
 
-/// How a body is framed and what vouches for it.
+/// The framing of a request body and the way in which its integrity is verified.
 pub(crate) enum Payload {
-    /// The bytes as they are, under this SHA-256.
+    /// A plain body that must match this SHA-256.
     Signed([u8; 32]),
-    /// The bytes as they are.
+    /// A plain body without a hash.
     Unsigned,
-    /// aws-chunked; chunk signatures and trailers as said.
+    /// A body in `aws-chunked` encoding.
     Chunked {
-        /// Checks chunk signatures, if there are any.
+        /// Verifier for the chunk signatures, or `None` if the chunks are unsigned.
         signer: Option<Box<ChunkSigner>>,
         /// Whether trailers follow the last chunk.
         trailers: bool,
     },
 }
 
-/// A credential, as far as signatures need it.
+/// The parts of a credential that are needed to compute signatures.
 pub(crate) trait Signatory {
-    /// The public half.
+    /// Returns the access key ID.
     fn access_key_id(&self) -> &str;
 
-    /// The secret half.
+    /// Returns the secret access key.
     fn secret_access_key(&self) -> &str;
 }
 
-/// A caller whose signature was verified.
+/// The result of a successful signature verification.
 pub(crate) struct Authenticated<C> {
-    /// Who.
+    /// The credential that signed the request.
     pub(crate) credential: Arc<C>,
-    /// What the signature says of the body.
+    /// The payload framing and hash that the signature covers.
     pub(crate) payload: Payload,
 }
 
-/// Verifies signatures against the credentials that the caller finds.
+/// Signature verifier. The caller supplies the credential lookup with each request.
 pub(crate) struct Authenticator {
     region: Option<String>,
     pub(super) keys: KeyCache,
 }
 
 impl Authenticator {
-    /// An authenticator for that region, or for whichever region signatures name.
+    /// Creates an authenticator that accepts signatures for `region`, or for any region if it is
+    /// `None`.
     pub(crate) fn new(region: Option<&str>) -> Self {
         Self { region: region.map(str::to_owned), keys: KeyCache::default() }
     }
 
-    /// Who sent `request`, whose signature `now` (seconds since 1970) must allow.
+    /// Verifies the signature of `request` at time `now` (Unix seconds). `find` looks up a
+    /// credential by access key ID.
     ///
     /// # Errors
-    /// AWS's code for each way in which a signature can fail; AccessDenied without any.
+    /// Returns the AWS error code for the failure, or `AccessDenied` if the request is not signed.
     pub(crate) fn authenticate<C: Signatory>(
         &self,
         request: &Head,
@@ -109,8 +111,8 @@ impl Authenticator {
         self.check_region(request, &claim, AuthCode::AuthorizationHeaderMalformed)?;
         let date = header_date(request)?;
         if !date.starts_with(claim.scope.day) {
-            let message = "The authorization header is malformed; the credential's date is not \
-                           the request's.";
+            let message = "The authorization header is malformed; the credential date does not match the \
+                 request date.";
             return Err(AuthError::with(AuthCode::AuthorizationHeaderMalformed, message));
         }
         check_skew(dates::parse_basic(&date).unwrap_or_default(), now)?;
@@ -135,8 +137,8 @@ impl Authenticator {
         self.check_region(request, &claim, AuthCode::AuthorizationQueryParametersError)?;
         let date = request.query.get("X-Amz-Date").unwrap_or_default();
         check_expiry(request, &claim, date, now)?;
-        // A payload hash may travel in the query or in a header; only a signed one counts, and
-        // the header need not be signed if it says what holds anyway.
+        // The payload hash may be in the query or in a header, and it must be signed. The one
+        // exception is a header with the default value, `UNSIGNED-PAYLOAD`.
         let header = request.header("x-amz-content-sha256");
         let exempt = match header {
             Some("UNSIGNED-PAYLOAD") => "x-amz-content-sha256",
@@ -190,14 +192,14 @@ impl Authenticator {
         claim: &Claim<'_>,
         code: AuthCode,
     ) -> Result<(), AuthError> {
-        // A client that asks where a bucket is does not know the region yet.
+        // A client that calls GetBucketLocation does not know the region yet.
         match request.query.has("location") && claim.scope.region == "us-east-1" {
             true => Ok(()),
             false => self.expect_region(&claim.scope, code),
         }
     }
 
-    /// Refuses a signature for another region.
+    /// Rejects a signature whose region differs from the configured region.
     pub(super) fn expect_region(&self, scope: &Scope<'_>, code: AuthCode) -> Result<(), AuthError> {
         let given = scope.region;
         let Some(expected) = self.region.as_ref().filter(|expected| *expected != given) else {
@@ -229,7 +231,8 @@ fn unsupported(value: &str) -> AuthError {
     }
 }
 
-/// The request's date in basic form, from `x-amz-date` or else `Date`.
+/// Returns the request date in ISO 8601 basic format, from `x-amz-date` if present and otherwise
+/// from `Date`.
 fn header_date(request: &Head) -> Result<String, AuthError> {
     let missing = || {
         AuthError::with(
@@ -287,7 +290,7 @@ fn check_expiry(request: &Head, claim: &Claim<'_>, date: &str, now: i64) -> Resu
     Ok(())
 }
 
-/// AccessDenied for a URL whose time is over.
+/// Returns the `AccessDenied` error for an expired presigned URL.
 pub(super) fn expired(end: i64, now: i64) -> AuthError {
     AuthError::with(AuthCode::AccessDenied, "Request has expired")
         .detail("Expires", dates::basic(end).unwrap_or_default())

@@ -1,15 +1,18 @@
-//! Answers on their way out, and clients that take nothing of them.
+//! Tracking of in-flight responses, which detects clients that stop reading.
 //!
-//! An HTTP/2 client says how much it takes of each answer. While it takes nothing no write waits,
-//! so `stall` finds no fault, and answered pings show that the client lives. So each answer notes
-//! whether it waits for the client or for the server. One whose client takes nothing for too long is
-//! reset, and what else goes on over its connection goes on: a paused player must not end an upload.
+//! An HTTP/2 client controls how much of each response it receives through flow control. If it
+//! grants no window, no socket write blocks, so `stall` detects nothing, and the client keeps the
+//! connection alive by acknowledging pings. Each response therefore records whether it is waiting
+//! for the client or for the server. If a response waits too long for the client, only its stream
+//! is reset. The other streams continue, because a paused media player must not abort an upload on
+//! the same connection.
 //!
-//! Only a stream that has not ended can be reset. So HTTP/2 hears of an answer's end when all of it was
-//! written, and not while the most of it still waits for the client.
+//! A stream can be reset only until it has ended. The body therefore reports its end to HTTP/2 only
+//! after all of its data has been written.
 //!
-//! Who takes a byte now and then never stops. Where places are scarce it must earn its own, as who
-//! uploads must; elsewhere a slow reader harms nobody.
+//! A client that reads an occasional byte never triggers the stall timeout. When request slots are
+//! scarce, the client must also sustain a minimum rate, as uploads must. At other times a slow
+//! reader is harmless.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -29,31 +32,32 @@ use super::requests::length_of;
 use super::weight::{Heavy, Weight};
 use crate::env::{Clock, Monotonic};
 
-/// So many bytes buy a client another second of waiting for it, where places are scarce.
+/// Minimum read rate when request slots are scarce. Each multiple of this many bytes allows the
+/// client one more second of waiting time.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
-/// Places are scarce if fewer than these are free.
+/// Request slots count as scarce when fewer than this many are free.
 const FREE_PLACES_MIN: usize = 64;
-/// While so many bytes of an answer wait for the client, no more are made: each piece keeps all its memory until its
-/// last byte is written.
+/// Amount of unsent data at which the body is no longer polled. A buffer holds all of its memory
+/// until its last byte has been written.
 const UNSENT_MAX: usize = 16 << 10;
 
 tokio::task_local! {
-    /// Ends the stream of HTTP/2 that the running task serves.
+    /// Token that resets the HTTP/2 stream served by the current task.
     static STREAM: CancellationToken;
 }
 
-/// Runs what serves one stream of HTTP/2; it ends early if its client takes nothing of its answer.
+/// Runs the task of one HTTP/2 stream, and aborts it if the client stops reading the response.
 pub(super) async fn serve_stream(stream: impl Future<Output = ()>) {
     let reset = CancellationToken::new();
     let served = STREAM.scope(reset.clone(), stream);
     tokio::select! {
         biased;
         () = served => (),
-        () = reset.cancelled() => tracing::debug!("the client took nothing of an answer for too long"),
+        () = reset.cancelled() => tracing::debug!("reset stream because the client stopped reading the response"),
     }
 }
 
-/// The answers of one connection that are under way.
+/// The in-flight responses of one connection.
 #[derive(Clone)]
 pub(super) struct Answers {
     clock: Arc<dyn Clock>,
@@ -62,13 +66,13 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// None yet.
+    /// Creates an empty tracker.
     pub(super) fn new(clock: Arc<dyn Clock>, weight: Weight) -> Self {
         Self { clock, under_way: Arc::default(), weight }
     }
 
-    /// The same answer, which is under way until its last byte was written, and has `slot` as long. With a
-    /// large one the connection goes among bulk first.
+    /// Starts tracking a response. The response holds `slot` until its last byte has been written.
+    /// If the response is large, the connection first moves to the bulk runtime.
     pub(super) async fn begin(
         &self,
         answer: Response<Body>,
@@ -82,19 +86,20 @@ impl Answers {
         self.under_way.lock().retain(|other| other.strong_count() > 0);
         self.under_way.lock().push(Arc::downgrade(&progress));
         if progress.heavy.is_some() {
-            // The body cannot do this: hyper asks one that waits once more before it lets go of the thread.
+            // Yield here so that the task can move. Yielding in the body would not work, because
+            // hyper polls a pending body once more before it releases the thread.
             tokio::task::yield_now().await;
         }
         answer.map(|body| Answer { body, ended: false, progress })
     }
 
-    /// Resets streams whose client has taken nothing of their answer for `stall_max`, or too little
-    /// for a scarce place, for ever.
-    /// Resolves if an answer is left so that has no stream of its own.
+    /// Resets each stream whose client has read nothing for `stall_max`, or reads too slowly while
+    /// request slots are scarce. Resolves only if a stalled response has no stream to reset
+    /// (HTTP/1), in which case the caller must close the connection.
     pub(super) async fn stalled(&self, stall_max: Duration) {
         loop {
             let now = self.clock.monotonic();
-            // What begins to wait from now on has its time from then on.
+            // A response that starts waiting after this point cannot time out earlier than this.
             let mut next = now + stall_max;
             for (until, reset) in self.waiting(stall_max) {
                 match reset {
@@ -107,7 +112,7 @@ impl Answers {
         }
     }
 
-    /// Until when the client may leave what it could take of each answer, and what resets that.
+    /// Returns the deadline and the reset token of each response that is waiting for the client.
     fn waiting(&self, stall_max: Duration) -> Vec<(Monotonic, Option<CancellationToken>)> {
         let under_way = self.under_way.lock();
         let answers = under_way.iter().filter_map(Weak::upgrade);
@@ -120,30 +125,30 @@ impl Answers {
     }
 }
 
-/// How far an answer came.
+/// The shared state of one in-flight response.
 struct Progress {
     clock: Arc<dyn Clock>,
     turn: Mutex<Turn>,
-    /// Ends the answer's own stream, if it has one: that of HTTP/2.
+    /// Token that resets the response's HTTP/2 stream. It is `None` for HTTP/1.
     reset: Option<CancellationToken>,
-    /// The request counts as long as this is held.
+    /// The request slot, which is released when the response is complete.
     slot: Option<OwnedSemaphorePermit>,
     heavy: Option<Heavy>,
 }
 
-/// Whether an answer waits for the client or for the server.
+/// Send state, which determines whether a response is waiting for the client or for the server.
 struct Turn {
-    /// Bytes that the server has made and nobody has written yet.
+    /// Bytes that the body has produced but that have not been written yet.
     unsent: usize,
-    /// Whether more was asked of the server, which has not made it yet.
+    /// Whether the body has been polled and has not produced more data yet.
     awaits_server: bool,
-    /// When something was made or written last.
+    /// The last time at which data was produced or written.
     moved: Monotonic,
-    /// Bytes that were written.
+    /// Total bytes written.
     written: u64,
-    /// How long bytes had waited for the client by then, in all.
+    /// Total time that unsent data has waited for the client, up to `moved`.
     waited: Duration,
-    /// Whoever waits until less is unsent.
+    /// The task to wake when `unsent` drops below [`UNSENT_MAX`].
     waker: Option<Waker>,
 }
 
@@ -153,7 +158,7 @@ impl Turn {
         Self { unsent, awaits_server, moved: now, written, waited, waker: None }
     }
 
-    /// Notes that something was made or written.
+    /// Records that data was produced or written at `now`.
     fn moves(&mut self, now: Monotonic) {
         if self.unsent > 0 {
             self.waited += now.since(self.moved);
@@ -182,7 +187,8 @@ impl Progress {
         }
     }
 
-    /// Until when the client may take nothing, if the answer waits for it.
+    /// Returns the time by which the client must read more data, or `None` if the response is
+    /// waiting for the server.
     fn waits_until(&self, stall_max: Duration) -> Option<Monotonic> {
         let free = |slot: &OwnedSemaphorePermit| slot.semaphore().available_permits();
         let is_scarce = self.slot.as_ref().is_some_and(|slot| free(slot) < FREE_PLACES_MIN);
@@ -196,12 +202,14 @@ impl Progress {
         for_client.then_some(turn.moved + patience)
     }
 
-    /// Whether HTTP may hear that the answer is over: a stream that has ended cannot be reset.
+    /// Returns whether the body may report its end. An HTTP/2 body must wait until all data has
+    /// been written, because an ended stream cannot be reset.
     fn may_end(&self, turn: &Turn) -> bool {
         self.reset.is_none() || turn.unsent == 0
     }
 
-    /// Ready once so much was written that `may_go_on`.
+    /// Returns `Ready` if `may_go_on` holds. Otherwise, it registers the task to be woken by a
+    /// later write.
     fn poll_written(&self, context: &Context<'_>, may_go_on: impl Fn(&Turn) -> bool) -> Poll<()> {
         let mut turn = self.turn.lock();
         if may_go_on(&turn) {
@@ -212,10 +220,10 @@ impl Progress {
     }
 }
 
-/// The body of an answer that is under way.
+/// The body of a tracked response.
 pub(super) struct Answer {
     body: Body,
-    /// Whether the body has said that nothing more comes: then it is not asked again.
+    /// Whether the inner body has ended. It must not be polled after that.
     ended: bool,
     progress: Arc<Progress>,
 }
@@ -255,13 +263,14 @@ impl http_body::Body for Answer {
 
 impl Drop for Answer {
     fn drop(&mut self) {
-        // Nothing more is to be asked for. What was made may still wait for the client.
+        // The body will not be polled again, but data that it produced may still be waiting for the
+        // client.
         self.progress.turn.lock().awaits_server = true;
     }
 }
 
-/// Bytes of an answer. It is under way until they were written, though its body may have ended:
-/// HTTP/2 keeps what the client does not take.
+/// A buffer of response data. It keeps the response in flight until it has been written, even after
+/// the body has ended, because HTTP/2 queues data that the client has not accepted.
 pub(super) struct Piece {
     bytes: Bytes,
     progress: Arc<Progress>,

@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its last.
+//! The lifecycle of one connection: TLS handshake, request handling and close.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -31,7 +31,7 @@ use super::stall::StallGuard;
 use super::tls::Tls;
 use super::weight::{Weight, announced_bytes};
 
-/// Runs HTTP/2's inner tasks behind the tasks seam.
+/// Executor that runs the internal tasks of HTTP/2 on the injected [`Tasks`].
 #[derive(Clone)]
 struct TasksExecutor {
     tasks: Arc<dyn Tasks>,
@@ -47,17 +47,18 @@ where
     }
 }
 
-/// The other end of a connection: an extension of every request.
+/// The remote end of a connection. The listener adds it to every request as an extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Its address, if the system knows it still.
+    /// The remote address, or `None` if it could not be determined.
     pub address: Option<SocketAddr>,
-    /// Whether what passes is encrypted.
+    /// Whether the connection uses TLS.
     pub encrypted: bool,
 }
 
 impl Caller {
-    /// Whether nobody else can listen: the connection is encrypted, or never leaves this machine.
+    /// Returns whether the connection is safe from eavesdropping, because it uses TLS or the
+    /// loopback interface.
     #[must_use]
     pub fn is_private(&self) -> bool {
         let local = |address: SocketAddr| address.ip().to_canonical().is_loopback();
@@ -65,15 +66,15 @@ impl Caller {
     }
 }
 
-/// How a connection ended.
+/// The way in which a connection ended.
 enum End {
-    /// In order: the last answer was sent whole, and nothing follows it.
+    /// The connection ended normally, after the last response was sent in full.
     Answered,
-    /// Without a last answer.
+    /// The connection failed or timed out.
     Broken,
 }
 
-/// What a connection needs besides its socket and its service.
+/// The listener state that one connection needs.
 pub(super) struct Connection {
     pub(super) environment: Environment,
     pub(super) limits: Limits,
@@ -83,7 +84,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Serves requests until the client leaves, a bound is reached, or the listener stops.
+    /// Serves requests until the client disconnects, a limit is exceeded, or the listener stops.
     pub(super) async fn serve<S, F>(self, stream: TcpStream, tls: Option<Tls>, service: S)
     where
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -107,7 +108,7 @@ impl Connection {
                         End::Broken
                     }
                     None => {
-                        tracing::debug!("TLS handshake took too long");
+                        tracing::debug!("TLS handshake timed out");
                         End::Broken
                     }
                 }
@@ -146,7 +147,8 @@ impl Connection {
             let clock = Arc::clone(&clock);
             async move {
                 if upload.is_some() {
-                    // The connection goes among bulk before it reads the body.
+                    // Yield so that the connection moves to the bulk runtime before it reads the
+                    // body.
                     tokio::task::yield_now().await;
                 }
                 let (mut answer, slot) = match refusal {
@@ -168,7 +170,7 @@ impl Connection {
             served = connection.as_mut() => served,
             () = late.as_mut() => return End::Broken,
             () = answers.stalled(self.limits.write_stall_max) => {
-                tracing::debug!("the client took nothing of an answer for too long");
+                tracing::debug!("closed connection because the client stopped reading the response");
                 return End::Broken;
             }
             () = self.stopping.cancelled() => {
@@ -179,15 +181,16 @@ impl Connection {
         match served {
             Ok(()) => End::Answered,
             Err(error) => {
-                // Clients break off and talk nonsense every day.
-                tracing::debug!(%error, "connection ended");
+                // Disconnects and protocol errors are routine, so they are logged at debug level.
+                tracing::debug!(%error, "connection ended with an error");
                 End::Broken
             }
         }
     }
 
-    /// Resolves if no request came in time. Hyper's own timer starts only when it knows which
-    /// version of HTTP is spoken, and a client may never say enough for that.
+    /// Resolves if the first request does not arrive within the header timeout. Hyper starts its
+    /// own timer only after it has detected the HTTP version, and a client may never send enough
+    /// bytes for that.
     async fn late(&self, mut first_request: watch::Receiver<bool>) {
         let clock = &*self.environment.clock;
         let deadline = clock.monotonic() + self.limits.header_timeout;
@@ -196,7 +199,7 @@ impl Connection {
         if came {
             std::future::pending::<()>().await;
         }
-        tracing::debug!("no request came in time");
+        tracing::debug!("timed out waiting for the first request");
     }
 
     fn builder(&self) -> Builder<TasksExecutor> {
@@ -206,7 +209,7 @@ impl Connection {
         builder
             .http1()
             .timer(TokioTimer::new())
-            // Hyper counts the time before a request's first byte too.
+            // Hyper's header timeout includes the idle time before the first byte of a request.
             .header_read_timeout(limits.idle_timeout)
             .max_headers(limits.header_count_max)
             .max_buf_size(limits.buffer_bytes_max.max(8 << 10));
@@ -223,19 +226,20 @@ impl Connection {
     }
 }
 
-/// Why a request's head is no good, if it is not.
+/// Returns the status and reason with which to reject a request whose headers are invalid.
 fn refusal(
     request: &Request<Incoming>,
     header_bytes_max: usize,
 ) -> Option<(StatusCode, &'static str)> {
     if header_bytes(request.uri(), request.headers()) > header_bytes_max {
-        let reason = "the request's headers are too large\n";
+        let reason = "the request headers are too large\n";
         return Some((StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, reason));
     }
-    // RFC 9112 §3.2. What the host is, proxies in between and the signature may see differently.
+    // RFC 9112 §3.2 requires exactly one Host header. With several, a proxy and the signature check
+    // could use different values.
     let hosts = request.headers().get_all(header::HOST).iter().count();
     if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
-        return Some((StatusCode::BAD_REQUEST, "a request must name its host, once\n"));
+        return Some((StatusCode::BAD_REQUEST, "the request must have exactly one Host header\n"));
     }
     None
 }

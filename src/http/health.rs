@@ -1,23 +1,24 @@
-//! Requests that ask whether a node is well: the only ones whose meaning this folder knows, since they are
-//! answered however many others are under way. A node that is busy would seem dead otherwise.
+//! Recognition of health check requests. The listener serves them even when it has reached its
+//! request limit, because a busy node would otherwise appear to be down. They are the only requests
+//! that this module interprets.
 
 use http::{Method, header};
 
-/// What a health check asks.
+/// The kind of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HealthCheck {
-    /// Whether the process answers.
+    /// Checks that the process responds.
     Live,
-    /// Whether this node can serve requests.
+    /// Checks that this node can serve requests.
     Ready,
-    /// Whether the cluster serves all keys.
+    /// Checks that the cluster can serve all keys.
     Cluster,
-    /// Both: what MinIO's clients wait for.
+    /// Checks both the node and the cluster. MinIO clients wait for this check.
     ReadyAndCluster,
 }
 
 impl HealthCheck {
-    /// What a request for `path` asks; `None` if it is no health check.
+    /// Returns the health check that `method` and `path` select, if any.
     #[must_use]
     pub fn of(method: &Method, path: &str) -> Option<Self> {
         if !matches!(*method, Method::GET | Method::HEAD) {
@@ -33,7 +34,7 @@ impl HealthCheck {
     }
 }
 
-/// Whether `request` is a health check by somebody who need not say who it is.
+/// Returns whether `request` is a health check without an `Authorization` header.
 pub(super) fn is_check<B>(request: &http::Request<B>) -> bool {
     !request.headers().contains_key(header::AUTHORIZATION)
         && HealthCheck::of(request.method(), request.uri().path()).is_some()

@@ -1,32 +1,36 @@
-//! What clients may ask of a listener.
+//! Resource limits and timeouts of a listener.
 
 use std::time::Duration;
 
-/// Bounds of one listener. At each bound the client gets a clear refusal, or its connection
-/// ends.
+/// The limits of one listener. A client that exceeds a limit receives an error response or is
+/// disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections open at once, if all ports together may have as many; one more is told 503 and
-    /// closed.
+    /// Maximum number of open connections, subject to the limit shared by all listeners. Further
+    /// connections receive a 503 response and are closed.
     pub connections_max: usize,
-    /// Requests under way at once, until the last byte of their answers; one more is told 503.
-    /// Small answers count apart once they are there.
+    /// Maximum number of in-flight requests. Further requests receive a 503 response. A request
+    /// counts until the last byte of its response has been written, but a small response moves to a
+    /// separate pool as soon as it is ready.
     pub requests_max: usize,
-    /// Header fields of one request; more are answered 431.
+    /// Maximum number of header fields in a request. Exceeding it results in a 431 response.
     pub header_count_max: usize,
-    /// Bytes of one request's target and headers together; more are answered 431.
+    /// Maximum combined size of the request target and headers, in bytes. Exceeding it results in a
+    /// 431 response.
     pub header_bytes_max: usize,
-    /// How long a TLS handshake and the first request's headers may take together.
+    /// Timeout for the TLS handshake and for the headers of the first request.
     pub header_timeout: Duration,
-    /// How long a connection that was of use may wait for its next request. Clients and load
-    /// balancers keep theirs for a minute or more, and take one that closes under a request for a
-    /// failure. Later headers may take as long: whoever trickles them could as well send nothing.
+    /// Maximum time that a connection may be idle between requests. It is long because clients and
+    /// load balancers keep connections open for a minute or more, and report an error if a
+    /// connection closes as they send a request. It also applies to the headers of later requests,
+    /// since sending them slowly costs the server no more than idling.
     pub idle_timeout: Duration,
-    /// How long a client may leave an answer unread before its connection is cut.
+    /// Maximum time that a client may leave a response unread before it is disconnected.
     pub write_stall_max: Duration,
-    /// Bytes of read buffer that one connection may hold; at least 8 KiB.
+    /// Maximum size of the read buffer of one connection, in bytes. Values below 8 KiB are raised
+    /// to 8 KiB.
     pub buffer_bytes_max: usize,
-    /// HTTP/2 requests under way on one connection.
+    /// Maximum number of concurrent HTTP/2 streams on one connection.
     pub streams_max: u32,
 }
 
@@ -36,7 +40,7 @@ impl Default for Limits {
             connections_max: 4096,
             requests_max: 512,
             header_count_max: 128,
-            // Presigned targets and 2 KiB of user metadata fit several times.
+            // This is several times the size of a presigned URL with 2 KiB of user metadata.
             header_bytes_max: 32 << 10,
             header_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(180),

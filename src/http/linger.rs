@@ -1,7 +1,8 @@
-//! Lets a client that still sends come to read its answer.
+//! Lingering close, which lets a client read its response while it is still sending.
 //!
-//! A socket that is closed while bytes wait in it resets its connection, and the client then loses an
-//! answer that it has not read yet (RFC 9112 §9.6): a refusal that came before the body was sent.
+//! Closing a socket that has unread input resets the connection, and the client then loses any
+//! response that it has not read yet (RFC 9112 §9.6). This affects error responses that are sent
+//! before the request body has arrived.
 
 use std::io;
 use std::pin::Pin;
@@ -14,17 +15,17 @@ use tokio::sync::oneshot;
 
 use crate::env::{Clock, timeout_at};
 
-/// What a client sends after its last answer is read and thrown away for so long.
+/// Maximum time for which input is read and discarded after the last response.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A socket that comes back, still open, when whoever it was lent to drops it.
+/// A socket wrapper that returns the open socket through a channel when it is dropped.
 pub(super) struct Lent {
     stream: Option<TcpStream>,
     home: Option<oneshot::Sender<TcpStream>>,
 }
 
 impl Lent {
-    /// Lends `stream`, and says where it will be found afterwards.
+    /// Wraps `stream`, and also returns the receiver that gets the socket back.
     pub(super) fn new(stream: TcpStream) -> (Self, oneshot::Receiver<TcpStream>) {
         let (home, back) = oneshot::channel();
         (Self { stream: Some(stream), home: Some(home) }, back)
@@ -44,7 +45,7 @@ impl Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         if let (Some(stream), Some(home)) = (self.stream.take(), self.home.take()) {
-            // Where nobody waits for it, it closes here.
+            // If the receiver is gone, the socket is closed here.
             drop(home.send(stream));
         }
     }
@@ -90,13 +91,14 @@ impl AsyncWrite for Lent {
     }
 }
 
-/// Reads what still comes until the client closes too, or the time is over.
+/// Reads and discards input until the client closes the connection or [`LINGER_TIME_MAX`] has
+/// passed.
 pub(super) async fn linger(mut stream: TcpStream, clock: &dyn Clock) {
     let reading = async {
         let mut piece = vec![0; 16 << 10];
         while !matches!(stream.read(&mut piece).await, Ok(0) | Err(_)) {}
     };
     let deadline = clock.monotonic() + LINGER_TIME_MAX;
-    // Whether the client closed in time makes no difference: the socket closes now.
+    // The socket is closed whether or not the timeout expired.
     let _ = timeout_at(clock, deadline, reading).await;
 }

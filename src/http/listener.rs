@@ -1,4 +1,4 @@
-//! One port and the connections that come to it.
+//! The TCP listener of one port, with its accept loop and graceful shutdown.
 
 use std::future::Future;
 use std::io;
@@ -23,62 +23,69 @@ use super::requests::Requests;
 use super::tls::Tls;
 use super::weight::Weight;
 
-/// The kernel takes no more of an answer while so much has not left (tcp(7)). It would hold MiB for each slow client,
-/// which count as this node's memory where that has a limit.
+/// Limit on the unsent data that the kernel buffers for a socket (`TCP_NOTSENT_LOWAT`, see tcp(7)).
+/// Without it, the kernel would buffer several MiB for each slow client, and that memory counts
+/// towards the node's memory limit.
 const UNSENT_BYTES: u32 = 128 << 10;
 
 static OPEN: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    metrics::gauges("quorate_http_connections", "Connections that are open.", &["listener"])
+    metrics::gauges(
+        "quorate_http_connections",
+        "Number of open HTTP connections. The label listener identifies the port.",
+        &["listener"],
+    )
 });
 static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_http_connections_refused_total",
-        "Connections refused because too many were open.",
+        "Number of HTTP connections refused because the connection limit was reached. The label \
+         listener identifies the port.",
         &["listener"],
     )
 });
 
-/// What a client gets instead of a connection too many.
+/// The response sent to a connection that exceeds the connection limit.
 const TOO_MANY: &[u8] = b"HTTP/1.1 503 Slow Down\r\nconnection: close\r\nretry-after: 1\r\n\
     content-length: 0\r\n\r\n";
 
-/// Why a port cannot be served.
+/// An error from binding a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// Another process has it.
+    /// Another process is using the address.
     #[error(
-        "{listener}: {address} is in use by another process; stop it, or configure another port"
+        "{listener}: {address} is in use by another process; stop that process or configure a \
+         different port"
     )]
     InUse {
-        /// Which listener: the name of its configuration section.
+        /// The name of the listener's configuration section.
         listener: &'static str,
-        /// The address.
+        /// The requested address.
         address: SocketAddr,
     },
-    /// The system refuses it.
+    /// The operating system returned any other error.
     #[error("{listener}: cannot listen on {address}: {source}")]
     Refused {
-        /// Which listener.
+        /// The name of the listener's configuration section.
         listener: &'static str,
-        /// The address.
+        /// The requested address.
         address: SocketAddr,
-        /// What the system said.
+        /// The error from the operating system.
         source: io::Error,
     },
 }
 
-/// The seams that a listener runs on.
+/// The injected dependencies of a listener.
 #[derive(Clone)]
 pub struct Environment {
-    /// For timeouts.
+    /// The clock used for timeouts.
     pub clock: Arc<dyn Clock>,
-    /// Where connections run.
+    /// The spawner for connection tasks.
     pub tasks: Arc<dyn Tasks>,
-    /// Connections that may be open at all ports that have a clone of this.
+    /// The connection limit shared by all listeners that use this environment.
     pub connections: Arc<Semaphore>,
 }
 
-/// A bound port that does not serve yet.
+/// A bound port that is not accepting connections yet.
 pub struct Listener {
     name: &'static str,
     socket: TcpListener,
@@ -99,11 +106,11 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 impl Listener {
-    /// Binds `address`; port 0 takes a free one. `name` says in errors, logs and metrics which
-    /// listener this is.
+    /// Binds `address`. Port 0 selects a free port. `name` identifies the listener in errors, logs
+    /// and metrics.
     ///
     /// # Errors
-    /// [`ListenError`] naming the address.
+    /// Returns a [`ListenError`] if the address cannot be bound.
     pub async fn bind(
         name: &'static str,
         address: SocketAddr,
@@ -119,7 +126,7 @@ impl Listener {
         Ok(Self { name, socket, address, limits, tls })
     }
 
-    /// Serves every request with `service` until the server is stopped or dropped.
+    /// Serves every request with `service` until the returned server is stopped or dropped.
     pub fn serve<S, F>(self, environment: Environment, service: S) -> Server
     where
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -152,7 +159,7 @@ impl Listener {
     }
 }
 
-/// A port that is being served. Dropping it cuts its connections.
+/// A handle to a running listener. Dropping it closes all of its connections.
 pub struct Server {
     name: &'static str,
     address: SocketAddr,
@@ -165,14 +172,14 @@ pub struct Server {
 }
 
 impl Server {
-    /// The address with its real port.
+    /// Returns the bound address, including the assigned port if port 0 was requested.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Takes no more requests, lets those under way finish for up to `grace`, then cuts what
-    /// is left.
+    /// Stops accepting requests, waits up to `grace` for in-flight requests to finish, and then
+    /// closes the remaining connections.
     pub async fn stop(self, grace: Duration) {
         self.stopping.cancel();
         let all = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
@@ -180,7 +187,11 @@ impl Server {
         let idle = timeout_at(&*self.clock, deadline, self.slots.acquire_many(all)).await;
         if idle.is_none() {
             let open = self.connections_max - self.slots.available_permits();
-            tracing::warn!(listener = self.name, open, "connections cut at the end of the grace");
+            tracing::warn!(
+                listener = self.name,
+                open,
+                "closed remaining connections at the end of the shutdown grace period"
+            );
         }
     }
 }
@@ -216,8 +227,8 @@ impl Accepting {
             match accepted {
                 Ok((stream, _)) => self.admit(stream, service.clone()),
                 Err(error) => {
-                    // Out of file descriptors, or a connection that died in the queue: neither
-                    // may end the loop or spin it.
+                    // The process is out of file descriptors, or a queued connection was reset.
+                    // Sleep and retry, so that the loop neither exits nor spins.
                     tracing::warn!(listener = self.listener.name, %error, "accept failed");
                     self.environment.clock.sleep(Duration::from_millis(50)).await;
                 }
@@ -236,16 +247,17 @@ impl Accepting {
         let (Ok(slot), Ok(shared)) = (slot, shared) else {
             REFUSED.with_label_values(&[name]).inc();
             if self.listener.tls.is_none() {
-                // A courtesy: if the socket cannot take it at once, closing says enough.
+                // This response is best effort. If the write would block, the socket is just
+                // closed.
                 drop(stream.try_write(TOO_MANY));
             }
             return;
         };
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(listener = name, %error, "TCP_NODELAY was refused");
+            tracing::debug!(listener = name, %error, "failed to set TCP_NODELAY");
         }
         if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES) {
-            tracing::debug!(listener = name, %error, "TCP_NOTSENT_LOWAT was refused");
+            tracing::debug!(listener = name, %error, "failed to set TCP_NOTSENT_LOWAT");
         }
         let weight = Weight::default();
         let connection = Connection {
@@ -270,7 +282,7 @@ impl Accepting {
     }
 }
 
-/// An axum router as a service for [`Listener::serve`].
+/// Adapts an axum router into a service for [`Listener::serve`].
 pub fn router(
     router: axum::Router,
 ) -> impl Fn(Request<Body>) -> futures_util::future::BoxFuture<'static, Response<Body>>

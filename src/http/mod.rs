@@ -1,23 +1,26 @@
-//! Listeners for the HTTP faces: HTTP/1.1 and HTTP/2 on one port, TLS, limits, orderly stop.
+//! HTTP listeners for the frontends: HTTP/1.1 and HTTP/2 on one port, TLS, resource limits and
+//! graceful shutdown.
 //!
 //! # Invariants
-//! 1. What one connection and all connections together may hold is bounded: their number and
-//!    that of requests under way, the bytes and count of headers, read buffers, streams, and the time that headers, a TLS
-//!    handshake or an unread answer may take.
-//! 2. Whatever bytes arrive at a port, the worst that happens is that their connection ends.
-//! 3. A stop lets requests under way finish until its grace is over; nothing runs after it.
+//! 1. Resource use is bounded, both per connection and in total. The limits cover the number of
+//!    connections, in-flight requests and streams, the size and number of headers, and read
+//!    buffers. Timeouts cover request headers, the TLS handshake and unread responses.
+//! 2. Malformed input can at worst close the connection on which it arrives.
+//! 3. Shutdown lets in-flight requests finish until the grace period ends. No request runs after
+//!    that.
 //!
-//! This folder is a real seam, as `env` is: sockets and certificate files are touched here
-//! and nowhere above. It does not know what a request means, but for health checks and how long a body is.
+//! Like `env`, this module is a boundary to the operating system: the frontends leave all access to
+//! sockets and certificate files to it. It does not interpret requests, except to recognize health
+//! checks and to determine the length of a body.
 //!
-//! # What can go wrong, and what answers it
-//! - *A client reads nothing.* Its writes wait, and `stall` cuts it off.
-//! - *An HTTP/2 client answers pings, and takes nothing of its answers.* No write waits; `answers`
-//!   notes what is left lying, and the connection ends.
-//! - *It comes back at once, and again.* Small answers, which anybody gets, hold no place that a
-//!   request needs (`requests`).
-//! - *A request is answered before its body is there.* The rest is read first, or the answer says that the connection
-//!   closes (`remainder`).
+//! # Failure cases
+//! - *A client stops reading.* Writes block, and `stall` closes the connection.
+//! - *An HTTP/2 client acknowledges pings but reads no response data.* No write blocks in this
+//!   case. `answers` tracks the unsent data and resets the stream.
+//! - *Such a client reconnects repeatedly.* Any client can obtain a small response, so small
+//!   responses do not occupy request slots (`requests`).
+//! - *A response is ready before the request body has arrived.* The server either drains the body
+//!   first or sends `Connection: close` (`remainder`).
 
 pub(crate) mod admission;
 mod answers;

@@ -1,4 +1,4 @@
-//! Who sends a request that a proxy passes on.
+//! Resolution of the client address and scheme for requests that arrive through a trusted proxy.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -13,19 +13,20 @@ use super::connection::Caller;
 const FOR: &str = "x-forwarded-for";
 const PROTO: &str = "x-forwarded-proto";
 
-/// The proxies whose word is taken for where a request comes from. Anybody else could write
-/// anything into the same headers.
+/// The networks of the trusted proxies. `X-Forwarded-*` headers from any other peer are ignored,
+/// because a client can forge them.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies(Arc<[Network]>);
 
 impl Proxies {
-    /// Those of these networks.
+    /// Trusts the proxies in `networks`.
     #[must_use]
     pub fn new(networks: &[Network]) -> Self {
         Self(networks.into())
     }
 
-    /// Wraps a service, which then sees the client as the [`Caller`] and not the proxy.
+    /// Wraps `service` so that the [`Caller`] of each request is the original client instead of the
+    /// proxy.
     pub fn unveil<S, A>(&self, service: S) -> impl Fn(Request<Body>) -> A + Clone + use<S, A>
     where
         S: Fn(Request<Body>) -> A + Clone,
@@ -40,9 +41,10 @@ impl Proxies {
         }
     }
 
-    /// Each proxy adds the address that it sees at the end of `X-Forwarded-For`. So from the end,
-    /// the first one that is no proxy of ours is the client; what stands before it is the client's
-    /// own word. What is no address counts as unknown.
+    /// Returns the original client. Each proxy appends the address of its peer to
+    /// `X-Forwarded-For`, so the client is the last entry that is not a trusted proxy. Earlier
+    /// entries come from the client and are untrusted. If the entry is not a valid address, the
+    /// client address is unknown.
     fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
         let mut seen = caller.address;
         let mut passed_on = false;
@@ -66,7 +68,7 @@ impl Proxies {
     }
 }
 
-/// An address, perhaps with a port or in brackets.
+/// Parses an IP address with an optional port and optional brackets.
 fn address(text: &[u8]) -> Option<SocketAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
     let bare = text.trim_start_matches('[').trim_end_matches(']');

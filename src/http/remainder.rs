@@ -1,9 +1,9 @@
-//! What is left of a request's body when its answer is there.
+//! Draining of request bodies that are still unread when the response is ready.
 //!
-//! HTTP/1 has no way to leave a body out: the next request follows its last byte. Hyper closes a connection on
-//! which something was left, and says nothing of it, so that the client's next request would fail. So a short
-//! remainder is read and thrown away before the answer goes; else the answer says that the connection closes
-//! (RFC 9112 §9.6).
+//! HTTP/1 cannot skip a body, because the next request follows its last byte. Hyper silently closes
+//! a connection with unread body data, which would make the client's next request fail. A short
+//! remainder is therefore read and discarded before the response is sent. Otherwise, the response
+//! includes `Connection: close` (RFC 9112 §9.6).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,32 +20,33 @@ use parking_lot::Mutex;
 
 use crate::env::{Clock, timeout_at};
 
-/// A longer remainder is not waited for.
+/// Maximum number of bytes to drain.
 const BYTES_MAX: u64 = 8 << 20;
-/// Nor one that takes longer.
+/// Maximum time to spend draining.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How far a body was read.
+/// The read progress of a request body.
 #[derive(Default)]
 struct Reading {
-    /// Whether anybody asked for the first byte: then a client that waits was told to go on.
+    /// Whether the body has been polled. The first poll sends `100 Continue` to a client that
+    /// expects it.
     is_begun: bool,
     /// Whether the last byte was read.
     is_done: bool,
-    /// The body, once the service has let go of it before its end.
+    /// The unread rest of the body, if the service dropped the body early.
     left: Option<Incoming>,
 }
 
-/// Keeps track of one request's body.
+/// A handle that tracks one request body and drains its unread rest.
 pub(super) struct Remainder {
     reading: Arc<Mutex<Reading>>,
     version: Version,
-    /// Whether the client sends no body before it is told to (RFC 9110 §10.1.1).
+    /// Whether the client waits for `100 Continue` before it sends the body (RFC 9110 §10.1.1).
     waits: bool,
 }
 
 impl Remainder {
-    /// The same request, and what will say how much of its body was read.
+    /// Wraps the body of `request`, and returns the request with a handle that tracks the body.
     pub(super) fn of(request: Request<Incoming>) -> (Request<Body>, Self) {
         let version = request.version();
         let waits = version <= Version::HTTP_11 && request.headers().contains_key(header::EXPECT);
@@ -59,10 +60,12 @@ impl Remainder {
         (lent, Self { reading, version, waits })
     }
 
-    /// Reads what is left if it is little. If it is not, `answer` says that no request can follow.
+    /// Drains the rest of the body if it is short. Otherwise, it adds `Connection: close` to an
+    /// HTTP/1 response.
     pub(super) async fn settle(self, answer: &mut Response<Body>, clock: &dyn Clock) {
         let Reading { is_begun, is_done, left } = std::mem::take(&mut *self.reading.lock());
-        // Who was not told to go on may take the next answer for that.
+        // A client that is still waiting for `100 Continue` could mistake the next response for it,
+        // so the connection cannot be reused.
         let may_follow = match left {
             _ if self.waits && !is_begun => false,
             Some(left) => read_off(left, clock).await,
@@ -74,7 +77,8 @@ impl Remainder {
     }
 }
 
-/// Throws away the rest of a body; false if that is too much.
+/// Reads and discards the rest of `body`. Returns false if the read fails or exceeds the size or
+/// time limit.
 async fn read_off(mut body: Incoming, clock: &dyn Clock) -> bool {
     if body.size_hint().lower() > BYTES_MAX {
         return false;
@@ -92,7 +96,7 @@ async fn read_off(mut body: Incoming, clock: &dyn Clock) -> bool {
     timeout_at(clock, clock.monotonic() + TIME_MAX, reading).await.flatten().is_some()
 }
 
-/// A body that comes back when its service lets go of it.
+/// A request body that hands its unread rest to the [`Remainder`] when the service drops it.
 struct Lent {
     body: Option<Incoming>,
     reading: Arc<Mutex<Reading>>,

@@ -1,4 +1,4 @@
-//! How many requests are under way.
+//! The limit on the in-flight requests of a listener.
 
 use std::future::Future;
 use std::sync::{Arc, LazyLock};
@@ -10,49 +10,53 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::env::metrics;
 
-/// An answer of up to so many bytes is small.
+/// Maximum size of a response that counts as small.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// So many small answers may wait for their clients, for each request that may be under way.
+/// Number of small-response slots per request slot.
 const SMALL_PER_REQUEST: usize = 8;
 
 static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_http_requests_refused_total",
-        "Requests refused because too many were under way.",
+        "Number of HTTP requests rejected because the limit on in-flight requests was reached. \
+         The label listener identifies the port.",
         &["listener"],
     )
 });
 
-/// Which places a request takes.
+/// The pool from which a request takes its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Room {
-    /// Those of small answers.
+    /// The pool for small responses.
     Small,
-    /// Those of requests under way.
+    /// The general pool for in-flight requests.
     Any,
 }
 
-/// Counts the requests of one listener and refuses those too many: a queue would only make
-/// every client wait for answers that it no longer wants.
+/// A limiter that rejects requests beyond the limit of one listener. It does not queue them,
+/// because a queue would make every client wait until the response is no longer useful.
 #[derive(Clone)]
 pub(super) struct Requests {
     listener: &'static str,
     slots: Arc<Semaphore>,
-    /// For small answers: anybody gets one, so nobody may shut out others by not taking it. Health
-    /// checks begin here, since theirs are small.
+    /// Slots for small responses. Any client can obtain a small response, so leaving one unread
+    /// must not block other clients. Health checks start in this pool, because their responses are
+    /// small.
     small: Arc<Semaphore>,
 }
 
 impl Requests {
-    /// Room for `requests_max`.
+    /// Creates a limiter that allows `requests_max` in-flight requests.
     pub(super) fn new(listener: &'static str, requests_max: usize) -> Self {
         let small = requests_max.saturating_mul(SMALL_PER_REQUEST).min(Semaphore::MAX_PERMITS);
         let (slots, small) = (Semaphore::new(requests_max), Semaphore::new(small));
         Self { listener, slots: Arc::new(slots), small: Arc::new(small) }
     }
 
-    /// The answer of `service`, with the slot that it has until its last byte was written; or 503.
-    /// Who begins in the small room waits for nobody's place.
+    /// Runs `service` with a slot from the pool `room`, or returns a 503 response if that pool is
+    /// full. The caller must hold the returned slot until the last byte of the response has been
+    /// written. A request that starts in the small pool needs no general slot unless its response
+    /// is large.
     pub(super) async fn admit(
         &self,
         service: impl Future<Output = Response<Body>>,
@@ -65,7 +69,7 @@ impl Requests {
             return (answer, Some(slot));
         }
         match self.slot(fitting) {
-            // An object may be called as a health check is.
+            // An object can have the same path as a health check, so the response may be large.
             None if room == Room::Small => self.refuse(),
             other => (answer, Some(other.unwrap_or(slot))),
         }
@@ -86,17 +90,18 @@ fn is_small(answer: &Response<Body>) -> bool {
     length_of(answer).is_some_and(|bytes| bytes <= SMALL_BYTES_MAX)
 }
 
-/// The bytes of an answer, if they are known beforehand.
+/// Returns the length of a response body in bytes, if it is known in advance.
 pub(super) fn length_of(answer: &Response<Body>) -> Option<u64> {
     let told = answer.headers().get(header::CONTENT_LENGTH);
     let told = told.and_then(|length| length.to_str().ok()?.parse().ok());
     told.or_else(|| http_body::Body::size_hint(answer.body()).exact())
 }
 
-/// As the faces that speak JSON write their errors; who speaks XML goes by the status.
+/// The body of the 503 response, in the error format of the JSON APIs. S3 clients rely on the
+/// status code alone.
 const SLOW_DOWN: &str = concat!(
     r#"{"code": "slow_down", "next": "", "request_id": "-", "#,
-    r#""message": "too many requests are under way: nothing was done, try again"}"#
+    r#""message": "too many requests in flight; nothing was changed, retry the request"}"#
 );
 
 fn slow_down() -> Response<Body> {

@@ -1,4 +1,4 @@
-//! Cuts connections whose client does not read.
+//! Write timeout that closes connections whose client stops reading.
 
 use std::io;
 use std::pin::Pin;
@@ -11,20 +11,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::env::Clock;
 
-/// A stream whose writes fail once the other end took nothing for a while.
+/// A stream whose writes fail if the peer accepts no data for `stall_max`.
 ///
-/// Reads are left alone: a client may wait for its answer as long as the server lets it, and
-/// how slowly a body may arrive is for the service to say.
+/// Reads have no timeout here. A client may be silent while it waits for a response, and the
+/// service sets the minimum rate for request bodies.
 pub(super) struct StallGuard<S> {
     stream: S,
     clock: Arc<dyn Clock>,
     stall_max: Duration,
-    /// Runs while a write waits.
+    /// The timer for the write that is currently blocked.
     waiting: Option<BoxFuture<'static, ()>>,
 }
 
 impl<S> StallGuard<S> {
-    /// Guards `stream`: a write that waits longer than `stall_max` fails.
+    /// Wraps `stream` so that a write fails if it blocks for longer than `stall_max`.
     pub(super) fn new(stream: S, clock: Arc<dyn Clock>, stall_max: Duration) -> Self {
         Self { stream, clock, stall_max, waiting: None }
     }
@@ -40,7 +40,7 @@ impl<S> StallGuard<S> {
         }
         let waiting = self.waiting.get_or_insert_with(|| self.clock.sleep(self.stall_max));
         ready!(waiting.as_mut().poll(context));
-        let reason = "the client read nothing for too long";
+        let reason = "write timed out because the client stopped reading";
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
     }
 }

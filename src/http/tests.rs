@@ -1,4 +1,4 @@
-//! What a listener does to well-behaved and other clients, on loopback.
+//! Tests of a listener on loopback, with both well-behaved and misbehaving clients.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ async fn serve(limits: Limits) -> Server {
 
 async fn exchange(address: SocketAddr, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    // The server may refuse and close before it has read everything.
+    // The server may reject the request and close the connection before it has read all of it.
     drop(stream.write_all(bytes).await);
     let mut answer = Vec::new();
     drop(stream.read_to_end(&mut answer).await);
@@ -286,17 +286,20 @@ async fn a_request_too_many_is_told_to_slow_down_until_an_answer_was_sent() {
     let served = exchange(server.address(), &get("")).await;
 
     assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
-    assert!(checked.starts_with("HTTP/1.1 200"), "a busy node is not dead: {checked}");
+    assert!(
+        checked.starts_with("HTTP/1.1 200"),
+        "a busy node must pass the health check: {checked}"
+    );
     assert!(answer.contains("late"), "{answer}");
     assert!(served.starts_with("HTTP/1.1 200"), "{served}");
 }
 
-/// A client that speaks HTTP/2 and takes nothing of an answer but its head.
+/// Returns an HTTP/2 client that accepts response headers but no body data.
 fn taker_of_heads() -> Client<HttpConnector, Body> {
     taker_of(0)
 }
 
-/// A client that speaks HTTP/2 and takes so many bytes of an answer before it looks at them.
+/// Returns an HTTP/2 client with a stream flow-control window of `bytes`.
 fn taker_of(bytes: u32) -> Client<HttpConnector, Body> {
     Client::builder(TokioExecutor::new())
         .http2_only(true)
@@ -339,9 +342,12 @@ async fn a_client_that_takes_nothing_of_its_answer_loses_it_and_its_place() {
     };
 
     assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
-    assert!(matches!(end, Some(Err(_))), "the answer is still under way");
+    assert!(matches!(end, Some(Err(_))), "the response was not aborted");
     let patience = clock.monotonic() + 10 * write_stall_max;
-    assert!(timeout_at(&*clock, patience, served).await.is_some(), "the place is still taken");
+    assert!(
+        timeout_at(&*clock, patience, served).await.is_some(),
+        "the request slot was not released"
+    );
 }
 
 #[tokio::test]
@@ -363,8 +369,11 @@ async fn a_client_that_takes_the_first_byte_alone_loses_the_answer_and_its_place
 
     assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
     let patience = clock.monotonic() + 10 * write_stall_max;
-    assert!(timeout_at(&*clock, patience, served).await.is_some(), "the place is still taken");
-    assert!(untaken.into_body().collect().await.is_err(), "an answer that was cut off looks whole");
+    assert!(
+        timeout_at(&*clock, patience, served).await.is_some(),
+        "the request slot was not released"
+    );
+    assert!(untaken.into_body().collect().await.is_err(), "a truncated response appears complete");
 }
 
 #[tokio::test]
@@ -385,7 +394,7 @@ async fn a_client_that_takes_byte_after_byte_keeps_no_scarce_place() {
     };
 
     let patience = clock.monotonic() + 10 * write_stall_max;
-    assert!(timeout_at(&*clock, patience, taking).await.is_some(), "the answer is still under way");
+    assert!(timeout_at(&*clock, patience, taking).await.is_some(), "the response was not aborted");
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Certificates for listeners: the operator's PEM files, or one that the node signs itself.
+//! TLS certificates for listeners, either loaded from the operator's PEM files or self-signed by
+//! the node.
 
 use std::fs;
 use std::io::{self, Write};
@@ -17,53 +18,53 @@ use tokio_rustls::TlsAcceptor;
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::env::UnixMillis;
-use crate::types::text_of;
+use crate::types::{counted, text_of};
 
-/// Why a certificate cannot be used.
+/// An error from loading or generating a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read or written.
     #[error("cannot {action} '{}': {source}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed: "read", "write" or "create".
         action: &'static str,
-        /// The file.
+        /// The path of the file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         source: io::Error,
     },
-    /// A file holds no PEM of the kind that is needed.
-    #[error("'{}' holds no {wanted} in PEM form: {reason}", path.display())]
+    /// A file does not contain the required PEM section.
+    #[error("'{}' does not contain a PEM-encoded {wanted}: {reason}", path.display())]
     Pem {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What was looked for.
+        /// The required section: "certificate" or "private key".
         wanted: &'static str,
-        /// What the parser said.
+        /// The error from the PEM parser.
         reason: String,
     },
-    /// Certificate and key do not fit, or cannot be used for a server.
+    /// The certificate does not match the key, or the pair is not usable for a server.
     #[error("the certificate in '{}' cannot be used with its key: {source}", path.display())]
     Unfit {
-        /// The certificate's file.
+        /// The path of the certificate file.
         path: PathBuf,
-        /// What rustls said.
+        /// The error from rustls.
         source: rustls::Error,
     },
-    /// No certificate could be made.
-    #[error("no certificate could be signed: {0}")]
+    /// Generating a self-signed certificate failed.
+    #[error("cannot generate a self-signed certificate: {0}")]
     Signing(#[from] rcgen::Error),
 }
 
-/// A server's certificate and key, ready for handshakes. Clones show the same one, also after it was
-/// replaced.
+/// A server certificate and key, ready for TLS handshakes. Clones share the certificate, so
+/// replacing it affects all of them.
 #[derive(Clone)]
 pub struct Tls {
     acceptor: TlsAcceptor,
     shown: Arc<Shown>,
 }
 
-/// What new connections are shown.
+/// The certificate that is presented to new connections.
 #[derive(Debug)]
 struct Shown(ArcSwap<CertifiedKey>);
 
@@ -74,16 +75,16 @@ impl ResolvesServerCert for Shown {
 }
 
 impl Tls {
-    /// Uses the certificate chain and key in two PEM files.
+    /// Loads a certificate chain and a private key from PEM files.
     ///
     /// # Errors
-    /// [`TlsError`] naming the file that is missing or unusable.
+    /// Returns a [`TlsError`] that names the missing or unusable file.
     pub fn from_files(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = CertificateDer::pem_slice_iter(&read(certificate)?)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| no_pem(certificate, "certificate", &error.to_string()))?;
         if chain.is_empty() {
-            return Err(no_pem(certificate, "certificate", "no such section"));
+            return Err(no_pem(certificate, "certificate", "no CERTIFICATE section found"));
         }
         let private = PrivateKeyDer::from_pem_slice(&read(key)?)
             .map_err(|error| no_pem(key, "private key", &error.to_string()))?;
@@ -96,22 +97,22 @@ impl Tls {
             .map_err(unfit)?
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&shown) as Arc<dyn ResolvesServerCert>);
-        // HTTP/1.1 first: hyper sends no `100 Continue` over HTTP/2, and Go's clients wait a second
-        // for it before each larger upload.
+        // Prefer HTTP/1.1. Hyper does not send `100 Continue` over HTTP/2, and Go clients wait one
+        // second for it before each large upload.
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
         Ok(Self { acceptor: TlsAcceptor::from(Arc::new(config)), shown })
     }
 
-    /// Shows new connections what `newer` shows; open ones keep what they have. Whether that is
-    /// another certificate.
+    /// Presents the certificate of `newer` to new connections. Open connections are unaffected.
+    /// Returns whether the certificate changed.
     pub fn replace_with(&self, newer: &Self) -> bool {
         let certified = newer.shown.0.load_full();
         let before = self.shown.0.swap(Arc::clone(&certified));
         before.cert != certified.cert
     }
 
-    /// Why clients refuse the certificate that is shown at `now`, or will within a week; `None` if its time
-    /// is right.
+    /// Describes a problem with the certificate's validity period: it is not valid yet, has
+    /// expired, or expires within a week of `now`. Returns `None` if there is no such problem.
     #[must_use]
     pub fn fault_of_time(&self, now: UnixMillis) -> Option<String> {
         const DAY: u64 = 86_400;
@@ -120,7 +121,8 @@ impl Tls {
         let fault_at = |seconds| {
             let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let usage = KeyUsage::server_auth();
-            // Its time is looked at first, and without authorities nothing else can be right.
+            // webpki checks the validity period first. Without trust anchors, verification always
+            // fails after that check.
             certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
         };
         match (fault_at(seconds), fault_at(seconds + 7 * DAY)) {
@@ -128,28 +130,29 @@ impl Tls {
             (_, Some(webpki::Error::CertExpired { not_after, .. })) => {
                 let (end, days) =
                     (not_after.as_secs(), not_after.as_secs().abs_diff(seconds) / DAY);
+                let days = counted(days, "day");
                 Some(match end < seconds {
-                    true => format!("expired {days} days ago"),
-                    false => format!("expires in {days} days"),
+                    true => format!("expired {days} ago"),
+                    false => format!("expires in {days}"),
                 })
             }
             _ => None,
         }
     }
 
-    /// Uses `cert.pem` and `key.pem` in `folder`. If there are none, signs a certificate for
-    /// `localhost`, `127.0.0.1`, `::1` and `names`, and keeps it there, so that clients can
-    /// be given `cert.pem` to trust.
+    /// Loads `cert.pem` and `key.pem` from the directory `folder`. If either is missing, it first
+    /// generates a self-signed certificate for `localhost`, `127.0.0.1`, `::1` and `names`. The
+    /// files are saved so that clients can be configured to trust `cert.pem`.
     ///
     /// # Errors
-    /// [`TlsError`] if the files cannot be written or used.
+    /// Returns a [`TlsError`] if the files cannot be written or loaded.
     pub fn self_signed(folder: &Path, names: &[String]) -> Result<Self, TlsError> {
         let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
         if !certificate.exists() || !key.exists() {
             let mut covered: Vec<String> =
                 ["localhost", "127.0.0.1", "::1"].iter().map(|name| (*name).to_owned()).collect();
             for name in names {
-                // Buckets are reached as `bucket.name`.
+                // The wildcard covers virtual-hosted-style requests to `bucket.name`.
                 covered.extend([name.clone(), format!("*.{name}")]);
             }
             let made = rcgen::generate_simple_self_signed(covered)?;
@@ -173,7 +176,8 @@ fn no_pem(path: &Path, wanted: &'static str, reason: &str) -> TlsError {
     TlsError::Pem { path: path.to_owned(), wanted, reason: reason.to_owned() }
 }
 
-/// A file's text as UTF-8, however it was saved; its bytes if it holds none.
+/// Reads a file and converts its text to UTF-8. Returns the raw bytes if the file is not text in a
+/// known encoding.
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let bytes = fs::read(path).map_err(|source| file("read", path, source))?;
     Ok(text_of(bytes.clone()).map_or(bytes, String::into_bytes))

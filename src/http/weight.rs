@@ -1,4 +1,5 @@
-//! A connection runs among bulk while a large body passes through it, and among small requests at all other times.
+//! Migration of connections between runtimes. A connection runs on the bulk runtime while it
+//! transfers a large body, and on the main runtime at all other times.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -10,11 +11,11 @@ use http::Request;
 
 use crate::env::{Tasks, is_bulk};
 
-/// Whether large bodies are under way on one connection. Clones are of the same connection.
+/// The number of large bodies in flight on one connection. Clones share the counter.
 #[derive(Clone, Default)]
 pub(super) struct Weight(Arc<AtomicUsize>);
 
-/// A large body, for as long as it is under way.
+/// A guard that counts one large body until it is dropped.
 pub(super) struct Heavy(Weight);
 
 impl Drop for Heavy {
@@ -23,8 +24,9 @@ impl Drop for Heavy {
     }
 }
 
-/// How long a request says that its body is. AWS's SDKs may send even the shortest in chunks of their own, and then say
-/// it in a header, to which the S3 front holds them.
+/// Returns the declared length of the request body in bytes. AWS SDKs may use `aws-chunked`
+/// encoding even for very short bodies. They then declare the length in
+/// `x-amz-decoded-content-length`, which the S3 frontend enforces.
 pub(super) fn announced_bytes(request: &Request<impl http_body::Body>) -> Option<u64> {
     let text = |name| request.headers().get(name)?.to_str().ok();
     match text("x-amz-content-sha256").is_some_and(|kind| kind.starts_with("STREAMING-")) {
@@ -34,7 +36,7 @@ pub(super) fn announced_bytes(request: &Request<impl http_body::Body>) -> Option
 }
 
 impl Weight {
-    /// Counts a body of so many bytes if it is large, as one of unknown length may be.
+    /// Counts a body if it is large or of unknown length. Returns `None` for a small body.
     pub(super) fn add(&self, bytes: Option<u64>) -> Option<Heavy> {
         is_bulk(bytes).then(|| {
             self.0.fetch_add(1, Ordering::Relaxed);
@@ -46,7 +48,8 @@ impl Weight {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    /// Runs a task of the connection to its end. Whenever it waits, it goes where it belongs by then.
+    /// Runs a task of the connection to completion. Each time the task yields, it moves to the
+    /// other runtime if the connection's state requires that.
     pub(super) fn run(
         self,
         tasks: &Arc<dyn Tasks>,
@@ -90,11 +93,12 @@ mod tests {
 
     const LARGE: usize = (256 << 10) + 1;
 
-    /// An answer of this length is made without ever waiting.
+    /// A response of this length is produced without ever yielding.
     const AT_ONCE: usize = LARGE + 1;
 
-    /// Where this task runs after a while, beside a body of that length. It can only move while it waits, and on a busy
-    /// machine a pause may be over before that.
+    /// Returns the runtime on which this task settles while a body of `length` bytes is in flight:
+    /// "B" for bulk and "s" for the main runtime. The function retries, because a task can only
+    /// move while it is pending, and on a busy machine a sleep may end before that.
     async fn place_beside(length: usize) -> &'static str {
         let is_among_bulk = || std::thread::current().name() == Some("bulk");
         for _ in 0..if length == AT_ONCE { 0 } else { 250 } {
@@ -106,7 +110,8 @@ mod tests {
         if is_among_bulk() { "B" } else { "s" }
     }
 
-    /// Answers with as many bytes as the path says. They tell where the request was served, and its answer made.
+    /// Responds with the number of bytes given in the path. The first two bytes identify the
+    /// runtimes that read the request and produced the response.
     async fn tell_places(request: Request<Body>) -> Response<Body> {
         let length = request.uri().path()[1..].parse::<usize>().unwrap();
         let sent = request.into_body().collect().await.unwrap().to_bytes();
@@ -119,7 +124,8 @@ mod tests {
         Response::builder().header("content-length", length).body(body).unwrap()
     }
 
-    /// What one client is told that sends and asks for so many bytes, one request after the other.
+    /// Sends requests with the given request and response sizes, in sequence from one client, and
+    /// returns the runtimes that each response reports.
     fn places(version: http::Version, requests: &[[usize; 2]]) -> Vec<String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let bulk = BulkThreads::start().unwrap();
