@@ -1,4 +1,4 @@
-//! What every operation is given.
+//! The context that every operation handler receives.
 
 use std::sync::Arc;
 
@@ -17,65 +17,62 @@ use super::error::S3Error;
 use super::reply::RequestIds;
 use super::request::Request;
 
-/// What all requests share.
+/// State shared by all requests of the frontend.
 pub(crate) struct Shared {
-    /// Buckets and objects.
+    /// The catalog of buckets and objects.
     pub(crate) catalog: Catalog,
-    /// The region that this cluster says it is.
+    /// The region that the cluster reports to clients.
     pub(crate) region: String,
-    /// Whether requests may be signed for another one.
+    /// Whether signatures for any region are accepted.
     pub(crate) takes_any_region: bool,
-    /// Suffixes of virtual hosts.
+    /// Domain suffixes for virtual-hosted-style requests.
     pub(crate) root_domains: Vec<String>,
-    /// How the node and its cluster are.
+    /// The source of node and cluster health.
     pub(crate) health: Arc<dyn Health>,
-    /// Where browsers are led.
+    /// The console ports that the welcome page links to.
     pub(crate) console: ConsolePorts,
-    /// The level of buckets that are created without one.
+    /// The default consistency level for new buckets.
     pub(crate) default_level: Level,
-    /// Verifies signatures.
+    /// The signature verifier.
     pub(crate) authenticator: Authenticator,
-    /// Time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Randomness, for request ids.
+    /// The source of randomness for request IDs.
     pub(crate) entropy: Arc<dyn Entropy>,
-    /// What each caller may take of this node.
+    /// The per-caller limits of this node.
     pub(crate) admission: Admission,
 }
 
-/// One authenticated and authorised request, without its body. Cheap to clone.
+/// The context of one authenticated and authorized request, without its body. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Call {
-    /// What all requests share.
     pub(crate) shared: Arc<Shared>,
-    /// The request's head.
+    /// The parsed request line and headers.
     pub(crate) request: Arc<Request>,
-    /// Who asks.
+    /// The sender of the request.
     pub(crate) caller: Caller,
-    /// What was authorised.
+    /// The result of authorization.
     pub(crate) access: Access,
-    /// Its ids.
+    /// The IDs that the response reports.
     pub(crate) ids: Arc<RequestIds>,
-    /// The caller's share of the bodies on their way in, until the answer is complete.
-    #[expect(dead_code, reason = "it is given back when it is dropped")]
+    /// The upload permit, which is held until the response is complete.
+    #[expect(dead_code, reason = "the permit is held only to be released on drop")]
     pub(crate) share: Option<Arc<BodyPermit>>,
 }
 
 impl Call {
-    /// The catalogue.
     pub(crate) fn catalog(&self) -> &Catalog {
         &self.shared.catalog
     }
 
-    /// Buckets and credentials.
+    /// Returns the registry, which stores buckets and credentials.
     pub(crate) fn directory(&self) -> &Directory {
         self.shared.catalog.directory()
     }
 
-    /// The bucket that the caller was authorised for.
+    /// Returns the bucket on which the request was authorized.
     ///
     /// # Errors
-    /// AccessDenied if it was authorised for none.
+    /// Returns `AccessDenied` if no bucket was authorized.
     pub(crate) fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
         self.access.bucket()
     }

@@ -1,4 +1,4 @@
-//! S3's errors: codes, statuses and what clients read in them (S3 API reference, "Error responses").
+//! S3 errors: codes, HTTP statuses and messages (S3 API reference, "Error responses").
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,24 +14,24 @@ use super::ops::version;
 
 macro_rules! codes {
     ($($name:ident $text:literal $status:literal $message:literal;)*) => {
-        /// An error code of S3, with its status and usual message.
+        /// An S3 error code, with its HTTP status and default message.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Code {
             $(#[doc = $message] $name,)*
         }
 
         impl Code {
-            /// The code as clients compare it.
+            /// Returns the code as it appears in the `Code` element of an error body.
             pub(crate) const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// The HTTP status.
+            /// Returns the HTTP status code.
             pub(crate) const fn status_number(self) -> u16 {
                 match self { $(Self::$name => $status,)* }
             }
 
-            /// The message, where nothing more precise is known.
+            /// Returns the default message for the code.
             pub(crate) const fn message(self) -> &'static str {
                 match self { $(Self::$name => $message,)* }
             }
@@ -48,7 +48,7 @@ codes! {
     AuthorizationQueryParametersError "AuthorizationQueryParametersError" 400
         "The authorization query parameters are malformed.";
     BadDigest "BadDigest" 400 "The Content-MD5 you specified did not match what we received.";
-    BadRequest "BadRequest" 400 "The request cannot be understood.";
+    BadRequest "BadRequest" 400 "The request is malformed.";
     BucketAlreadyExists "BucketAlreadyExists" 409
         "The requested bucket name is not available. Choose another name.";
     BucketAlreadyOwnedByYou "BucketAlreadyOwnedByYou" 409
@@ -65,7 +65,7 @@ codes! {
     IllegalVersioning "IllegalVersioningConfigurationException" 400
         "The versioning configuration specified in the request is invalid.";
     InsufficientStorage "InsufficientStorage" 507
-        "There is not enough room on the disks of the object's owners; nothing was stored.";
+        "The object's replicas do not have enough free disk space. Nothing was stored.";
     InternalError "InternalError" 500 "We encountered an internal error. Please try again.";
     InvalidAccessKeyId "InvalidAccessKeyId" 403
         "The access key id you provided does not exist in our records.";
@@ -97,12 +97,12 @@ codes! {
     InvalidPolicyDocument "InvalidPolicyDocument" 400
         "The content of the form does not meet the conditions specified in the policy document.";
     KeyTooLong "KeyTooLongError" 400 "Your key is too long.";
-    KmsAccessDenied "KMS.AccessDeniedException" 403 "The key manager denies access to the key.";
-    KmsDisabled "KMS.DisabledException" 400 "The key manager cannot use the key.";
-    KmsSealed "KMS.KeyUnavailableException" 503 "The key manager is sealed.";
-    KmsTokenRejected "KMS.UnrecognizedClientException" 403 "The key manager rejects the token.";
-    KmsUnreachable "KMS.DependencyTimeoutException" 503 "The key manager is unreachable.";
-    KmsNotFound "KMS.NotFoundException" 400 "There is no such key.";
+    KmsAccessDenied "KMS.AccessDeniedException" 403 "The KMS denied access to the key.";
+    KmsDisabled "KMS.DisabledException" 400 "The KMS cannot use the key.";
+    KmsSealed "KMS.KeyUnavailableException" 503 "The KMS is sealed.";
+    KmsTokenRejected "KMS.UnrecognizedClientException" 403 "The KMS rejected the token.";
+    KmsUnreachable "KMS.DependencyTimeoutException" 503 "The KMS is unreachable.";
+    KmsNotFound "KMS.NotFoundException" 400 "The specified KMS key does not exist.";
     MalformedPolicy "MalformedPolicy" 400 "Invalid policy syntax.";
     MalformedPost "MalformedPOSTRequest" 400
         "The body of your POST request is not well-formed multipart/form-data.";
@@ -150,7 +150,7 @@ codes! {
         "The bucket ownership controls were not found.";
     PreconditionFailed "PreconditionFailed" 412
         "At least one of the pre-conditions you specified did not hold.";
-    QuotaExceeded "QuotaExceeded" 403 "The bucket or its owner may hold no more.";
+    QuotaExceeded "QuotaExceeded" 403 "The quota of the bucket or of its owner has been reached.";
     ReplicationNotFound "ReplicationConfigurationNotFoundError" 404
         "The replication configuration was not found.";
     RequestTimeTooSkewed "RequestTimeTooSkewed" 403
@@ -161,43 +161,44 @@ codes! {
     ServerSideEncryptionNotFound "ServerSideEncryptionConfigurationNotFoundError" 404
         "The server side encryption configuration was not found.";
     ServiceUnavailable "ServiceUnavailable" 503
-        "Not enough replicas answered. Please try again.";
+        "Not enough replicas responded. Please try again.";
     SignatureDoesNotMatch "SignatureDoesNotMatch" 403
         "The request signature we calculated does not match the signature you provided. Check \
          your key and signing method.";
     SlowDown "SlowDown" 503 "Please reduce your request rate.";
     UnresolvableEmail "UnresolvableGrantByEmailAddress" 400
-        "The e-mail address you provided does not match any account on record: grantees are named \
-         by their owner ids here.";
+        "The e-mail address you provided does not match any account on record. Specify the \
+         grantee by owner ID.";
     ConditionalRequestConflict "ConditionalRequestConflict" 409
-        "A conflicting operation was in progress on this object: nothing was done. Try again.";
+        "A conflicting operation was in progress on this object. Nothing was changed. Try again.";
     ContentSha256Mismatch "XAmzContentSHA256Mismatch" 400
         "The provided 'x-amz-content-sha256' header does not match what was computed.";
 }
 
-/// A refusal or failure on its way to a client.
+/// An error to be returned to an S3 client.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Error {
-    /// What the client compares.
+    /// The error code.
     pub(crate) code: Code,
-    /// What a person reads.
+    /// The human-readable message.
     pub(crate) message: Cow<'static, str>,
-    /// Further elements of the error body, as AWS adds them (`Region`, `BucketName`, …).
+    /// Additional elements of the error body, matching those that AWS sends (such as `Region` and
+    /// `BucketName`).
     pub(crate) details: Vec<(&'static str, String)>,
-    /// Whether the operation may have happened, where that is in question (I9).
+    /// Whether a failed write may still have taken effect, for errors where this matters (I9).
     pub(crate) outcome: Option<Outcome>,
-    /// Headers of the answer.
+    /// Additional response headers.
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
 impl S3Error {
-    /// The code with its usual message.
+    /// Creates an error with the default message for `code`.
     pub(crate) fn new(code: Code) -> Self {
         let message = Cow::Borrowed(code.message());
         Self { code, message, details: Vec::new(), outcome: None, headers: Vec::new() }
     }
 
-    /// The code with a message of its own.
+    /// Creates an error with a custom message.
     pub(crate) fn with(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { message: message.into(), ..Self::new(code) }
     }
@@ -208,52 +209,53 @@ impl S3Error {
         self
     }
 
-    /// Adds a header to the answer.
+    /// Adds a header to the response.
     pub(crate) fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// The code, with the bucket that it is about.
+    /// Creates an error that names `bucket` in its body.
     pub(crate) fn of_bucket(code: Code, bucket: &BucketRecord) -> Self {
         Self::new(code).detail("BucketName", bucket.name.as_str())
     }
 
-    /// 400 InvalidArgument for that argument.
+    /// Creates a 400 `InvalidArgument` error that reports the argument's name and value.
     pub(crate) fn argument(name: &str, value: &str, message: impl Into<Cow<'static, str>>) -> Self {
         Self::with(Code::InvalidArgument, message)
             .detail("ArgumentName", name)
             .detail("ArgumentValue", value)
     }
 
-    /// 501 for a header that this release does not serve.
+    /// Creates a 501 error for an unsupported header.
     pub(crate) fn header_not_served(name: &str) -> Self {
         Self::with(
             Code::NotImplemented,
-            format!("The header {name} implies functionality that this release does not serve."),
+            format!("The header {name} implies functionality that is not implemented."),
         )
         .detail("Header", name)
     }
 
-    /// 501 for a condition on what takes none.
+    /// Creates a 501 error for a conditional header that the operation does not support.
     pub(crate) fn conditional_write(name: &str) -> Self {
         let message =
-            format!("{name} is no condition that this operation can keep: nothing was done.");
+            format!("This operation does not support the condition {name}. Nothing was changed.");
         Self::with(Code::NotImplemented, message).detail("Header", name)
     }
 
-    /// 501 for what only strong buckets can do.
+    /// Creates a 501 error for a feature that requires the `strong` consistency level.
     fn needs_strong(message: &str) -> Self {
-        let hint = "'quorate bucket set NAME --level strong' changes it. Nothing was done.";
-        Self::with(Code::NotImplemented, format!("{message}: {hint}"))
+        let hint = "To change the level, run 'quorate bucket set NAME --level strong'. Nothing was \
+             changed.";
+        Self::with(Code::NotImplemented, format!("{message}. {hint}"))
     }
 
-    /// The status to answer with.
+    /// Returns the HTTP status of the response.
     pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.code.status_number()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
-    /// This error as a body's verdict, to travel through the catalogue and back.
+    /// Wraps this error in a [`BodyError`], so that it passes through the catalog unchanged.
     pub(crate) fn rejected(self) -> BodyError {
         BodyError::Rejected(Box::new(self))
     }
@@ -367,7 +369,8 @@ impl From<CatalogError> for S3Error {
                 let busy = Self::with(Code::SlowDown, message);
                 return Self { outcome: Some(Outcome::None), ..busy };
             }
-            // S3 has no code for full disks; 507 is WebDAV's, and no SDK repeats it blindly.
+            // S3 has no code for full disks. Status 507 comes from WebDAV, and SDKs do not retry it
+            // automatically.
             CatalogError::Full { .. } => {
                 let full = Self::with(Code::InsufficientStorage, message);
                 return Self { outcome: Some(Outcome::None), ..full };
@@ -377,7 +380,7 @@ impl From<CatalogError> for S3Error {
             CatalogError::Refused { .. } => return Self::with(Code::InvalidRequest, message),
             CatalogError::TooSlow { .. } => return Self::with(Code::RequestTimeout, message),
             CatalogError::Superseded | CatalogError::Internal { .. } => {
-                tracing::error!(%message, "the catalogue failed");
+                tracing::error!(%message, "catalog operation failed");
                 Code::InternalError
             }
         };

@@ -1,4 +1,4 @@
-//! The entry point: from one HTTP request to one HTTP answer.
+//! The entry point of the S3 frontend, which turns one HTTP request into one HTTP response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,43 +36,46 @@ use super::request::Request;
 use super::request::addressing;
 use super::request::headers::{self, LEVEL_HEADER};
 
-/// The fields of a form must be there after this time: until then nobody knows who sends it.
+/// Timeout for receiving the fields of a browser form. It is short because the sender is
+/// unauthenticated until the fields have arrived.
 const FIELDS_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Where clients are told to be if no region is configured. AWS's habits there are ours, too.
+/// The region reported when none is configured. Quorate also follows the special cases that AWS has
+/// for this region.
 const USUAL_REGION: &str = "us-east-1";
 
-/// What the S3 front needs to know of its node.
+/// The configuration and dependencies of the S3 frontend.
 #[derive(Clone)]
 pub struct S3Config {
-    /// The region that requests must be signed for; any, if there is none.
+    /// The region for which requests must be signed. `None` accepts any region.
     pub region: Option<String>,
-    /// Suffixes of virtual hosts: with `s3.example.org`, `photos.s3.example.org` is a bucket.
+    /// Domain suffixes for virtual-hosted-style requests. With `s3.example.org`, the host
+    /// `photos.s3.example.org` addresses the bucket `photos`.
     pub root_domains: Vec<String>,
-    /// How the node and its cluster are.
+    /// The source of node and cluster health.
     pub health: Arc<dyn Health>,
-    /// Where browsers are led.
+    /// The console ports that the welcome page links to.
     pub console: ConsolePorts,
-    /// The level of buckets that are created without one.
+    /// The default consistency level for new buckets.
     pub default_level: Level,
-    /// Time.
+    /// The clock for timeouts and signature expiry.
     pub clock: Arc<dyn Clock>,
-    /// Randomness, for request ids.
+    /// The source of randomness for request IDs.
     pub entropy: Arc<dyn Entropy>,
-    /// Requests that may be under way at once.
+    /// Maximum number of in-flight requests.
     pub requests_max: usize,
-    /// Bodies that may be on their way in at once.
+    /// Maximum number of request bodies that are received concurrently.
     pub bodies_max: usize,
 }
 
-/// Answers S3 requests over a catalogue. Cheap to clone.
+/// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
 #[derive(Clone)]
 pub struct S3Front {
     shared: Arc<Shared>,
 }
 
 impl S3Front {
-    /// A front over that catalogue.
+    /// Creates a frontend that serves `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: S3Config) -> Self {
         let shared = Shared {
@@ -91,8 +94,8 @@ impl S3Front {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Answers one request. The body is polled only once the request is authenticated and
-    /// authorised. Never fails: errors become S3's error documents.
+    /// Handles one request. The body is polled only after the request has been authenticated and
+    /// authorized. This method never fails, because errors are returned as S3 error responses.
     pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
@@ -101,7 +104,8 @@ impl S3Front {
         let request = request.map(Body::new);
         let ids = Arc::new(RequestIds::draw(&*self.shared.entropy));
         let span = tracing::debug_span!("s3", request_id = %ids.request);
-        // Boxed, so that the connection's task does not carry every operation's state inline.
+        // Box the future so that the connection task does not hold the state of every operation
+        // inline.
         Box::pin(self.answer(request, ids).instrument(span)).await
     }
 
@@ -133,14 +137,16 @@ impl S3Front {
             error.message = self.shared.catalog.with_names(&error.message).into();
             reply::error(&error, &method, &resource, &ids)
         });
-        // Answers that know no more, and refusals, say at which level they were asked for.
+        // If the handler did not report a consistency level, as on errors, report the requested
+        // level.
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
         if let Some(bucket) = self.shared.catalog.directory().bucket(&bucket) {
             cors::greet(&bucket.settings.cors, visit.as_ref(), &mut reply);
         }
-        // Programs ask unsigned, and read the region off the refusal.
+        // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
+        // from the 403 response.
         if asks_for_region && reply.status() == StatusCode::FORBIDDEN {
             reply::set(&mut reply, "x-amz-bucket-region", &self.shared.region);
         }
@@ -150,9 +156,10 @@ impl S3Front {
         reply
     }
 
-    /// A request's head, with the bucket that its path or its host names.
+    /// Parses the request line and headers, taking the bucket from the host or the path.
     fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
-        // Path style has nothing there.
+        // In path style, PUT and HEAD on `/` have no meaning, so the host must name a bucket, even
+        // if that bucket does not exist yet.
         let is_new = parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
         let roots = &self.shared.root_domains;
         let is_bucket = |name: &str| is_new || self.is_bucket(name);
@@ -163,7 +170,7 @@ impl S3Front {
         self.shared.catalog.directory().bucket(name).is_some()
     }
 
-    /// Answers what is asked of others than the S3 API, and admits the rest.
+    /// Serves the endpoints that are not S3 operations, and admits all other requests.
     async fn receive(
         &self,
         (request, peer): (Request, Option<Peer>),
@@ -190,7 +197,7 @@ impl S3Front {
 
     async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
         let Admitted { operation, call, payload, promise, form } = admitted;
-        // A document is held whole until all is done that it asks for.
+        // A document stays in memory until the operation has finished.
         let may_be_held =
             operation.content() != Content::Bytes && !http_body::Body::is_end_stream(&body);
         let length = if may_be_held { promise.length } else { Some(0) };
@@ -206,7 +213,7 @@ impl S3Front {
         Ok(answer.render(&put, done))
     }
 
-    /// Everything that is decided before the body is polled.
+    /// Runs all checks that precede reading the body: readiness, authentication and authorization.
     fn admit(
         &self,
         mut request: Request,
@@ -224,7 +231,7 @@ impl S3Front {
         self.authorize(request, (caller, peer), payload, ids).map(Admission::Admitted)
     }
 
-    /// The same for a browser's form: its fields are read, as they say who signed it.
+    /// Admits a browser form. Its fields are read first, because they contain the signature.
     async fn admit_form(
         &self,
         decoder: form::Decoder,
@@ -244,7 +251,7 @@ impl S3Front {
         let form = form.ok_or(Code::RequestTimeout)??;
         drop(reading);
         let (caller, sizes) = match form.field("policy") {
-            // Whoever signs nothing may do what anybody may.
+            // A form without a policy is an anonymous request.
             None => (Caller::Anonymous, None),
             Some(policy) => {
                 let find = |id: &str| shared.catalog.directory().credential(id);
@@ -267,14 +274,14 @@ impl S3Front {
     fn check_ready(&self) -> Result<(), S3Error> {
         match self.shared.catalog.directory().unready() {
             None => Ok(()),
-            // What this node does not know yet is not answered as absent.
+            // The registry is not loaded yet, so a lookup could wrongly report a bucket as missing.
             Some(reason) => {
                 Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into())
             }
         }
     }
 
-    /// Whether the caller may do what it asks for.
+    /// Parses and authorizes the operation, and acquires its upload permit.
     fn authorize(
         &self,
         mut request: Request,
@@ -286,13 +293,13 @@ impl S3Front {
         headers::forget_empty(&mut request.head.headers);
         addressing::check(&request, |name| self.may_be_meant(&request, name, &caller))?;
         let operation = Operation::parse(&request).map_err(|error| match caller {
-            // What is not served is nobody's business who does not say who it is.
+            // Do not reveal to anonymous callers which features are unsupported.
             Caller::Anonymous if error.code == Code::NotImplemented => Code::AccessDenied.into(),
             _ => error,
         })?;
         let request = Arc::new(request);
         let copy_source = operation.copy_source().map(ToString::to_string);
-        // A copy takes room and time as an upload does.
+        // A copy uses memory and time like an upload.
         let brings_bytes = operation.content() == Content::Bytes || copy_source.is_some();
         let circumstances = Circumstances {
             request: Arc::clone(&request),
@@ -310,7 +317,8 @@ impl S3Front {
             })?;
         operation.refuse_unserved(&request)?;
         let promise = Promise::of(&request, &payload, operation.content())?;
-        // A part takes memory however short it is, and how long a copy is, nobody knows yet.
+        // Only a PutObject can count as small. A part needs a buffer regardless of its size, and
+        // the size of a copy is not known yet.
         let length = promise.length.filter(|_| matches!(operation, Operation::PutObject(_)));
         let share = brings_bytes
             .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
@@ -320,7 +328,8 @@ impl S3Front {
         Ok(Admitted { operation, call, payload, promise, form: None })
     }
 
-    /// Whether the host of `request`, which begins with that name, may mean a bucket of the caller's.
+    /// Returns whether `name`, a prefix of the request's host, could be intended as a bucket that
+    /// the caller can read.
     fn may_be_meant(&self, request: &Request, name: &str, caller: &Caller) -> bool {
         let lets = |who| {
             self.shared.catalog.directory().bucket(name).is_some_and(|it| it.lets(who, Right::Read))
@@ -329,8 +338,8 @@ impl S3Front {
             && !auth::is_root_domain(&request.host, &self.shared.root_domains)
     }
 
-    /// Who sends the request, and what is said of its body. Without any signature that is nobody
-    /// in particular; a signature that is wrong is refused.
+    /// Returns the caller and the payload framing. A request without a signature is anonymous, and
+    /// an invalid signature is an error.
     fn authenticate(
         &self,
         request: &Request,
@@ -351,12 +360,15 @@ fn is_head_of_bucket(request: &Request) -> bool {
     request.method == Method::HEAD && request.bucket.is_some() && request.key.is_none()
 }
 
-/// What is known before the body is polled.
-#[expect(clippy::large_enum_variant, reason = "it is taken apart at once, and most are admitted")]
+/// The result of the checks that run before the body is polled.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the value is destructured immediately, and the large variant is the common one"
+)]
 enum Admission {
-    /// The request may go on.
+    /// The operation may run.
     Admitted(Admitted),
-    /// It is answered already, under this name in metrics.
+    /// The response is already complete. The string is the operation label for metrics.
     Answered(&'static str, Reply),
 }
 
@@ -365,7 +377,7 @@ struct Admitted {
     call: Call,
     payload: Payload,
     promise: Promise,
-    /// The form that the request came in.
+    /// The browser form that carried the request, if any.
     form: Option<Form>,
 }
 
@@ -382,5 +394,5 @@ fn record(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) 
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     let bytes = http_body::Body::size_hint(reply.body()).exact();
     let status = status.as_u16();
-    tracing::debug!(operation, bucket, status, bytes, micros, "answered");
+    tracing::debug!(operation, bucket, status, bytes, micros, "request completed");
 }

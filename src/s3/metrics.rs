@@ -1,4 +1,4 @@
-//! What the S3 front counts.
+//! Metrics of the S3 frontend.
 
 use std::sync::LazyLock;
 
@@ -6,20 +6,35 @@ use prometheus::{HistogramVec, IntCounter, IntCounterVec};
 
 use crate::env::metrics::{counter, counters, latencies};
 
-/// Requests by operation and status class (`2xx`).
+/// Completed requests by operation and status class (such as `2xx`).
 pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    counters("quorate_s3_requests_total", "S3 requests answered.", &["operation", "status"])
+    counters(
+        "quorate_s3_requests_total",
+        "Number of completed S3 requests, by operation name and HTTP status class (such as 2xx).",
+        &["operation", "status"],
+    )
 });
 
-/// Time until the answer's head, bodies in included, bodies out not.
+/// Time until the response headers are ready. It includes reading the request body but not sending
+/// the response body.
 pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
-    latencies("quorate_s3_request_seconds", "Time to the head of an answer.", &["operation"])
+    latencies(
+        "quorate_s3_request_seconds",
+        "S3 request latency in seconds by operation name, measured until the response headers \
+         are ready.",
+        &["operation"],
+    )
 });
 
-/// Body bytes received, framing not counted.
-pub(super) static BYTES_IN: LazyLock<IntCounter> =
-    LazyLock::new(|| counter("quorate_s3_bytes_in_total", "Bytes of S3 bodies received."));
+/// Request body bytes received, excluding chunk framing.
+pub(super) static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter(
+        "quorate_s3_bytes_in_total",
+        "Bytes received in S3 request bodies, excluding chunk framing.",
+    )
+});
 
 /// Object bytes sent.
-pub(super) static BYTES_OUT: LazyLock<IntCounter> =
-    LazyLock::new(|| counter("quorate_s3_bytes_out_total", "Bytes of objects sent by S3."));
+pub(super) static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter("quorate_s3_bytes_out_total", "Bytes of object data sent in S3 responses.")
+});

@@ -1,19 +1,31 @@
-//! The Amazon S3 front: requests in, catalogue calls, S3's answers out.
+//! The Amazon S3 frontend. It translates S3 requests into catalog calls and renders the results as
+//! S3 responses.
+//!
+//! # Request path
+//! 1. `front` receives the request. `request` parses and routes it, and `crate::auth` verifies its
+//!    signature.
+//! 2. `operation` parses the parameters of the selected operation.
+//! 3. `access` authorizes the operation, and `admission` applies the per-caller limits.
+//! 4. The handler in `ops` reads the `body`, calls the catalog, and builds a `reply` or an `error`.
+//!
+//! `features` and `xml` contain the protocol code that several operations share. `form` implements
+//! browser uploads, and `endpoints` serves the requests on the S3 port that are not S3 operations.
 //!
 //! # Invariants
-//! 1. A signature is verified or refused (`auth`); who has none is nobody in particular. Nothing is
-//!    done in a bucket but through `authorize::authorize`: operations get their buckets and
-//!    objects from its answer only.
-//! 2. A header, condition or sub-resource that is not served is refused, never ignored
-//!    (`headers`, `router`).
-//! 3. No body is polled before its request is authenticated and authorised, so a client that
-//!    waits for `100 Continue` is refused before it sends; no object's body is ever held whole.
-//!    Of a browser's `form` only the fields are read before, which carry its signature.
-//! 4. Every answer carries its request id; error bodies carry the same one.
+//! 1. A request with an invalid signature is rejected, and a request without a signature is
+//!    anonymous. Every operation on a bucket goes through `authorize::authorize`: handlers obtain
+//!    buckets and objects only from its result.
+//! 2. An unsupported header, condition or sub-resource is rejected, never ignored (`headers`,
+//!    `router`).
+//! 3. A body is polled only after its request has been authenticated and authorized, so a client
+//!    that waits for `100 Continue` is rejected before it sends the body. The only exception is the
+//!    fields of a browser form, which contain the signature. An object body is never buffered in
+//!    full.
+//! 4. Every response has a request ID header, and an error body contains the same ID.
 //!
-//! Objects without a checksum given or asked for are stored without one: S3's newer habit of
-//! adding a CRC64NVME of its own is not followed, since every byte is checked against a CRC32C
-//! of ours anyway.
+//! An object is stored without an S3 checksum unless the client supplies or requests one. Amazon S3
+//! now adds a CRC64NVME by default, but Quorate does not, because it already verifies every byte
+//! with an internal CRC32C.
 
 mod access;
 mod admission;

@@ -1,4 +1,5 @@
-//! Which operation a request asks for, parsed whole before any handler runs.
+//! The table of S3 operations. A request is parsed completely into an [`Operation`] before its
+//! handler runs.
 
 use crate::replication::Level;
 
@@ -16,19 +17,19 @@ use super::request::Request;
 use super::request::headers;
 use super::request::router::{self, Route};
 
-/// No document is longer of operations that do not say more.
+/// Default size limit for a request document.
 const SHORT_DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident($module:ident);)*) => {
-        /// A parsed request.
+        /// An S3 operation with its parsed parameters.
         #[derive(Debug)]
         pub(crate) enum Operation {
             $($(#[$doc])* $name(ops::$module::$name),)*
         }
 
         impl Operation {
-            /// The operation's name in S3's API reference, for metrics and logs.
+            /// Returns the operation's name in the S3 API reference, for metrics and logs.
             pub(crate) const fn name(&self) -> &'static str {
                 match self { $(Self::$name(_) => stringify!($name),)* }
             }
@@ -37,12 +38,13 @@ macro_rules! operations {
             #[cfg(test)]
             pub(crate) const NAMES: &[&'static str] = &[$(stringify!($name),)*];
 
-            /// Acts, and renders the answer.
+            /// Runs the operation and renders its response.
             ///
             /// # Errors
-            /// The error to answer with.
+            /// Returns the error to send to the client.
             pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
-                // Boxed, so that a small request does not pay for the largest operation's state.
+                // Box the future so that a small request does not allocate the state of the largest
+                // operation.
                 match self { $(Self::$name(operation) => Box::pin(operation.run(call, body)).await,)* }
             }
 
@@ -66,9 +68,9 @@ operations! {
     HeadBucket(head_bucket);
     /// DELETE /bucket
     DeleteBucket(delete_bucket);
-    /// GET /bucket?location and its like
+    /// GET /bucket?location and similar read-only settings
     GetBucketSetting(bucket_settings);
-    /// DELETE /bucket?website and its like
+    /// DELETE /bucket?website and similar unsupported settings
     DeleteBucketSetting(delete_setting);
     /// GET /bucket?acl
     GetBucketAcl(bucket_acl);
@@ -138,7 +140,7 @@ operations! {
     DeleteObjects(delete_objects);
     /// PUT /bucket/key
     PutObject(put_object);
-    /// PUT /bucket/key with a source
+    /// PUT /bucket/key with `x-amz-copy-source`
     CopyObject(copy_object);
     /// GET /bucket/key
     GetObject(get_object);
@@ -170,7 +172,7 @@ operations! {
     CreateMultipartUpload(create_upload);
     /// PUT /bucket/key?partNumber&uploadId
     UploadPart(upload_part);
-    /// PUT /bucket/key?partNumber&uploadId with a source
+    /// PUT /bucket/key?partNumber&uploadId with `x-amz-copy-source`
     UploadPartCopy(upload_part_copy);
     /// GET /bucket/key?uploadId
     ListParts(list_parts);
@@ -181,20 +183,21 @@ operations! {
 }
 
 impl Operation {
-    /// The operation that `request` asks for.
+    /// Routes `request` and parses the parameters of its operation.
     ///
     /// # Errors
-    /// NotImplemented for what this release does not serve, and the errors of each operation's
-    /// own parameters.
+    /// Returns `NotImplemented` for an unsupported operation, or the operation's own error for an
+    /// invalid parameter.
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         Self::parse_route(router::route(request), request)
     }
 
-    /// Refuses headers that ask for something that is not served. After the caller was authorised:
-    /// a policy may deny what such a header asks for, and that is the better answer.
+    /// Rejects headers that request unsupported features. This check runs after authorization,
+    /// because a policy may deny the feature, and `AccessDenied` is then the more accurate
+    /// response.
     ///
     /// # Errors
-    /// NotImplemented, naming the header.
+    /// Returns `NotImplemented` with the name of the header.
     pub(crate) fn refuse_unserved(&self, request: &Request) -> Result<(), S3Error> {
         headers::refuse_unserved(request)?;
         encryption::refuse_idle(self, request)?;
@@ -221,12 +224,13 @@ impl Operation {
         idle.map_or(Ok(()), |name| Err(S3Error::header_not_served(name)))
     }
 
-    /// Whether it makes an object, or begins to, and says what is set on it.
+    /// Returns whether the operation creates an object or starts an upload, and therefore specifies
+    /// the object's settings.
     pub(crate) const fn writes_object(&self) -> bool {
         matches!(self, Self::PutObject(_) | Self::CopyObject(_) | Self::CreateMultipartUpload(_))
     }
 
-    /// Whether it acts on an existing multipart upload.
+    /// Returns whether the operation acts on an existing multipart upload.
     pub(crate) const fn names_upload(&self) -> bool {
         matches!(
             self,
@@ -238,7 +242,7 @@ impl Operation {
         )
     }
 
-    /// Whether it needs the key of an object that its client encrypted with one.
+    /// Returns whether the operation needs the customer-provided key of an SSE-C object.
     pub(crate) const fn needs_object_key(&self) -> bool {
         matches!(
             self,
@@ -252,7 +256,7 @@ impl Operation {
         )
     }
 
-    /// Whether it makes an object with the tags that its headers name.
+    /// Returns whether the operation creates an object with the tags in its request headers.
     pub(crate) fn sets_tags(&self) -> bool {
         match self {
             Self::CopyObject(copy) => copy.sets_tags(),
@@ -260,7 +264,7 @@ impl Operation {
         }
     }
 
-    /// Whether it keeps conditions on the object.
+    /// Returns whether the operation supports conditional headers.
     const fn has_conditions(&self) -> bool {
         matches!(
             self,
@@ -273,7 +277,8 @@ impl Operation {
         )
     }
 
-    /// Whether it reads or writes rows at a consistency level, or chooses a bucket's.
+    /// Returns whether the operation reads or writes at a consistency level, or sets the level of a
+    /// new bucket.
     fn has_level(&self) -> bool {
         let of_settings = match needed(self) {
             Need::Permission(action) => action.is_about_settings(),
@@ -283,10 +288,10 @@ impl Operation {
         !of_settings && !matches!(self, Self::HeadBucket(_))
     }
 
-    /// The level that the request asks for instead of its bucket's.
+    /// Returns the consistency level that the request specifies to override the bucket's level.
     ///
     /// # Errors
-    /// InvalidArgument for what is no level.
+    /// Returns `InvalidArgument` if the header is not a valid level.
     pub(crate) fn asked_level(&self, request: &Request) -> Result<Option<Level>, S3Error> {
         match self {
             Self::CreateBucket(_) => Ok(None),
@@ -294,12 +299,12 @@ impl Operation {
         }
     }
 
-    /// The level that the request is served at, if it has one.
+    /// Returns the consistency level at which the request is served, if the operation uses one.
     pub(crate) fn served_level(&self, call: &Call) -> Option<Level> {
         call.access.level().filter(|_| self.has_level())
     }
 
-    /// What a copy reads.
+    /// Returns the source of a copy operation.
     pub(crate) fn copy_source(&self) -> Option<&CopySource> {
         match self {
             Self::CopyObject(copy) => Some(&copy.source),
@@ -308,7 +313,7 @@ impl Operation {
         }
     }
 
-    /// No document that it takes is longer.
+    /// Returns the size limit for the operation's request document, in bytes.
     pub(crate) const fn document_bytes_max(&self) -> usize {
         match self {
             Self::DeleteObjects(_) => ops::delete_objects::DOCUMENT_BYTES_MAX,
@@ -318,7 +323,7 @@ impl Operation {
         }
     }
 
-    /// What it takes the body for.
+    /// Returns the kind of body that the operation expects.
     pub(crate) const fn content(&self) -> Content {
         match self {
             Self::PutObject(_) | Self::UploadPart(_) => Content::Bytes,

@@ -1,22 +1,25 @@
-//! The one place that says yes: who may do what to which bucket and object.
+//! The authorizer, which makes every access decision for buckets and objects.
 //!
-//! # The order
-//! 1. What the bucket's policy denies is denied, to the owner too; only the policy itself stays
-//!    in the owner's hands, and in nobody else's, whatever it says.
-//! 2. What the policy allows is allowed, unless public policies are restricted, or it is done to an
-//!    object that is another owner's: the bucket's owner cannot give what it has not.
-//! 3. Owners may do what is theirs: the bucket's owner what is done to the bucket, its keys and
-//!    their tags; an object's owner what is done to the object. Whoever the operator granted a
-//!    part of the owner's rights has that part.
-//! 4. Access control lists allow what they say, unless they are switched off.
-//! 5. Nothing else is allowed.
+//! # Evaluation order
+//! 1. A deny in the bucket policy applies to every caller, including the bucket owner. The
+//!    exception is the policy itself: the owner can always manage it, and no policy can allow
+//!    another caller to do so.
+//! 2. An allow in the bucket policy grants access, with two exceptions. The policy may be public
+//!    while public policies are restricted. Or the object may belong to another account, in which
+//!    case the bucket owner cannot grant access that it lacks itself.
+//! 3. Owners have access to their own resources. The bucket owner may act on the bucket, its keys
+//!    and their tags, and an object owner may act on the object. An account that the operator
+//!    granted some of the bucket owner's rights has those rights.
+//! 4. ACLs grant the permissions that they list, unless ACLs are disabled.
+//! 5. Everything else is denied.
 //!
 //! # Invariants
-//! 1. Operations get buckets and objects from [`Access`] only, and only [`authorize`] makes one.
-//! 2. What depends on an object is decided by the very head that is then served or changed, not
-//!    by one that was read before.
-//! 3. A request that names a multipart upload gets its bucket only after [`Access::with_upload`] has
-//!    judged it by the upload's creation.
+//! 1. Operations obtain buckets and objects only from an [`Access`], and only [`authorize`] creates
+//!    one.
+//! 2. A decision that depends on an object uses the same object record that is then served or
+//!    modified, never a record from an earlier read.
+//! 3. A request on a multipart upload obtains its bucket only after [`Access::with_upload`] has
+//!    evaluated it against the request that created the upload.
 
 use std::sync::Arc;
 
@@ -38,40 +41,42 @@ use super::circumstances::{Circumstances, Known, NamedUpload, Seen};
 use super::permission::{Action, List, Need, On, needed};
 use super::upload_creation::UploadCreation;
 
-/// The object that a question is about.
+/// The state of the object to which an access check applies.
 #[derive(Clone, Copy, Debug)]
 enum Object<'a> {
-    /// Nobody looked yet: what it may allow is taken for allowed.
+    /// The object has not been read yet. An action is allowed if some object could allow it.
     Unread,
-    /// There is none.
+    /// The object does not exist.
     Absent,
-    /// What is set on it.
+    /// The object exists and has these settings.
     Found(&'a ObjectSettings),
-    /// Any that there may be: what one of them could forbid is taken for forbidden. But the bucket's
-    /// owner counts as the owner of all, so this is for what lists tell, too.
+    /// Any possible object. An action is denied if some object could deny it. The bucket owner
+    /// counts as the owner of every object here, so this state also covers the information that
+    /// listings reveal.
     Any,
 }
 
-/// One bucket, one caller, and all that decides what the one may do to the other.
+/// The inputs of an access decision for one caller and one bucket.
 #[derive(Clone)]
 struct Case {
     bucket: Arc<BucketRecord>,
     caller: Caller,
     key: Option<String>,
-    /// The version that is named: in the request, in its copy source, or in a line of its document.
+    /// The version specified by the request, by its copy source, or by an entry of its document.
     version: Option<VersionId>,
-    /// The ETag that a line of the request's document demands of its object.
+    /// The ETag that an entry of the request document requires the object to have.
     etag: Option<String>,
     circumstances: Circumstances,
 }
 
 impl Case {
-    /// The same about another key, or a version of it.
+    /// Returns a copy of this context for another key and version.
     fn of_key(&self, key: &str, version: Option<VersionId>) -> Self {
         Self { key: Some(key.to_owned()), version, ..self.clone() }
     }
 
-    /// Whether the caller does it in the name of the bucket's owner: as the owner, or by a grant.
+    /// Returns whether the caller acts for the bucket owner, either as the owner or through an
+    /// operator grant.
     fn is_for_owner(&self, action: Action) -> bool {
         self.caller.owner().is_some_and(|who| self.bucket.lets(who, action.right()))
     }
@@ -88,7 +93,8 @@ impl Case {
             Opinion::Allowed => {
                 let restricted = settings.blocked().restrict_public_buckets
                     && policy.is_some_and(|policy| policy.is_public());
-                // Who never chose means what AWS's buckets begin with: all is the bucket owner's.
+                // If object ownership was never configured, follow the AWS default, under which the
+                // bucket owner owns every object.
                 let chosen = self.bucket.settings.ownership.is_some();
                 let anothers =
                     chosen && action.on() == On::OwnObject && self.may_be_anothers(object);
@@ -111,7 +117,7 @@ impl Case {
         let key = self.key.as_deref();
         let (seen, stage) = match object {
             Object::Unread if action.needs_object() => (Seen::Nothing, Stage::Early),
-            // The keys are still to be read from the request's document.
+            // The keys are in the request document, which has not been read yet.
             Object::Unread if key.is_none() && action.on() != On::Bucket => {
                 (Seen::NoKey, Stage::Early)
             }
@@ -145,7 +151,8 @@ impl Case {
         })
     }
 
-    /// Who owns the object that was found, if it is not the bucket's owner.
+    /// Returns the owner of the object if ACLs are enabled and the object does not belong to the
+    /// bucket owner.
     fn other_owner<'a>(&self, object: Object<'a>) -> Option<&'a OwnerId> {
         let Object::Found(settings) = object else { return None };
         let heeded = self.bucket.settings.heeds_acls();
@@ -159,7 +166,7 @@ impl Case {
         }
     }
 
-    /// Whether the object is the caller's, or of the owner in whose name the caller acts.
+    /// Returns whether the object belongs to the caller or to the owner for whom the caller acts.
     fn owns(&self, action: Action, object: Object<'_>) -> bool {
         if let Some(owner) = self.other_owner(object) {
             return self.caller.owner() == Some(owner);
@@ -196,15 +203,15 @@ impl Case {
         if self.allows(action, object) { Ok(()) } else { Err(Code::AccessDenied.into()) }
     }
 
-    /// Refuses what no object and no key could allow.
+    /// Rejects a request that no object or key could make permissible.
     fn check_early(&self, action: Action, extent: Extent) -> Result<(), S3Error> {
-        // A line of the document may name a version, which is another action.
+        // An entry of the document may specify a version, which requires a different action.
         let of_version =
             extent == Extent::ByKey && self.allows(action.of_version(), Object::Unread);
         if of_version { Ok(()) } else { self.check(action, Object::Unread) }
     }
 
-    /// Refuses an access control list in the headers of a write, if the policy denies setting one.
+    /// Rejects a write that has ACL headers if the policy denies setting an ACL.
     fn check_new_list(&self) -> Result<(), S3Error> {
         let mut names = self.circumstances.request.headers.keys();
         let denied = names.any(|name| acl::is_header(name.as_str()))
@@ -213,20 +220,20 @@ impl Case {
     }
 }
 
-/// How far a permission goes.
+/// The further checks that a permit requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Extent {
-    /// It is decided.
+    /// No further check is needed.
     Decided,
-    /// Each object that is found decides.
+    /// The object must be checked after it has been read.
     ByObject,
-    /// Each key that is named decides.
+    /// Each key in the request document must be checked.
     ByKey,
-    /// The creation of the multipart upload that is named decides.
+    /// The request must be checked against the creation of its multipart upload.
     ByUpload,
 }
 
-/// What a caller may do to a bucket, or may if its objects allow it.
+/// Permission for a caller to perform one action in a bucket, possibly subject to further checks.
 #[derive(Clone)]
 pub(crate) struct Permit {
     case: Arc<Case>,
@@ -235,15 +242,15 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// The version of the object that is asked for; the current one, if none is named.
+    /// Returns the requested object version, or `None` for the current version.
     pub(crate) fn version(&self) -> Option<VersionId> {
         self.case.version
     }
 
-    /// The bucket, for what was decided once and for all.
+    /// Returns the bucket if no further check is needed.
     ///
     /// # Errors
-    /// AccessDenied if each object or key decides.
+    /// Returns `AccessDenied` if a check of the object, key or upload is still required.
     fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
         match self.extent {
             Extent::Decided => Ok(&self.case.bucket),
@@ -251,43 +258,45 @@ impl Permit {
         }
     }
 
-    /// The bucket, to look for the object that decides: whatever is found must go through
-    /// [`Permit::judge`] before anything of it is told.
+    /// Returns the bucket for looking up the object. The result must pass [`Permit::judge`] before
+    /// any information about it is returned to the caller.
     pub(crate) fn bucket_to_search(&self) -> &Arc<BucketRecord> {
         &self.case.bucket
     }
 
-    /// Whether the caller may know ETag, size and date of any object that there may be: then
-    /// nobody has to look for it. The bucket's owner sees them in lists, whoever owns the object.
+    /// Returns whether the caller may learn the ETag, size and date of any object, in which case no
+    /// lookup is needed. The bucket owner sees these values in listings, regardless of who owns the
+    /// object.
     pub(crate) fn may_know_any(&self) -> bool {
         self.case.allows(self.action, Object::Any)
     }
 
-    /// Decides by what is set on the object that was found.
+    /// Checks the permit's action against the settings of the object that was read.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if the action is not allowed.
     pub(crate) fn judge(&self, found: &ObjectSettings) -> Result<(), S3Error> {
         self.also(self.action, found)
     }
 
-    /// Decides whether something else may be done to that object, too.
+    /// Checks an additional action against the same object.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if the action is not allowed.
     pub(crate) fn also(&self, action: Action, found: &ObjectSettings) -> Result<(), S3Error> {
         let action = if self.case.version.is_some() { action.of_version() } else { action };
         self.case.check(action, Object::Found(found))
     }
 
-    /// Who owns that object.
+    /// Returns the effective owner of the object.
     pub(crate) fn owner_of<'a>(&'a self, found: &'a ObjectSettings) -> &'a OwnerId {
         let bucket = &self.case.bucket;
         let own = found.owner.as_ref().filter(|_| bucket.settings.heeds_acls());
         own.unwrap_or(&bucket.owner)
     }
 
-    /// What to say where there is no object: only who may list the bucket is told so.
+    /// Returns the error for a missing object: `NoSuchKey` if the caller may list the bucket, and
+    /// `AccessDenied` otherwise.
     pub(crate) fn absent(&self) -> S3Error {
         let denied = self.case.opinion(self.action, Object::Absent) == Opinion::Denied;
         match !denied && self.case.allows(Action::ListBucket, Object::Absent) {
@@ -296,15 +305,15 @@ impl Permit {
         }
     }
 
-    /// Decides whether an object that is being written may have these tags.
+    /// Checks that the caller may set `tags` on the object that it is writing.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if tagging is not allowed.
     pub(crate) fn may_tag_new(&self, tags: &Tags) -> Result<(), S3Error> {
         self.with_tags(tags.clone()).case.check(Action::TagNewObject, Object::Unread)
     }
 
-    /// The same permit, now that the tags are known which the request's document sets.
+    /// Returns a copy of this permit that includes the tags from the request document.
     pub(crate) fn with_tags(&self, tags: Tags) -> Self {
         let mut case = (*self.case).clone();
         case.circumstances.tags = Some(tags);
@@ -312,29 +321,30 @@ impl Permit {
     }
 }
 
-/// What a caller was allowed to touch. Only [`authorize`] makes one, and operations find their
-/// buckets nowhere else.
+/// The resources that a request is authorized to access. Only [`authorize`] creates one, and
+/// operations have no other source of buckets.
 #[derive(Clone, Default)]
 pub(crate) struct Access {
     target: Option<Permit>,
     source: Option<Permit>,
-    /// What is set on an object that the request writes.
+    /// The owner, ACL and tags for an object that the request writes.
     pub(crate) new_object: ObjectSettings,
 }
 
 impl Access {
-    /// The bucket named by the request.
+    /// Returns the target bucket of the request.
     ///
     /// # Errors
-    /// AccessDenied if the operation was not authorised for one, or each object decides.
+    /// Returns `AccessDenied` if no bucket was authorized or a further check is still required.
     pub(crate) fn bucket(&self) -> Result<&Arc<BucketRecord>, S3Error> {
         self.target()?.bucket()
     }
 
-    /// Decides a request that names a multipart upload, now that the upload was read.
+    /// Completes the authorization of a request on a multipart upload, after the upload has been
+    /// read.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if the action is not allowed.
     pub(crate) fn with_upload(&self, creation: UploadCreation) -> Result<Self, S3Error> {
         let Permit { case, action, .. } = self.target()?;
         let mut case = Case::clone(case);
@@ -344,7 +354,8 @@ impl Access {
         Ok(Self { target: Some(target), ..self.clone() })
     }
 
-    /// The same access, now that the lock is known which the request's document sets.
+    /// Adds the Object Lock settings from the request document, so that policy conditions can test
+    /// them.
     pub(crate) fn with_lock(mut self, lock: ObjectLock) -> Self {
         if let Some(permit) = &mut self.target {
             Arc::make_mut(&mut permit.case).circumstances.lock = Some(lock);
@@ -352,11 +363,11 @@ impl Access {
         self
     }
 
-    /// The bucket, if the same may be done to that key in it, or to a version of it, on condition that the object has
-    /// that ETag.
+    /// Checks the request's action on one key or version and returns the bucket. `etag` is the ETag
+    /// condition for that key, if any.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if the action is not allowed.
     pub(crate) fn bucket_for(
         &self,
         key: &str,
@@ -370,10 +381,11 @@ impl Access {
         case.check(action, Object::Unread).map(|()| &permit.case.bucket)
     }
 
-    /// What may be read of that key, or of a version of it, by who may do something else to it.
+    /// Returns a permit to read a key or version, for a request that was authorized for a different
+    /// action.
     ///
     /// # Errors
-    /// AccessDenied.
+    /// Returns `AccessDenied` if no object could allow the read.
     pub(crate) fn to_read(&self, key: &str, version: Option<VersionId>) -> Result<Permit, S3Error> {
         let case = Arc::new(self.target()?.case.of_key(key, version));
         let (read, extent) = (Action::GetObject, Extent::ByObject);
@@ -382,7 +394,7 @@ impl Access {
         Ok(Permit { case, action, extent })
     }
 
-    /// Whether the caller may pass by locks that can be passed by.
+    /// Returns whether the caller may bypass governance-mode retention.
     pub(crate) fn may_bypass(&self, key: &str, version: Option<VersionId>) -> bool {
         self.target.as_ref().is_some_and(|permit| {
             let case = permit.case.of_key(key, version);
@@ -390,40 +402,41 @@ impl Access {
         })
     }
 
-    /// What may be done to the bucket named by the request.
+    /// Returns the permit for the target bucket.
     ///
     /// # Errors
-    /// AccessDenied if the operation was not authorised for one.
+    /// Returns `AccessDenied` if no bucket was authorized.
     pub(crate) fn target(&self) -> Result<&Permit, S3Error> {
         self.target.as_ref().ok_or_else(|| Code::AccessDenied.into())
     }
 
-    /// What may be read of the bucket that a copy reads.
+    /// Returns the permit to read the source of a copy.
     ///
     /// # Errors
-    /// As [`Access::target`].
+    /// Returns `AccessDenied` if the request has no copy source.
     pub(crate) fn source(&self) -> Result<&Permit, S3Error> {
         self.source.as_ref().ok_or_else(|| Code::AccessDenied.into())
     }
 
-    /// The level at which the request is served.
+    /// Returns the consistency level at which the request is served.
     pub(crate) fn level(&self) -> Option<Level> {
         self.target.as_ref().map(|permit| permit.case.bucket.level)
     }
 
-    /// Whether a copy goes onto its own source.
+    /// Returns whether a copy has the same bucket and key as its source.
     pub(crate) fn is_onto_itself(&self) -> bool {
         let place = |permit: &Permit| (permit.case.bucket.id, permit.case.key.clone());
         self.source.as_ref().map(place) == self.target.as_ref().map(place)
     }
 }
 
-/// Allows or refuses `operation`, copy sources included. What depends on an object or a document
-/// is refused here only if nothing in them could allow it.
+/// Authorizes `operation`, including its copy source. If the decision depends on an object or on
+/// the request document, the request is rejected here only when no object or document could allow
+/// it.
 ///
 /// # Errors
-/// NoSuchBucket, AccessDenied, and what is wrong with the access control list or tags of an object
-/// that is to be written.
+/// Returns `NoSuchBucket` or `AccessDenied`, or a validation error for the ACL or tags of a new
+/// object.
 pub(crate) fn authorize(
     directory: &Directory,
     caller: &Caller,
@@ -452,7 +465,7 @@ pub(crate) fn authorize(
         Need::PermissionOnKeys(action) => (action, Extent::ByKey),
     };
     let version = match extent {
-        // Each line of the document names its own.
+        // Each entry of the document specifies its own version.
         Extent::ByKey => None,
         Extent::Decided | Extent::ByObject | Extent::ByUpload => version::asked(&request)?,
     };
@@ -484,14 +497,15 @@ pub(crate) fn authorize(
     Ok(access)
 }
 
-/// Who will own what the request writes, who else may do what with it, and its tags.
+/// Authorizes and returns the owner, ACL and tags of the object that the request writes.
 fn new_object(directory: &Directory, case: &Case) -> Result<ObjectSettings, S3Error> {
     let headers = &case.circumstances.request.headers;
     let tags = case.circumstances.tags.clone().unwrap_or_default();
     if !tags.is_empty() {
         case.check(Action::TagNewObject, Object::Unread)?;
     }
-    // Who may write may not lock for ever what nobody can delete then.
+    // Write permission alone must not allow locking, because a lock can make an object permanently
+    // undeletable.
     for (action, names) in
         [(Action::RetainNewObject, &RETENTION_HEADERS[..]), (Action::HoldNewObject, &[HOLD_HEADER])]
     {
@@ -501,7 +515,7 @@ fn new_object(directory: &Directory, case: &Case) -> Result<ObjectSettings, S3Er
     }
     case.check_new_list()?;
     let bucket = &case.bucket;
-    // Who writes by a grant of the operator's writes in the name of the bucket's owner.
+    // A caller that writes through an operator grant writes on behalf of the bucket owner.
     let for_owner = case.is_for_owner(Action::PutObject);
     let writer = if for_owner { bucket.owner.clone() } else { case.caller.writer() };
     let (owner, acl) =
@@ -509,7 +523,7 @@ fn new_object(directory: &Directory, case: &Case) -> Result<ObjectSettings, S3Er
     Ok(ObjectSettings { owner, acl, tags, written: None })
 }
 
-/// The bucket at the level that the request asks for.
+/// Returns the bucket record with the consistency level that the request specifies, if any.
 fn at_level(bucket: Arc<BucketRecord>, asked: Option<Level>) -> Result<Arc<BucketRecord>, S3Error> {
     let Some(level) = asked else { return Ok(bucket) };
     bucket

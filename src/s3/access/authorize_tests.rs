@@ -1,4 +1,4 @@
-//! Who may do what, for every action and every operation.
+//! Authorization tests that cover every action and every operation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ fn list(canned: CannedAcl, owner: &str) -> Option<Acl> {
     canned.list(&OwnerId(owner.into()), &OwnerId(OWNER.into()))
 }
 
-/// What the caller may do to the owner's own private object.
+/// Returns the actions that `caller` may perform on a private object of the bucket owner.
 fn may(caller: &Caller, settings: &BucketSettings) -> Vec<Action> {
     let case = case(caller.clone(), settings.clone());
     let object = ObjectSettings::default();
@@ -169,7 +169,7 @@ fn every_operation_in_a_bucket_is_refused_to_strangers() {
         }
     }
     let all: BTreeSet<&str> = Operation::NAMES.iter().copied().collect();
-    assert_eq!(seen, all, "each operation needs a request above");
+    assert_eq!(seen, all, "every operation needs an entry in REQUESTS");
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn a_grant_gives_its_part_of_the_owners_rights_in_the_owners_name() {
     assert!(!reads.contains(&Action::PutObject) && !reads.contains(&Action::GetBucketPolicy));
     assert!(writes.contains(&Action::PutObject) && writes.contains(&Action::DeleteObject));
     assert!(!writes.contains(&Action::GetObject) && !writes.contains(&Action::PutObjectAcl));
-    // What is locked for ever cannot be deleted, nor can its bucket.
+    // A permanent lock would prevent deletion of both the object and its bucket.
     assert!(!writes.contains(&Action::RetainNewObject));
     assert!(!writes.contains(&Action::HoldNewObject));
     assert_eq!(may(&signed("a"), &granted(Right::Owner)), Action::ALL);
@@ -216,7 +216,7 @@ fn no_policy_gives_itself_to_anybody_but_the_owner() {
 
 #[test]
 fn a_policy_can_let_objects_be_created_and_none_be_replaced() {
-    // As AWS's user guide has it ("Enforce conditional writes").
+    // This policy is from the S3 user guide ("Enforce conditional writes").
     let deny = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*",
         "Condition": {"Null": {"s3:if-none-match": "true"},
         "Bool": {"s3:ObjectCreationOperation": "true"}}}"#;
@@ -250,7 +250,7 @@ fn a_policy_allows_what_it_names_to_whom_it_names() {
 
     let allowed = may(&signed("a"), &with_policy(allow));
 
-    // Whoever may write an object may look after its upload.
+    // Permission to write an object includes managing its multipart upload.
     let wanted =
         [Action::AbortMultipartUpload, Action::ListMultipartUploadParts, Action::PutObject];
     assert_eq!(allowed, wanted);
@@ -338,7 +338,7 @@ fn a_policy_opens_no_objects_of_other_owners_but_may_close_them() {
     let writers_own = Some(Ownership::ObjectWriter);
     assert!(!may("reader", "Allow", writers_own) && !may(OWNER, "Allow", writers_own));
     assert!(may("writer", "Allow", writers_own) && !may("writer", "Deny", writers_own));
-    // Nobody chose who owns what: a public bucket shows what any of its writers put there.
+    // Object ownership is not configured, so a public bucket exposes the objects of every writer.
     assert!(may("reader", "Allow", None));
     assert!(may("reader", "Allow", Some(Ownership::BucketOwnerEnforced)));
 }
@@ -402,7 +402,7 @@ fn a_header_that_is_too_long_to_compare_opens_nothing() {
     assert!(may(1_000) && !may(4 << 10));
 }
 
-/// What the caller may do, where each key that is named decides about its deletion.
+/// Returns the access for a DeleteObjects request, in which each key is checked separately.
 fn deleting(caller: Caller, settings: BucketSettings) -> super::Access {
     let case = Arc::new(Case { key: None, ..case(caller, settings) });
     let permit = super::Permit { case, action: Action::DeleteObject, extent: super::Extent::ByKey };
@@ -515,7 +515,7 @@ fn a_condition_on_a_version_is_asked_of_the_version_that_is_meant() {
     let allow = r#"{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObjectVersion",
         "Resource": "*", "Condition": {"StringEquals": {"s3:VersionId": "null"}}}"#;
     let mut asked = case(signed("a"), with_policy(allow));
-    // Of a copy the request's own parameters say nothing about its source.
+    // In a copy, the request's own query parameters do not apply to the source.
     asked.circumstances.request = Arc::new(request("PUT", "/bucket/dir/key?versionId=null"));
     let may = |version| {
         let found = ObjectSettings::default();

@@ -1,24 +1,24 @@
-//! Who sends a request: a credential whose signature was verified, or nobody in particular.
+//! The identity of the sender of a request.
 
 use std::sync::Arc;
 
 use crate::directory::settings::policy::Who;
 use crate::directory::{Credential, OwnerId};
 
-/// The owner of what is written without a signature: the id that AWS gives to it.
+/// The owner ID that AWS assigns to objects written by anonymous requests.
 const ANONYMOUS: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// Whoever holds that credential's secret.
+    /// The holder of this credential. The request's signature has been verified.
     Signed(Arc<Credential>),
-    /// Anybody: the request has no signature.
+    /// An unknown sender. The request has no signature.
     Anonymous,
 }
 
 impl Caller {
-    /// The owner that the caller acts for, if it is known.
+    /// Returns the caller's owner ID, or `None` for an anonymous caller.
     pub(crate) fn owner(&self) -> Option<&OwnerId> {
         match self {
             Self::Signed(credential) => Some(&credential.owner),
@@ -26,12 +26,12 @@ impl Caller {
         }
     }
 
-    /// The owner of what the caller writes.
+    /// Returns the owner ID to record for objects that the caller writes.
     pub(crate) fn writer(&self) -> OwnerId {
         self.owner().cloned().unwrap_or_else(|| OwnerId(ANONYMOUS.to_owned()))
     }
 
-    /// The caller as policies know it.
+    /// Returns the caller as a policy principal, or `None` for an anonymous caller.
     pub(crate) fn who(&self) -> Option<Who<'_>> {
         match self {
             Self::Signed(credential) => Some(Who {

@@ -1,4 +1,5 @@
-//! What conditions of a policy may ask of a request, and where it is found.
+//! The request attributes that bucket policy conditions can test, and the source of each condition
+//! key.
 
 use std::sync::Arc;
 
@@ -18,70 +19,74 @@ use crate::s3::request::router::{self, Route};
 use super::caller::Caller;
 use super::upload_creation::{POLICY_HEADERS, UploadCreation};
 
-/// Longer headers and parameters are not compared with the patterns of a policy: each pattern would
-/// take its time, at every key. Browsers cut a referrer at this length.
+/// Maximum length of a header or parameter that is matched against policy patterns. Longer values
+/// would be expensive, because every pattern is evaluated for every key. Browsers truncate the
+/// `Referer` header to this length.
 const COMPARED_BYTES_MAX: usize = 4 << 10;
 
-/// A request and what is known about it.
+/// The attributes of a request that are relevant to authorization.
 #[derive(Clone)]
 pub(crate) struct Circumstances {
-    /// Its head.
+    /// The parsed request line and headers.
     pub(crate) request: Arc<Request>,
-    /// Where it came from.
+    /// The client's address and transport security.
     pub(crate) peer: Option<Peer>,
-    /// When it came.
+    /// The arrival time of the request.
     pub(crate) now: UnixMillis,
-    /// The source that it copies, as `bucket/key`.
+    /// The copy source, as `bucket/key`.
     pub(crate) copy_source: Option<String>,
-    /// The tags that it sets; `None` until its document was read.
+    /// The tags that the request sets, or `None` if they are in a document that has not been read
+    /// yet.
     pub(crate) tags: Option<Tags>,
-    /// The retention and legal hold that it sets; `None` until its document was read.
+    /// The retention and legal hold that the request sets, or `None` if they are in a document that
+    /// has not been read yet.
     pub(crate) lock: Option<ObjectLock>,
-    /// The multipart upload that it continues, if it names one.
+    /// The multipart upload on which the request acts, if any.
     pub(crate) upload: Option<NamedUpload>,
 }
 
-/// The multipart upload that a request names.
+/// The state of the multipart upload on which a request acts.
 #[derive(Clone)]
 pub(crate) enum NamedUpload {
     /// The upload has not been read yet.
     Unread,
-    /// The upload was read, with the facts about its creation.
+    /// The upload has been read. The value describes the request that created it.
     Found(Arc<UploadCreation>),
 }
 
-/// The object that a request is about, as far as it was read.
+/// The information about the target object that is available to a policy evaluation.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Seen<'a> {
-    /// It was not looked for yet.
+    /// The object has not been read yet.
     Nothing,
-    /// Which objects are meant is still to be read from the request's document.
+    /// The keys are in the request document, which has not been read yet.
     NoKey,
-    /// It makes no difference to what is asked.
+    /// The action does not depend on the object.
     Irrelevant,
-    /// There is none of that key.
+    /// No object has this key.
     Absence(&'a str),
-    /// Its tags.
+    /// The object exists and has these tags.
     Tags(&'a Tags),
 }
 
-/// Everything that a policy may ask about.
+/// The source of the condition key values for one policy evaluation.
 pub(super) struct Known<'a> {
     pub(super) circumstances: &'a Circumstances,
     pub(super) caller: &'a Caller,
-    /// The owner of the bucket.
+    /// The owner ID of the bucket.
     pub(super) bucket_owner: &'a str,
     pub(super) seen: Seen<'a>,
-    /// The version that is named.
+    /// The requested object version.
     pub(super) version: Option<VersionId>,
-    /// The ETag that a line of the request's document demands.
+    /// The ETag that an entry of the request document requires.
     pub(super) etag: Option<&'a str>,
-    /// The upload whose creation describes the new object in place of the request.
+    /// The multipart upload, if any. The attributes of the new object then come from the upload's
+    /// creation instead of the current request.
     pub(super) upload: Option<&'a NamedUpload>,
 }
 
 impl Known<'_> {
-    /// The tags of the new object; `None` if they are not known yet.
+    /// Returns the tags of the new object, or `None` if they are not known yet.
     fn new_tags(&self) -> Option<&Tags> {
         match self.upload {
             None => self.circumstances.tags.as_ref(),
@@ -90,7 +95,7 @@ impl Known<'_> {
         }
     }
 
-    /// The values of a fact about the lock that is being set; `None` if the lock is not known yet.
+    /// Returns the values of an Object Lock condition key, or `None` if the lock is not known yet.
     fn lock_values(&self, fact: &Fact) -> Option<Vec<String>> {
         let (ObjectLock { retention, hold }, now) = match self.upload {
             None => (self.circumstances.lock?, self.circumstances.now),
@@ -110,17 +115,18 @@ impl Known<'_> {
         Some(value.into_iter().collect())
     }
 
-    /// The values of a header; `None` if they are not known.
+    /// Returns the values of a header, or `None` if they are not known.
     fn header_values(&self, name: &str) -> Option<Vec<String>> {
         let request = &self.circumstances.request;
         match (name, self.upload.filter(|_| POLICY_HEADERS.contains(&name))) {
             (_, Some(NamedUpload::Unread)) => None,
             (_, Some(NamedUpload::Found(creation))) => sent(creation.header(name)),
-            // A write that spares one ETag replaces every other object: only `*` replaces none.
+            // Only `*` prevents all overwrites. A write that excludes one ETag still replaces any
+            // other object.
             ("if-none-match", None) if !reads(request) => {
                 maybe(request.header(name).filter(|tags| tags.trim() == "*"))
             }
-            // Each key has its own.
+            // In DeleteObjects, each key has its own ETag condition.
             ("if-match", None) if router::route(request) == Route::DeleteObjects => match self.seen
             {
                 Seen::NoKey => None,
@@ -131,12 +137,13 @@ impl Known<'_> {
     }
 }
 
-/// A fact that is known, and has one value or none.
+/// Converts an optional string into a known condition key with zero or one values.
 fn maybe(text: Option<&str>) -> Option<Vec<String>> {
     Some(text.map(str::to_owned).into_iter().collect())
 }
 
-/// As [`maybe`], for a client's text. A text that is too long counts as unknown, so it allows nothing.
+/// Works like [`maybe`] for a client-supplied value. An oversized value counts as unknown, so it
+/// cannot grant access.
 fn sent(text: Option<&str>) -> Option<Vec<String>> {
     match text {
         Some(text) if text.len() > COMPARED_BYTES_MAX => None,
@@ -154,7 +161,7 @@ impl Facts for Known<'_> {
             Fact::EpochTime => one(dates::seconds(*now).to_string()),
             Fact::SourceIp => {
                 let address = peer.and_then(|peer| peer.address);
-                // IPv4 callers of a port that serves both come as mapped addresses.
+                // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
                 let address = address.map(|address| address.ip().to_canonical().to_string());
                 Some(address.into_iter().collect())
             }
@@ -185,7 +192,7 @@ impl Facts for Known<'_> {
             }
             Fact::Header(name) => self.header_values(name),
             Fact::Parameter(name) => match self.seen {
-                // Whether a key may be told to be absent is whether it could be listed.
+                // A caller may learn that a key is missing only if it could list that key.
                 Seen::Absence(key) if *name == "prefix" => one(key.to_owned()),
                 _ => sent(request.query.get(name)),
             },
@@ -210,7 +217,8 @@ fn reads(request: &Request) -> bool {
     matches!(request.method.as_str(), "GET" | "HEAD")
 }
 
-/// Whether a write makes an object; `None` for what writes no bytes.
+/// Returns whether a write creates an object, or `None` if the operation does not write object
+/// data.
 fn creates_object(request: &Request) -> Option<bool> {
     match router::route(request) {
         Route::PutObject | Route::CopyObject | Route::CompleteMultipartUpload => Some(true),

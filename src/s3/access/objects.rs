@@ -1,4 +1,5 @@
-//! Objects that are found, judged, and only then shown or changed.
+//! Authorized object access. Each method checks the permit against the stored object before it
+//! returns or modifies the object.
 
 use std::sync::Arc;
 
@@ -15,11 +16,11 @@ use crate::types::Key;
 use super::authorize::{Access, Permit};
 
 impl Access {
-    /// Checks that the caller may know what the condition of its write or deletion tells: who may
-    /// replace or delete an object may not read it for that.
+    /// Checks that the caller may learn what the condition of a write or delete reveals about the
+    /// object. Permission to overwrite or delete an object does not imply permission to read it.
     ///
     /// # Errors
-    /// AccessDenied, and the catalogue's.
+    /// Returns `AccessDenied` or a catalog error.
     pub(crate) async fn check_condition(
         &self,
         catalog: &Catalog,
@@ -37,7 +38,8 @@ impl Access {
         let found = catalog.head_object(permit.bucket_to_search(), key, permit.version()).await;
         match found.map_err(S3Error::from) {
             Ok((head, _)) => permit.judge(&head.settings),
-            // Where nothing stands the request itself says so, as it does when it is repeated.
+            // A missing object needs no protection. The operation reports it itself, as it does for
+            // a retried request.
             Err(error) if matches!(error.status().as_u16(), 404 | 405) => Ok(()),
             Err(error) => Err(error),
         }
@@ -45,10 +47,10 @@ impl Access {
 }
 
 impl Permit {
-    /// Reads an object's head, if the caller may do with the object what the request asks for.
+    /// Reads an object record and checks the permit against it.
     ///
     /// # Errors
-    /// AccessDenied, NoSuchKey, and the catalogue's.
+    /// Returns `AccessDenied`, `NoSuchKey` or a catalog error.
     pub(crate) async fn head(
         &self,
         catalog: &Catalog,
@@ -60,10 +62,10 @@ impl Permit {
         Ok((head, served))
     }
 
-    /// Reads an object's head and prepares reading its bytes, if the caller may.
+    /// Opens an object for reading and checks the permit against its record.
     ///
     /// # Errors
-    /// As [`Permit::head`].
+    /// Returns the same errors as [`Permit::head`].
     pub(crate) async fn open(&self, catalog: &Catalog, key: &Key) -> Result<ObjectReader, S3Error> {
         let found = catalog.get_object(self.bucket_to_search(), key, self.version()).await;
         let reader = found.map_err(|error| self.or_absent(error))?;
@@ -71,10 +73,11 @@ impl Permit {
         Ok(reader)
     }
 
-    /// Changes what is set on an object, if the caller may by what is set on it until then.
+    /// Applies `change` to the settings of an object, if the current settings allow the caller to
+    /// do so.
     ///
     /// # Errors
-    /// As [`Permit::head`], and whatever `change` refuses.
+    /// Returns the same errors as [`Permit::head`], or the error from `change`.
     pub(crate) async fn change(
         &self,
         catalog: &Catalog,
@@ -86,12 +89,13 @@ impl Permit {
         changed.map_err(|error| self.or_absent(error))
     }
 
-    /// Gives an object other headers, and the settings that `change` makes of those that stand, if the
-    /// caller may read its bytes: whoever owns the object afterwards can. `None` if the bucket was changed
-    /// and the bytes must be copied, perhaps into a new version.
+    /// Replaces the headers of an object and applies `change` to its settings. The caller must be
+    /// allowed to read the object's data, because the resulting owner can read it. Returns `None`
+    /// if the bucket configuration has changed, in which case the data must be copied, possibly
+    /// into a new version.
     ///
     /// # Errors
-    /// As [`Permit::change`].
+    /// Returns the same errors as [`Permit::change`].
     pub(crate) async fn replace_headers(
         &self,
         catalog: &Catalog,
@@ -108,7 +112,7 @@ impl Permit {
         }
     }
 
-    /// The change, made only of what the caller may change.
+    /// Wraps `change` so that it first checks the permit against the current settings.
     fn judged(
         &self,
         change: impl Fn(&ObjectSettings) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
@@ -120,10 +124,10 @@ impl Permit {
         })
     }
 
-    /// Gives an object other tags.
+    /// Replaces the tags of an object.
     ///
     /// # Errors
-    /// As [`Permit::change`].
+    /// Returns the same errors as [`Permit::change`].
     pub(crate) async fn tag(
         &self,
         catalog: &Catalog,
@@ -135,10 +139,10 @@ impl Permit {
         self.change(catalog, key, change).await
     }
 
-    /// Changes what keeps an object from being deleted.
+    /// Applies `change` to the retention and legal hold of an object.
     ///
     /// # Errors
-    /// As [`Permit::change`].
+    /// Returns the same errors as [`Permit::change`].
     pub(crate) async fn lock(
         &self,
         catalog: &Catalog,
@@ -158,7 +162,8 @@ impl Permit {
     fn or_absent(&self, error: CatalogError) -> S3Error {
         match error {
             CatalogError::NoSuchKey => self.absent(),
-            // Who may not list the bucket is told nothing of what was there, either.
+            // A caller that may not list the bucket must not learn about versions or delete markers
+            // either.
             CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. } => {
                 let absent = self.absent();
                 if absent.code == Code::NoSuchKey { error.into() } else { absent }

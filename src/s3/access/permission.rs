@@ -1,61 +1,63 @@
-//! What each operation needs permission for, and what gives it.
+//! The policy action that each operation requires, and the ownership, grants and ACLs that allow
+//! each action.
 
 use crate::directory::settings::{Permission, Right};
 use crate::s3::operation::Operation;
 
-/// What an action is done to, which decides who may do it without being allowed by anybody.
+/// The kind of resource to which an action applies. It determines which owner may perform the
+/// action by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum On {
-    /// The bucket: its owner may.
+    /// The bucket. The bucket owner is allowed.
     Bucket,
-    /// A name in the bucket, whatever stands there: the bucket's owner may.
+    /// A key, regardless of the object stored under it. The bucket owner is allowed.
     Key,
-    /// An object, and the bucket's owner may, whoever owns the object.
+    /// An object. The bucket owner is allowed, regardless of who owns the object.
     Object,
-    /// An object, and the object's own owner may.
+    /// An object. The object owner is allowed.
     OwnObject,
 }
 
-/// Which access control list may allow an action.
+/// The ACL that can allow an action, with the permission that it must grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum List {
-    /// The bucket's.
+    /// The bucket ACL.
     OfBucket(Permission),
-    /// The object's.
+    /// The object ACL.
     OfObject(Permission),
-    /// None: only owners, grants of the operator's, and policies.
+    /// No ACL. Only ownership, an operator grant or a policy can allow the action.
     Neither,
 }
 
 macro_rules! actions {
     ($($(#[$doc:meta])* $name:ident $text:literal $on:ident $right:ident $list:expr;)*) => {
-        /// Something that is allowed or not, as S3 names it in policies.
+        /// An S3 policy action.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Action {
             $(#[doc = $text] $(#[$doc])* $name,)*
         }
 
         impl Action {
-            /// All of them.
+            /// All actions.
             #[cfg(test)]
             pub(crate) const ALL: &[Self] = &[$(Self::$name,)*];
 
-            /// Its name in policies.
+            /// Returns the name of the action in policies, such as `s3:GetObject`.
             pub(crate) const fn name(self) -> &'static str {
                 match self { $(Self::$name => concat!("s3:", $text),)* }
             }
 
-            /// What it is done to.
+            /// Returns the kind of resource to which the action applies.
             pub(crate) const fn on(self) -> On {
                 match self { $(Self::$name => On::$on,)* }
             }
 
-            /// The part of the owner's rights that includes it.
+            /// Returns the operator-granted right that includes the action.
             pub(crate) const fn right(self) -> Right {
                 match self { $(Self::$name => Right::$right,)* }
             }
 
-            /// The access control list that may allow it.
+            /// Returns the ACL that can allow the action.
             pub(crate) const fn list(self) -> List {
                 match self { $(Self::$name => $list,)* }
             }
@@ -129,23 +131,23 @@ actions! {
     PutObjectVersionAcl "PutObjectVersionAcl" OwnObject Owner OfObject(Permission::WriteAcp);
     PutObjectVersionTagging "PutObjectVersionTagging" Object Write Neither;
     PutReplicationConfiguration "PutReplicationConfiguration" Bucket Owner Neither;
-    /// Of an object that is being written: who may write it by a list may tag it, too.
+    /// Applies to a new object. An ACL that allows writing the object also allows tagging it.
     TagNewObject "PutObjectTagging" Key Write OfBucket(Permission::Write);
-    /// Of an object that is being written.
+    /// Applies to a new object.
     RetainNewObject "PutObjectRetention" Key Owner Neither;
-    /// Of an object that is being written.
+    /// Applies to a new object.
     HoldNewObject "PutObjectLegalHold" Key Owner Neither;
-    /// Of an object that is being written: it needs no permission, but can be denied.
+    /// Applies to a new object. This action needs no allow, but a policy can deny it.
     ShareNewObject "PutObjectAcl" Key Owner Neither;
 }
 
 impl Action {
-    /// Whether it is decided by the object that it is done to, which must be read first.
+    /// Returns whether the decision depends on the object, which must then be read first.
     pub(crate) fn needs_object(self) -> bool {
         matches!(self.on(), On::Object | On::OwnObject)
     }
 
-    /// Whether it is about what is set on a bucket, which every node knows by itself.
+    /// Returns whether the action concerns bucket settings, of which every node has a local copy.
     pub(crate) fn is_about_settings(self) -> bool {
         let lists = matches!(
             self,
@@ -154,13 +156,14 @@ impl Action {
         self.on() == On::Bucket && !lists
     }
 
-    /// Whether it mends a policy: an owner can always do that, whatever the policy says, or it
-    /// could lock itself out for ever. Nobody else can: who was given much would give itself the rest.
+    /// Returns whether the action manages the bucket policy. The owner may always do so, because a
+    /// policy could otherwise lock the owner out permanently. Other callers never may, because they
+    /// could grant themselves every permission.
     pub(crate) fn mends_policy(self) -> bool {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)
     }
 
-    /// The same, done to a version that the request names.
+    /// Returns the equivalent action for a request that specifies a version.
     pub(crate) const fn of_version(self) -> Self {
         match self {
             Self::DeleteObject => Self::DeleteObjectVersion,
@@ -175,28 +178,29 @@ impl Action {
         }
     }
 
-    /// An action whose permission includes this one: whoever may write an object may look after
-    /// the upload that it began for it.
+    /// Returns another action whose permission includes this one. Permission to write an object
+    /// includes managing its multipart upload.
     pub(crate) fn implied_by(self) -> Option<Self> {
         let of_upload = matches!(self, Self::AbortMultipartUpload | Self::ListMultipartUploadParts);
         of_upload.then_some(Self::PutObject)
     }
 }
 
-/// What an operation needs.
+/// The authorization that an operation requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Nothing: it is about the caller's own account.
+    /// No authorization. The operation concerns only the caller's own account.
     Nothing,
-    /// A signature: it is about the caller's own account.
+    /// Any valid signature. The operation concerns only the caller's own account.
     Signature,
-    /// Permission for this.
+    /// Permission for this action.
     Permission(Action),
-    /// Permission for this on each of the keys that its document names.
+    /// Permission for this action on each key in the request document.
     PermissionOnKeys(Action),
 }
 
-/// What `operation` needs. The one table of it: an operation that is not in it does not compile.
+/// Returns the authorization that `operation` requires. The match is exhaustive, so a new operation
+/// does not compile until it is listed here.
 pub(crate) fn needed(operation: &Operation) -> Need {
     Need::Permission(match operation {
         Operation::ListBuckets(_) => return Need::Nothing,
