@@ -125,8 +125,8 @@ impl S3Front {
         };
         let mut level = None;
         let (name, result) = match admitted {
-            Ok(Admission::Answered(name, reply)) => (name, Ok(reply)),
-            Ok(Admission::Admitted(admitted)) => {
+            Ok(Dispatch::Answered(name, reply)) => (name, Ok(reply)),
+            Ok(Dispatch::Admitted(admitted)) => {
                 let name = admitted.operation.name();
                 level = admitted.operation.served_level(&admitted.call);
                 (name, self.run(admitted, body).await)
@@ -176,17 +176,17 @@ impl S3Front {
         (request, peer): (Request, Option<Peer>),
         body: &mut Body,
         ids: &Arc<RequestIds>,
-    ) -> Result<Admission, S3Error> {
+    ) -> Result<Dispatch, S3Error> {
         if let Some(check) = health::asked(&request, |name| self.is_bucket(name)) {
             let reply = health::answer(check, &*self.shared.health).await;
-            return Ok(Admission::Answered("HealthCheck", reply));
+            return Ok(Dispatch::Answered("HealthCheck", reply));
         }
         if welcome::is_wanted(&request) {
             let page = welcome::page(&request, peer, self.shared.console);
-            return Ok(Admission::Answered("Welcome", page));
+            return Ok(Dispatch::Answered("Welcome", page));
         }
         if let Some(reply) = neighbours::answer(&request, |name| self.is_bucket(name), ids) {
-            return Ok(Admission::Answered("Refused", reply));
+            return Ok(Dispatch::Answered("Refused", reply));
         }
         neighbours::refuse_events(&request)?;
         match form::decoder(&request) {
@@ -219,16 +219,16 @@ impl S3Front {
         mut request: Request,
         peer: Option<Peer>,
         ids: &Arc<RequestIds>,
-    ) -> Result<Admission, S3Error> {
+    ) -> Result<Dispatch, S3Error> {
         self.check_ready()?;
         if cors::is_preflight(&request) {
             let reply = cors::preflight(self.shared.catalog.directory(), &request)?;
-            return Ok(Admission::Answered("Preflight", reply));
+            return Ok(Dispatch::Answered("Preflight", reply));
         }
         let now = self.shared.clock.wall();
         let (caller, payload) = self.authenticate(&request, now)?;
         request.adopt_presigned_headers();
-        self.authorize(request, (caller, peer), payload, ids).map(Admission::Admitted)
+        self.authorize(request, (caller, peer), payload, ids).map(Dispatch::Admitted)
     }
 
     /// Admits a browser form. Its fields are read first, because they contain the signature.
@@ -238,7 +238,7 @@ impl S3Front {
         (sent, peer): (Request, Option<Peer>),
         body: &mut Body,
         ids: &Arc<RequestIds>,
-    ) -> Result<Admission, S3Error> {
+    ) -> Result<Dispatch, S3Error> {
         self.check_ready()?;
         let shared = &self.shared;
         let bucket = sent.bucket()?;
@@ -268,7 +268,7 @@ impl S3Front {
         let mut admitted = self.authorize(request, (caller, peer), Payload::Unsigned, ids)?;
         admitted.promise.sizes = sizes;
         admitted.form = Some(form);
-        Ok(Admission::Admitted(admitted))
+        Ok(Dispatch::Admitted(admitted))
     }
 
     fn check_ready(&self) -> Result<(), S3Error> {
@@ -365,7 +365,7 @@ fn is_head_of_bucket(request: &Request) -> bool {
     clippy::large_enum_variant,
     reason = "the value is destructured immediately, and the large variant is the common one"
 )]
-enum Admission {
+enum Dispatch {
     /// The operation may run.
     Admitted(Admitted),
     /// The response is already complete. The string is the operation label for metrics.
