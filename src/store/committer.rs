@@ -1,10 +1,11 @@
-//! Group commit: many small batches, one synced write, and a view of what is on its way.
+//! Group commit. It combines many small batches into one synced write, and keeps an overlay of the
+//! pending rows.
 //!
 //! # Invariants
-//! 1. Batches reach the tables in the order in which their decisions were made.
-//! 2. A pending row is in the overlay until its value can be read from the tables.
-//! 3. Whoever relied on a pending row is answered only after that row is durable, and fails if
-//!    it fails: a failed group takes everything that was queued behind it along.
+//! 1. Batches reach the metadata store in the order in which their updates were decided.
+//! 2. A pending row stays in the overlay until its value can be read from the metadata store.
+//! 3. An update that read a pending row completes only after that row is durable, and fails if that
+//!    row's commit fails. A failed group therefore also fails every batch queued behind it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -22,18 +23,19 @@ use super::notes::{Note, NoteKeeper, Notes, ScanNumber};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 
-/// Locks over which keys are spread; two keys on one stripe merely wait for each other.
+/// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
 const STRIPES: usize = 256;
 
-/// Bounds of the group commit.
+/// Limits of the group commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitLimits {
-    /// Batches in one synced write. Default 1,024.
+    /// Maximum number of batches in one synced write. Default: 1,024.
     pub group_count_max: usize,
-    /// Bytes of keys and values in one synced write, unless one batch alone has more.
-    /// Default 4 MiB.
+    /// Maximum bytes of keys and values in one synced write. A single batch may exceed it. Default:
+    /// 4 MiB.
     pub group_bytes_max: usize,
-    /// Updates that may be decided and not yet durable; more of them wait. Default 8,192.
+    /// Maximum number of queued updates that are not yet durable. Further updates wait. Default:
+    /// 8,192.
     pub queue_count_max: usize,
 }
 
@@ -45,11 +47,11 @@ impl Default for CommitLimits {
 
 type Reply = oneshot::Sender<Result<(), StoreError>>;
 
-/// What a caller waits for before it may answer.
+/// The commit that an update must wait for before it returns.
 pub(super) enum Wait {
-    /// All that it saw is durable.
+    /// Every value that the update read is already durable.
     Nothing,
-    /// A commit on its way.
+    /// A commit is in progress.
     Commit(oneshot::Receiver<Result<(), StoreError>>),
 }
 
@@ -62,7 +64,7 @@ impl Wait {
     }
 }
 
-/// The newest value of a row, and how far it is on its way to the disk.
+/// The newest value of a row, with the number of its batch if the value is still pending.
 pub(super) struct Seen {
     pub(super) value: Option<Bytes>,
     family: Family,
@@ -79,7 +81,7 @@ struct Waiting {
     number: u64,
     batch: Batch,
     reply: Reply,
-    /// Given back when the batch is durable or has failed.
+    /// The queue permit, released when the batch is durable or has failed.
     _room: OwnedSemaphorePermit,
 }
 
@@ -87,7 +89,8 @@ struct Waiting {
 struct State {
     queue: VecDeque<Waiting>,
     overlay: BTreeMap<Family, BTreeMap<Bytes, Pending>>,
-    /// The last batch that wrote to each family, or was decided on a row of it.
+    /// For each column family, the number of the last batch that wrote to it or depended on one of
+    /// its rows.
     touched: BTreeMap<Family, u64>,
     notes: Notes,
     watchers: Vec<(u64, Reply)>,
@@ -104,7 +107,7 @@ impl State {
         self.stopped.clone().map_or(Ok(()), Err)
     }
 
-    /// Whether the pending value that `seen` relies on has failed since.
+    /// Returns an error if `seen` is a pending value and a commit has failed since it was read.
     fn check_relied_on(&self, seen: &Seen) -> Result<(), StoreError> {
         if seen.pending.is_some() && seen.failures != self.failures {
             return Err(self.failure.clone().unwrap_or(StoreError::Stopping));
@@ -117,7 +120,7 @@ impl State {
             let (family, key, value) = match operation {
                 Operation::Put { family, key, value } => (family, key, Some(value.clone())),
                 Operation::Delete { family, key } => (family, key, None),
-                // Nobody decides on a sum, so pending additions are not shown.
+                // No update depends on a sum, so the overlay omits pending additions.
                 Operation::Add { .. } => continue,
             };
             let rows = self.overlay.entry(*family).or_default();
@@ -127,7 +130,8 @@ impl State {
         }
     }
 
-    /// Takes the rows of a durable batch out of the overlay, unless a newer batch owns them.
+    /// Removes the rows of a durable batch from the overlay, unless a newer batch has overwritten
+    /// them.
     fn hide(&mut self, through: u64, batch: &Batch) {
         for operation in batch.operations() {
             let (Operation::Put { family, key, .. } | Operation::Delete { family, key }) =
@@ -143,7 +147,7 @@ impl State {
     }
 }
 
-/// The committer's half that callers and its task share.
+/// The group commit state shared by callers and the commit task.
 pub(super) struct Committer {
     meta: Arc<dyn MetaStore>,
     limits: CommitLimits,
@@ -169,7 +173,7 @@ impl Committer {
         &self.meta
     }
 
-    /// Waits until there is room for one more batch.
+    /// Waits for a permit to queue one more batch.
     pub(super) async fn room(&self) -> Result<OwnedSemaphorePermit, StoreError> {
         match Arc::clone(&self.room).acquire_owned().await {
             Ok(room) => Ok(room),
@@ -177,24 +181,25 @@ impl Committer {
         }
     }
 
-    /// Why nothing more is committed, if so.
+    /// Returns the error that stopped the committer, if any.
     pub(super) fn stopped(&self) -> Option<StoreError> {
         self.state.lock().stopped.clone()
     }
 
-    /// How many updates are decided, or being decided, and not yet durable.
+    /// Returns the number of updates that hold a queue permit and are not yet durable.
     pub(super) fn waiting(&self) -> usize {
         self.limits.queue_count_max.saturating_sub(self.room.available_permits())
     }
 
-    /// The last batch that touched a family, unless that is not durable yet.
+    /// Returns the number of the last batch that touched `family`, or `None` if that batch is not
+    /// yet durable.
     pub(super) fn last_touch(&self, family: Family) -> Option<u64> {
         let state = self.state.lock();
         let touched = state.touched.get(&family).copied().unwrap_or_default();
         (touched <= state.durable).then_some(touched)
     }
 
-    /// The notes for a scan of `range` that begins after this call.
+    /// Returns the scan cache for a scan of `range`. The scan must start after this call.
     pub(super) fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
         let State { overlay, notes, .. } = &mut *self.state.lock();
         let from = (Bound::Included(&range.start[..]), Bound::Unbounded);
@@ -203,20 +208,20 @@ impl Committer {
         ScanNotes { state: &self.state, number }
     }
 
-    /// Holds off other updates of this key, and of the few others on its stripe.
+    /// Blocks other updates of `key` and of the other keys on its stripe.
     pub(super) fn lock_key(&self, key: &[u8]) -> MutexGuard<'_, ()> {
         let stripe = usize::try_from(Crc32c::of(key).0).unwrap_or_default() % STRIPES;
         self.stripes[stripe].lock()
     }
 
-    /// Waits until every update that is deciding now has queued what it decided.
+    /// Waits until every update that currently holds a key lock has queued its batch.
     pub(super) fn pass_deciders(&self) {
         for stripe in &self.stripes {
             drop(stripe.lock());
         }
     }
 
-    /// The newest value of a row: the pending one, else the durable one.
+    /// Returns the pending value of a row if there is one, and otherwise its durable value.
     pub(super) fn newest(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
         match self.pending(family, key)? {
             seen @ Seen { pending: Some(_), .. } => Ok(seen),
@@ -224,7 +229,7 @@ impl Committer {
         }
     }
 
-    /// As [`Committer::newest`], unless the disk would have to be asked.
+    /// Behaves like [`Committer::newest`], but returns `None` if it would have to read from disk.
     pub(super) fn newest_in_memory(
         &self,
         family: Family,
@@ -240,7 +245,8 @@ impl Committer {
         })
     }
 
-    /// What the overlay has of a row. A row leaves it only once the tables show it, so looking at these second is safe.
+    /// Looks a row up in the overlay. A row leaves the overlay only after the metadata store has
+    /// it, so it is safe to check the overlay first and the store second.
     fn pending(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
         let state = self.state.lock();
         state.check_running()?;
@@ -249,7 +255,7 @@ impl Committer {
         Ok(Seen { value, family, pending, failures: state.failures })
     }
 
-    /// Queues a batch that was decided on `seen`.
+    /// Queues a batch that was computed from the value `seen`.
     pub(super) fn enqueue(
         &self,
         batch: Batch,
@@ -274,7 +280,8 @@ impl Committer {
         Ok(Wait::Commit(answer))
     }
 
-    /// What a caller that wrote nothing waits for: the pending value that it saw, if any.
+    /// Returns the commit that a read-only update must wait for, which is the commit of the pending
+    /// value that it read.
     pub(super) fn watch(&self, seen: &Seen) -> Result<Wait, StoreError> {
         let Some(number) = seen.pending else { return Ok(Wait::Nothing) };
         let mut state = self.state.lock();
@@ -326,13 +333,13 @@ impl Committer {
         answer(group.waiting, ready, &Ok(()));
     }
 
-    /// How many groups have failed.
+    /// Returns the number of groups that have failed.
     pub(super) fn failures(&self) -> u64 {
         self.state.lock().failures
     }
 
-    /// Fails `group` and all that was queued behind it: some of it was decided on rows that will
-    /// never be durable.
+    /// Fails `group` and every batch queued behind it, because those batches may depend on rows
+    /// that will never be durable.
     fn fail(&self, group: Group, error: StoreError) {
         let mut waiting = group.waiting;
         let watchers = {
@@ -352,7 +359,7 @@ impl Committer {
     }
 }
 
-/// A scan that is under way.
+/// The scan cache handle of a scan in progress.
 struct ScanNotes<'a> {
     state: &'a Mutex<State>,
     number: ScanNumber,
@@ -424,7 +431,7 @@ fn answer(
 ) {
     let replies = waiting.into_iter().map(|(reply, _room)| reply);
     for reply in replies.chain(watchers.into_iter().map(|(_, reply)| reply)) {
-        // A caller that has gone away wants no answer; its batch is durable all the same.
+        // The send fails if the caller was cancelled. That does not affect the caller's batch.
         drop(reply.send(result.clone()));
     }
 }

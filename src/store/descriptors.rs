@@ -1,53 +1,59 @@
-//! How many files and connections this process may have open.
+//! File descriptor budget. It divides the process's descriptor limit between files and connections.
 //!
-//! Tables and segments keep up to 512 files open each, and every client takes a descriptor too:
-//! the usual soft limit of 1,024 is soon used up. A process may raise it by itself, up to a hard
-//! one that is mostly far higher.
+//! The metadata store and the segment logs each keep up to 512 files open, and every client
+//! connection uses a descriptor, so the usual soft limit of 1,024 is quickly exhausted. A process
+//! may raise its soft limit to the hard limit, which is usually far higher.
 //!
-//! A client that finds no descriptor comes again. Tables that find none for their next file take no
-//! more writes until the node is started again. So clients get only what files never need.
+//! A client that cannot connect will retry, but a metadata store that cannot open its next file
+//! rejects all writes until the node restarts. Clients therefore get only the descriptors that
+//! files never need.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Semaphore;
 
-/// Files that a cache may keep open: this part of the limit, within these bounds.
+/// Each open-file cache gets the descriptor limit divided by this value, clamped to the bounds
+/// below.
 const PART_OF_LIMIT: u64 = 8;
 const FILES_MIN: u64 = 32;
 const FILES_MAX: u64 = 512;
 
-/// Connections with peers get this part of what is beyond the usual limit, up to a bound.
+/// The usual soft limit. Bulk TCP connections to peers get a capped fraction of the descriptors
+/// above it.
 const USUAL_LIMIT: u64 = 1_024;
 const PIPES_PART: u64 = 16;
 const PIPES_MAX: u64 = 1_024;
 
-/// Raises the soft limit of open files to the hard one, and returns what it is now; `u64::MAX`
-/// stands for none. If the system refuses, it is as it was.
+/// Raises the soft limit on open files to the hard limit and returns the resulting limit
+/// (`u64::MAX` means unlimited). The limit is unchanged if the system call fails.
 pub fn raise_descriptor_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            tracing::warn!(%error, "the limit of open files cannot be raised");
+            tracing::warn!(%error, "failed to raise the open file limit");
         }
     }
     limit_now()
 }
 
-/// Files that the tables, and the segments, each keep open.
+/// Returns the number of files that the metadata store and the segment logs may each keep open.
 pub(super) fn files_each() -> usize {
     narrowed(files_within(limit_now()))
 }
 
-/// How many of [those](connections_within) may be with peers: none under the usual limit.
+/// Returns how many of the [allowed connections](connections_within) may be bulk TCP connections to
+/// peers. The result is 0 under the usual limit of 1,024.
 #[must_use]
 pub fn pipes_within(limit: u64) -> usize {
     narrowed((limit.saturating_sub(USUAL_LIMIT) / PIPES_PART).min(PIPES_MAX))
 }
 
-/// How many connections all ports together may have where so many descriptors are allowed.
+/// Returns the total number of connections that all listeners may have under a descriptor limit of
+/// `limit`.
 ///
-/// As much again as both caches hold is left for files that are written or were read after they
-/// left a cache, for the ports themselves, and for logs.
+/// Twice the size of both open-file caches is reserved. The second half covers files that are being
+/// written, files that are still being read after eviction from a cache, listening sockets and
+/// logs.
 #[must_use]
 pub fn connections_within(limit: u64) -> usize {
     let connections = limit.saturating_sub(files_within(limit).saturating_mul(4));

@@ -1,7 +1,8 @@
-//! Large writes that go past the system's page cache (`O_DIRECT`, open(2)).
+//! Direct I/O for large writes, which bypasses the page cache (`O_DIRECT`, see open(2)).
 //!
-//! The cache would take a fresh page for every 4 KiB, and push out what clients do read. Only whole pages go this way; the
-//! odd bytes before and behind them go through the cache. All need a sync, before which any of them may be on the disk
+//! A buffered write would allocate a new page for every 4 KiB and evict data that clients are
+//! reading. Only whole pages are written directly; the unaligned bytes before and after them go
+//! through the page cache. Both kinds of write need a sync, and until then any part may be on disk
 //! without the others.
 
 use std::fs::{File, OpenOptions};
@@ -11,25 +12,26 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
 use rustix::fs::{FsWord, OFlags, fstatfs};
 
-/// Position, length and address of such a write are multiples of this: of the blocks of disks, and of the system's pages.
+/// Alignment in bytes of the offset, length and buffer address of a direct write. It is a multiple
+/// of both the disk block size and the system page size.
 const PAGE: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 << 10 };
 
-/// Ext4 and XFS, as statfs(2) names them. Others ignore such writes, make a round trip of each, or have had faults where
-/// they meet reads through the cache.
+/// The statfs(2) magic numbers of ext4 and XFS. Other file systems ignore `O_DIRECT`, make a round
+/// trip for each write, or have had bugs when direct writes are mixed with buffered reads.
 const FILE_SYSTEMS: [FsWord; 2] = [0xef53, 0x5846_5342];
 
-/// Bytes that are written at once, at most: enough to keep a disk busy while this thread waits for it.
+/// Maximum bytes per write call. It is large enough to keep a disk busy while this thread waits.
 const STEP: usize = 2 << 20;
 
-/// A file that is open in both ways.
+/// A file that is open for both buffered and direct I/O.
 pub(super) struct Direct<'a> {
     cached: &'a File,
     direct: File,
 }
 
 impl<'a> Direct<'a> {
-    /// Opens the very same file once more, whatever became of its name. `None` on other file systems, or if the
-    /// process has no descriptor to spare.
+    /// Reopens `cached` for direct I/O, even if the file was renamed or unlinked. Returns `None` on
+    /// an unsupported file system or if the process has no free descriptor.
     pub(super) fn beside(cached: &'a File) -> Option<Self> {
         fstatfs(cached).ok().filter(|it| FILE_SYSTEMS.contains(&it.f_type))?;
         let mut options = OpenOptions::new();
@@ -38,9 +40,10 @@ impl<'a> Direct<'a> {
         Some(Self { cached, direct })
     }
 
-    /// Writes all of `buffers`, one after the other, from `position` on.
+    /// Writes all of `buffers` consecutively, starting at `position`.
     pub(super) fn write_at(&self, mut position: u64, buffers: &[&[u8]]) -> io::Result<()> {
-        // Bytes are gathered so that they lie in the pages of memory as they will in those of the file.
+        // The staging buffer gives every byte the same offset within a page that it will have in
+        // the file.
         let mut stage: Vec<u8> = Vec::with_capacity(PAGE + STEP);
         let first_page = stage.as_ptr().addr().wrapping_neg() % PAGE;
         let mut start = first_page + within_page(position);
@@ -69,7 +72,7 @@ impl<'a> Direct<'a> {
         self.cached.write_all_at(before, position)?;
         let position = position + before.len() as u64;
         match self.direct.write_all_at(pages, position) {
-            // Its disk has larger blocks, or it says only now that it has no such writes.
+            // The disk has larger blocks, or the file system rejects direct I/O only at write time.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 self.cached.write_all_at(pages, position)?;
             }
@@ -101,7 +104,8 @@ mod tests {
             writes in vec(vec(prop_oneof![0..70_usize, Just(PAGE), 0..9 * PAGE, STEP - 1..=STEP], 0..4), 1..4),
         ) {
             let file = tempfile::tempfile().unwrap();
-            // Where temporary files know no such writes, all else is still tried.
+            // If the temporary directory does not support direct I/O, the test still covers the
+            // alignment logic.
             let plain = || Direct { cached: &file, direct: File::try_clone(&file).unwrap() };
             let direct = Direct::beside(&file).unwrap_or_else(plain);
             let text = b"twenty-three characters".repeat(STEP / 20);

@@ -1,5 +1,5 @@
-//! The seam to one data folder's files. Calls block, and callers go through `env::blocking`, unless a call says
-//! otherwise.
+//! The file system abstraction for one data directory. Unless a method states otherwise, it blocks
+//! and must be called through `env::blocking`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,66 +8,69 @@ use bytes::Bytes;
 
 use super::error::StoreError;
 
-/// One data folder: flat, named files.
+/// One data directory, which holds named files and no subdirectories.
 ///
-/// The real one is a directory; the simulated one loses unsynced writes at a crash, tears
-/// tails, flips bits, fills up and fails.
+/// The real implementation is a directory. The simulated one can lose unsynced writes in a crash,
+/// tear the tail of a file, flip bits, fill up and fail.
 pub trait Disk: Send + Sync + 'static {
-    /// Opens `name` for reading and appending, creating it if `create` says so. A created
-    /// file's directory entry is durable once [`Disk::sync_folder`] returns.
+    /// Opens `name` for reading and appending, and creates it if `create` allows. The directory
+    /// entry of a new file is durable once [`Disk::sync_folder`] returns.
     ///
     /// # Errors
-    /// If it does not exist and is not to be created, or the system refuses;
-    /// [`StoreError::TooManyFiles`] if it may be opened later.
+    /// Returns an error if the file is missing and may not be created, or if the system call fails.
+    /// [`StoreError::TooManyFiles`] means that a later attempt may succeed.
     fn open(&self, name: &str, create: Create) -> Result<Arc<dyn DiskFile>, StoreError>;
 
-    /// The names of all files, sorted.
+    /// Returns the names of all files, sorted.
     ///
     /// # Errors
-    /// If the folder cannot be read.
+    /// Returns an error if the directory cannot be read.
     fn list(&self) -> Result<Vec<String>, StoreError>;
 
-    /// Removes `name`; durable once [`Disk::sync_folder`] returns.
+    /// Removes `name`. The removal is durable once [`Disk::sync_folder`] returns.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn remove(&self, name: &str) -> Result<(), StoreError>;
 
-    /// Renames `from` to `to`, replacing it; durable once [`Disk::sync_folder`] returns.
+    /// Renames `from` to `to`, replacing any existing file. The rename is durable once
+    /// [`Disk::sync_folder`] returns.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError>;
 
-    /// Makes creations, removals and renames durable.
+    /// Syncs the directory, which makes creations, removals and renames durable.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`]: what has been done to the folder may be lost.
+    /// Returns [`StoreError::Stopped`] if the sync fails. Changes to the directory may then be
+    /// lost.
     fn sync_folder(&self) -> Result<(), StoreError>;
 
-    /// Bytes free for new files, and the size of the file system. The system knows them without
-    /// asking the device, so this call alone is short enough for async code.
+    /// Returns the free space and the size of the file system. The kernel needs no device I/O for
+    /// this, so async code may call this method directly.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// Returns an error if the system call fails.
     fn space(&self) -> Result<DiskSpace, StoreError>;
 
-    /// The path of this directory, for messages.
+    /// Returns the path of this directory, for use in messages.
     fn location(&self) -> std::path::PathBuf {
         "the data directory".into()
     }
 }
 
-/// The folders of a machine that may hold disks.
+/// The directories of a machine that may hold disks.
 pub trait Mounts: Send + Sync + 'static {
-    /// Opens the folder `name` as it is now. It is never created: its disk may not be mounted.
+    /// Opens the existing directory `name`. A missing directory is never created, because its disk
+    /// may be unmounted.
     ///
     /// # Errors
-    /// If it is not there, cannot be written, or is held by somebody else.
+    /// Returns an error if the directory is missing, is not writable or is already locked.
     fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError>;
 }
 
-/// Whether [`Disk::open`] makes a file that is not there.
+/// Whether [`Disk::open`] creates a missing file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Create {
     /// A missing file is an error.
@@ -76,33 +79,36 @@ pub enum Create {
     IfMissing,
 }
 
-/// Room in a file system.
+/// The free space and size of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that may still be written.
+    /// Free space in bytes.
     pub free: u64,
-    /// Bytes in all.
+    /// Total size in bytes.
     pub total: u64,
 }
 
-/// One open file. Positions are bytes from its start.
+/// An open file. Positions are byte offsets from the start of the file.
 pub trait DiskFile: Send + Sync + 'static {
-    /// Writes all of `buffers`, one after the other, from `position` on. Not durable yet.
+    /// Writes all of `buffers` consecutively, starting at `position`. The bytes are not durable
+    /// until the next sync.
     ///
     /// # Errors
-    /// [`StoreError::Full`] or [`StoreError::Io`]; some of the bytes may have been written.
+    /// Returns [`StoreError::Full`] or [`StoreError::Io`]. Some of the bytes may have been written.
     fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError>;
 
-    /// Fills `buffer` from `position` on and returns how many bytes there were before the end.
+    /// Reads into `buffer` from `position` and returns the number of bytes read. The read is short
+    /// only at the end of the file.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError>;
 
-    /// The `length` bytes from `position` on in a buffer of their own; fewer if the file ends before.
+    /// Reads `length` bytes from `position` into a new buffer. The result is shorter if the file
+    /// ends first.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
         let mut buffer = vec![0; length];
         let filled = self.read_at(position, &mut buffer)?;
@@ -110,18 +116,19 @@ pub trait DiskFile: Send + Sync + 'static {
         Ok(buffer)
     }
 
-    /// Parts of these lengths, one after the other from `position` on; shorter ones if the file ends before. Who
-    /// keeps one part of a real file keeps no memory of the others.
+    /// Reads consecutive parts of the given lengths from `position`. Parts are shorter if the file
+    /// ends first. For a real file, each part has its own allocation, so holding one part does not
+    /// retain the others.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn read_parts(&self, position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
         let mut rest = Bytes::from(self.read_new(position, lengths.iter().sum())?);
         Ok(lengths.iter().map(|length| rest.split_to(rest.len().min(*length))).collect())
     }
 
-    /// The `length` bytes from `position` on, if the system has all of them in memory. It starts no disk I/O, so
-    /// async code may call it.
+    /// Returns `length` bytes from `position` if all of them are in the page cache. This method
+    /// starts no disk I/O, so async code may call it.
     fn read_cached(&self, _position: u64, _length: usize) -> Option<Bytes> {
         None
     }
@@ -129,22 +136,24 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Makes all written bytes durable (fdatasync).
     ///
     /// # Errors
-    /// [`StoreError::Stopped`]: what was written since the last sync may be lost for good, and
-    /// trying again would not tell (a failed fsync clears the error on Linux).
+    /// Returns [`StoreError::Stopped`] if the sync fails. Writes since the last sync may be
+    /// permanently lost. A retry would not detect the loss, because Linux clears the error after a
+    /// failed fsync.
     fn sync(&self) -> Result<(), StoreError>;
 
-    /// Says that these bytes, which were synced, need not stay in memory. It is advice, and changes nothing.
+    /// Advises the kernel to evict a range of synced bytes from the page cache. The file's contents
+    /// do not change.
     fn uncache(&self, _bytes: Range<u64>) {}
 
-    /// The length in bytes.
+    /// Returns the file length in bytes.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn length(&self) -> Result<u64, StoreError>;
 
-    /// Cuts the file to `length` bytes.
+    /// Truncates the file to `length` bytes.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     fn truncate(&self, length: u64) -> Result<(), StoreError>;
 }

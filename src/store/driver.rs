@@ -1,4 +1,5 @@
-//! Runs a writer's bursts off the async threads, one at a time, whenever there is work.
+//! The background task that drives a queued writer. Whenever the writer has work, the task drains
+//! its queue on a blocking thread, one run at a time.
 
 use std::sync::Arc;
 
@@ -8,18 +9,19 @@ use crate::env::{TaskHandle, Tasks, blocking};
 
 /// A writer that drains its own queue.
 pub(super) trait Burst: Send + Sync + 'static {
-    /// Notified when the queue is no longer empty.
+    /// Returns the signal that is notified when the queue becomes non-empty.
     fn wake(&self) -> Arc<Notify>;
 
-    /// Works until the queue is empty. May block on a disk.
+    /// Processes requests until the queue is empty. May block on disk I/O.
     fn run(&self);
 
-    /// The node is stopping or a burst panicked: refuses what is queued and all that comes.
+    /// Rejects all queued and future requests. Called when the node is stopping or a run has
+    /// panicked.
     fn refuse(&self);
 }
 
-/// Starts the task; it ends when the handle is dropped. It keeps the writer, and with it the
-/// locks of the folders, only while a burst is under way.
+/// Starts the task, which ends when the returned handle is dropped. The task holds a strong
+/// reference to the writer, and therefore its directory locks, only during a run.
 pub(super) fn start<B: Burst>(
     name: &'static str,
     writer: &Arc<B>,

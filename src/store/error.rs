@@ -1,50 +1,51 @@
-//! What can go wrong between this node and its disk.
+//! Errors of the local storage engine.
 
 use std::path::PathBuf;
 
 use rustix::io::Errno;
 
-/// A failure of local storage. Each variant asks its caller for another reaction.
+/// A local storage failure. Each variant requires a different reaction from the caller.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    /// The disk has no room: refuse new writes, go on serving reads.
-    #[error("no space left on {path}: free some or add capacity; reads go on")]
+    /// The disk is full. The caller should reject new writes and continue to serve reads.
+    #[error("no space left on {path}: free some space or add capacity; reads are still served")]
     Full {
-        /// The folder or file that could not grow.
+        /// The directory or file that could not grow.
         path: PathBuf,
     },
-    /// A sync or write failed: what was written since the last sync may be lost, so this disk
-    /// acknowledges nothing more until it is examined and the node restarted.
-    #[error("the disk of {path} is stopped after a failed write or sync: {reason}")]
+    /// A sync or write failed, so writes since the last sync may be lost. The disk acknowledges no
+    /// further writes until it has been examined and the node restarted.
+    #[error("the disk of {path} was stopped after a failed write or sync: {reason}")]
     Stopped {
-        /// The folder of that disk.
+        /// The directory on the stopped disk.
         path: PathBuf,
-        /// What the operating system said.
+        /// The error reported by the operating system.
         reason: String,
     },
-    /// Bytes on disk do not match their checksum or format: use another copy and repair this.
-    #[error("damaged data in {path}: {reason}")]
+    /// Stored data is corrupt: it does not match its checksum or format. The caller should use
+    /// another replica and repair this one.
+    #[error("corrupt data in {path}: {reason}")]
     Damaged {
-        /// The file.
+        /// The corrupt file.
         path: PathBuf,
-        /// What did not match.
+        /// The check that failed.
         reason: String,
     },
-    /// The process, or the system, has no file descriptor left: this one operation was not done,
-    /// and says nothing of what the disk holds.
-    #[error("too many files and connections are open, so {path} cannot be: raise their limit")]
+    /// The process or the system is out of file descriptors. The operation was not performed, and
+    /// the error implies nothing about the stored data.
+    #[error("cannot open {path}: too many open files and connections; raise the open file limit")]
     TooManyFiles {
-        /// The file that was to be opened.
+        /// The file that could not be opened.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {action} {path}: {reason}")]
     Io {
-        /// What was tried.
+        /// The operation, as a verb phrase.
         action: &'static str,
-        /// On what.
+        /// The file or directory that the operation applied to.
         path: PathBuf,
-        /// What the operating system said.
+        /// The error reported by the operating system.
         reason: String,
     },
     /// The node is stopping.
@@ -57,7 +58,7 @@ impl StoreError {
     #[must_use]
     pub fn io(action: &'static str, path: impl Into<PathBuf>, error: &std::io::Error) -> Self {
         let path = path.into();
-        // The standard library has no kind for these two yet.
+        // `std::io::ErrorKind` has no variants for these two errors yet.
         if let Some(Errno::MFILE | Errno::NFILE) = Errno::from_io_error(error) {
             return Self::TooManyFiles { path };
         }
@@ -69,8 +70,9 @@ impl StoreError {
         }
     }
 
-    /// This error as the end of all writing, unless room is the matter: after any other
-    /// failed write nobody knows what the disk holds.
+    /// Converts an I/O or corruption error into [`StoreError::Stopped`], because the disk's
+    /// contents are unknown after such a failed write. Other errors, such as a full disk, are
+    /// returned unchanged.
     #[must_use]
     pub(super) fn into_stopped(self) -> Self {
         match self {

@@ -1,4 +1,4 @@
-//! The real data folder: a directory of flat files, locked by this process.
+//! The real [`Disk`] implementation: a flat directory of files that this process has locked.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, IoSlice, IoSliceMut};
@@ -20,15 +20,16 @@ use super::error::StoreError;
 use super::page_cache::{self, DiskActivity};
 use super::scratch::Scratch;
 
-/// Linux refuses longer lists of buffers in one call (`IOV_MAX`).
+/// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
-/// Writes of so many bytes go past the page cache. Smaller ones gain nothing by it.
+/// Minimum size in bytes of a write that bypasses the page cache. Smaller writes gain nothing from
+/// direct I/O.
 const DIRECT_BYTES_MIN: usize = 256 << 10;
-/// How often a lock that another process holds is tried again, and after which pause.
+/// Number of retries for a lock that another process holds.
 const LOCK_ATTEMPTS: u32 = 10;
 const LOCK_PAUSE: Duration = Duration::from_millis(50);
 
-/// A directory. Its lock is held until the last handle is dropped.
+/// A [`Disk`] backed by a directory. The directory stays locked until the last handle is dropped.
 pub struct FolderDisk {
     path: PathBuf,
     folder: File,
@@ -36,10 +37,10 @@ pub struct FolderDisk {
 }
 
 impl FolderDisk {
-    /// Opens the folder `path`, creating it if it is not there.
+    /// Opens the directory `path`, creating it if it is missing.
     ///
     /// # Errors
-    /// [`StoreError::Io`] that says whether it cannot be created, cannot be written, or is held
+    /// Returns [`StoreError::Io`] if the directory cannot be created, is not writable or is locked
     /// by another process.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
@@ -49,7 +50,7 @@ impl FolderDisk {
     fn existing(path: &Path) -> Result<Self, StoreError> {
         let folder = File::open(path).map_err(|error| StoreError::io("open", path, &error))?;
         rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
-            .map_err(|error| StoreError::io("write into the data folder", path, &error.into()))?;
+            .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
         with_patience(|| lock(&folder, path))?;
         Ok(Self { path: path.to_owned(), folder, activity: Arc::default() })
     }
@@ -59,7 +60,7 @@ impl FolderDisk {
             return Err(StoreError::Io {
                 action: "use",
                 path: self.path.join(name),
-                reason: "names in a data folder are flat".to_owned(),
+                reason: "a file name in a data directory must be a single path component".to_owned(),
             });
         }
         Ok(self.path.join(name))
@@ -72,7 +73,8 @@ impl FolderDisk {
             if !entry.file_type()?.is_file() {
                 continue;
             }
-            // Our own names are ASCII; others are not ours.
+            // The store creates only ASCII names, so a name that is not UTF-8 belongs to another
+            // program.
             names.extend(entry.file_name().into_string().ok());
         }
         names.sort_unstable();
@@ -127,7 +129,7 @@ impl Disk for FolderDisk {
     }
 }
 
-/// The directories of this machine, by their paths.
+/// The [`Mounts`] implementation that opens local directories by path.
 pub struct FolderMounts;
 
 impl Mounts for FolderMounts {
@@ -195,7 +197,8 @@ impl DiskFile for FolderFile {
         self.read_some(position, buffer).map_err(|error| StoreError::io("read", &self.path, &error))
     }
 
-    /// Reads into memory that was not filled with zeros first, which would touch every page twice.
+    /// Reads into uninitialized memory, because zeroing the buffer first would touch every page
+    /// twice.
     fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
         let _operation = self.activity.begin();
         let mut buffer = Vec::with_capacity(length);
@@ -207,7 +210,7 @@ impl DiskFile for FolderFile {
                 Err(error) => return Err(StoreError::io("read", &self.path, &error.into())),
             }
         }
-        // The capacity may be more than was asked for.
+        // The buffer's capacity may exceed the requested length.
         buffer.truncate(length);
         Ok(buffer)
     }
@@ -215,7 +218,8 @@ impl DiskFile for FolderFile {
     fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
         if lengths.len() > 1 {
             let _operation = self.activity.begin();
-            // The disk is asked for all of them at once. A file system that takes no advice is asked for each.
+            // Request all parts from the disk at once. If the file system ignores the advice, each
+            // part is read separately.
             let all = NonZeroU64::new(lengths.iter().sum::<usize>() as u64);
             let _taken = rustix::fs::fadvise(&self.file, position, all, Advice::WillNeed);
         }
@@ -227,8 +231,8 @@ impl DiskFile for FolderFile {
         lengths.iter().map(read).collect()
     }
 
-    /// `RWF_NOWAIT`, preadv2(2). Where a kernel or file system refuses it, or ends early, nothing is cached.
-    /// `page_cache.rs` explains why the flag alone does not prevent blocking.
+    /// Reads with `RWF_NOWAIT` (see preadv2(2)). A rejected flag or a short read counts as a cache
+    /// miss. `page_cache.rs` explains why the flag alone does not prevent blocking.
     fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
         if self.activity.is_stalled() || !page_cache::is_resident(&self.file, position, length) {
             return None;
@@ -246,7 +250,7 @@ impl DiskFile for FolderFile {
 
     fn uncache(&self, bytes: Range<u64>) {
         let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
-        // A file system that takes no advice keeps them.
+        // If the file system ignores the advice, the pages stay cached.
         let _taken = rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
     }
 
@@ -270,8 +274,9 @@ fn lock(folder: &File, path: &Path) -> Result<(), StoreError> {
         .map_err(|error| lock_error(path, error))
 }
 
-/// Tries to take a lock a few times: a process that was told to stop needs a moment to let go.
-#[expect(clippy::disallowed_methods, reason = "a real seam, and the node has not started yet")]
+/// Retries `attempt` while it fails to take a lock, because a stopping process needs a moment to
+/// release its locks.
+#[expect(clippy::disallowed_methods, reason = "this is the real disk implementation, and the node has not started yet")]
 pub(super) fn with_patience<T>(
     mut attempt: impl FnMut() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
@@ -287,7 +292,8 @@ pub(super) fn with_patience<T>(
 fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
     if error == rustix::io::Errno::WOULDBLOCK {
         let reason =
-            "another process holds it; stop that node first, or give this one a folder of its own";
+            "another process holds the lock; stop that node first, or give this node its own \
+             directory";
         return StoreError::Io { action: "lock", path: path.to_owned(), reason: reason.to_owned() };
     }
     StoreError::io("lock", path, &error.into())
@@ -309,7 +315,7 @@ mod tests {
         assert_eq!(file.read_new(0, 0).unwrap(), b"");
         let parts = file.read_parts(1, &[2, 4, 5, 1]).unwrap();
         assert_eq!(parts, ["12", "3456", "789", ""]);
-        assert!(parts[..3].iter().all(bytes::Bytes::is_unique), "each has memory of its own");
+        assert!(parts[..3].iter().all(bytes::Bytes::is_unique), "each part must have its own allocation");
     }
 
     #[test]
@@ -318,7 +324,8 @@ mod tests {
         let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
         file.write_at(0, &[b"0123456789"]).unwrap();
 
-        // Not every file system has such reads; `tests/e2e/test_disks.py` sees that they are used where it has.
+        // Some file systems do not support cached reads. `tests/e2e/test_disks.py` checks that they
+        // are used where supported.
         assert!(file.read_cached(2, 3).is_none_or(|bytes| bytes == "234"));
         assert_eq!(file.read_cached(7, 4), None);
     }

@@ -1,8 +1,10 @@
-//! Marks in the tables' log: what was on stable storage when a synced write began.
+//! Sync markers in RocksDB's write-ahead log (WAL). Each marker records the sequence number that
+//! was durable when a synced write began.
 //!
-//! A power cut may leave the log's last record half written, or zeros in its place, and RocksDB
-//! cannot tell that from damage to a record that was acknowledged long ago. Marks can: whatever
-//! was synced before one of them was written must still be there.
+//! A power failure can leave the last WAL record half written or filled with zeros. RocksDB cannot
+//! distinguish that from corruption of a record that was acknowledged long ago. Markers make the
+//! distinction possible: every row that was synced before a marker was written must still be
+//! readable.
 
 use std::io::Read;
 
@@ -10,35 +12,36 @@ use memchr::memmem;
 
 use crate::codec::Crc32c;
 
-/// RocksDB cuts its log into blocks; a record that crosses an edge goes on behind a new header.
+/// Size of a WAL block. A record that crosses a block boundary continues after a new header.
 const BLOCK_BYTES: u64 = 32 << 10;
 const HEADER_BYTES: usize = 7;
-/// How a mark begins. A sequence number and a checksum follow, both little-endian.
+/// The prefix of a marker. It is followed by a sequence number and a checksum, both little-endian.
 const SIGN: [u8; 8] = *b"\xffsynced:";
 const MARK_BYTES: usize = SIGN.len() + 8 + 4;
 
-/// Writes and finds the marks of one database.
+/// The encoder and scanner for the sync markers of one database.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogMarks {
     key: Crc32c,
 }
 
 impl LogMarks {
-    /// Marks of the database with this identity. Clients do not know it, so none of them can store
-    /// a value that passes for a mark.
+    /// Creates markers keyed by the database's identity. Clients do not know the identity, so they
+    /// cannot store a value that looks like a marker.
     pub(super) fn new(identity: &[u8]) -> Self {
         Self { key: Crc32c::of(identity) }
     }
 
-    /// Says that all rows up to the sequence number `through` are on stable storage.
+    /// Encodes a marker which states that all rows up to sequence number `through` are on stable
+    /// storage.
     pub(super) fn mark(self, through: u64) -> Vec<u8> {
         let through = through.to_le_bytes();
         let sum = Crc32c::of(&[&self.key.0.to_le_bytes()[..], &through[..]].concat());
         [&SIGN[..], &through[..], &sum.0.to_le_bytes()[..]].concat()
     }
 
-    /// The greatest number that a mark in `log` names, or 0. Whole marks count, whatever has
-    /// become of the records around them.
+    /// Returns the highest sequence number of any marker in `log`, or 0 if there is none. An intact
+    /// marker counts even if the records around it are corrupt.
     pub(super) fn greatest(self, mut log: impl Read) -> std::io::Result<u64> {
         let (mut block, mut edge) = (Vec::<u8>::new(), Vec::<u8>::new());
         let mut greatest = 0;
@@ -59,7 +62,8 @@ impl LogMarks {
         marks.filter_map(|at| self.read(&bytes[at..])).max().unwrap_or(0)
     }
 
-    /// What the mark says with which `bytes` begin, if it is whole and of this database.
+    /// Decodes the marker at the start of `bytes`. Returns `None` if it is corrupt or belongs to
+    /// another database.
     fn read(self, bytes: &[u8]) -> Option<u64> {
         let through = u64::from_le_bytes(*bytes.get(SIGN.len()..)?.first_chunk()?);
         bytes.starts_with(&self.mark(through)).then_some(through)
@@ -83,7 +87,7 @@ mod tests {
                 let goes_on = start < edge && at >= edge;
                 log[at + if goes_on { HEADER_BYTES } else { 0 }] = byte;
             }
-            assert_eq!(marks.greatest(log.as_slice()).unwrap(), 7, "a mark at {start}");
+            assert_eq!(marks.greatest(log.as_slice()).unwrap(), 7, "marker at offset {start}");
         }
     }
 

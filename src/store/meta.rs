@@ -1,4 +1,4 @@
-//! The seam to one node's ordered tables of small rows.
+//! The metadata store abstraction: one node's ordered tables of small rows.
 
 use std::any::Any;
 use std::fmt;
@@ -11,51 +11,53 @@ use super::error::StoreError;
 /// A table of rows on one node (a RocksDB column family).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
-    /// This node's own facts: layout, clock reservation, segment checkpoint.
+    /// Node-local state: the layout, the clock reservation and the segment log checkpoints.
     Local,
-    /// Heads of current objects: partition | bucket | index shard | key.
+    /// Records of current objects, keyed by partition | bucket | index shard | key.
     Objects,
-    /// Bytes of inline objects, under the same keys as their heads.
+    /// Bodies of inline objects, under the same keys as their object records.
     Inline,
     /// Multipart uploads and their parts.
     Uploads,
-    /// Extent records: which extents this node holds, derived from the segments' seals.
+    /// Records of the extents stored on this node, derived from the seals in the segment logs.
     Extents,
-    /// Where an extent's chunks lie in the segments, derived from the segments.
+    /// The chunk index, which locates each extent's chunks in the segments. It is derived from the
+    /// segment logs.
     Chunks,
-    /// Extents sealed here whose record is not yet in the replicated table, derived from the
-    /// segments.
+    /// Extents that were sealed on this node but are not yet registered in the replicated extent
+    /// table. It is derived from the segment logs.
     Fresh,
-    /// Buckets, a full copy on every node.
+    /// Buckets. Every node has a full copy.
     Buckets,
-    /// Credentials, a full copy on every node.
+    /// Credentials. Every node has a full copy.
     Credentials,
-    /// Keys and their concurrent values of the key-value API.
+    /// Keys of the key-value API with their sibling values.
     Kv,
-    /// Which extents should exist, replicated among their owners.
+    /// The replicated extent table, which records the extents that should exist.
     ExtentRows,
-    /// Sums over the rows of each Merkle leaf; changed by [`Operation::Add`] alone.
+    /// The sum over the rows of each Merkle leaf. Only [`Operation::Add`] changes these rows.
     Leaves,
-    /// Writes that this node keeps for owners that were away.
+    /// Hints for writes that this node stores on behalf of unreachable replicas.
     Hints,
-    /// Extents whose bytes this node should hold and does not yet.
+    /// Extents that this node should store but has not yet fetched.
     Fetches,
-    /// Extents that a replaced head named: to be freed once nothing names them.
+    /// The garbage collection queue: extents that a replaced object record referred to. They are
+    /// freed once no reference remains.
     Unrefs,
     /// Writes that lost to a concurrent one, by key.
     Conflicts,
-    /// What this node promised in rounds of ballots, beside the rows that they decide.
+    /// This node's Paxos promises for the rows that Paxos decides.
     Votes,
-    /// Versions of objects that are not the current ones.
+    /// Noncurrent object versions.
     Versions,
-    /// Keys and their one value each, in buckets whose key-value API is strong.
+    /// Single-valued keys of the key-value API in buckets with strong consistency.
     Registers,
-    /// The layout that was decided last, on those who decide.
+    /// The most recently decided layout, stored on the metadata voters.
     Layouts,
 }
 
 impl Family {
-    /// Every family, in declaration order.
+    /// All column families, in declaration order.
     pub const ALL: [Self; 20] = [
         Self::Local,
         Self::Objects,
@@ -79,7 +81,7 @@ impl Family {
         Self::Layouts,
     ];
 
-    /// The name on disk and in metrics.
+    /// Returns the name used on disk and in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -107,58 +109,58 @@ impl Family {
     }
 }
 
-/// One change of one row.
+/// A change to one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// Sets a row.
     Put {
-        /// Its table.
+        /// The row's column family.
         family: Family,
-        /// Its key.
+        /// The row's key.
         key: Bytes,
-        /// Its new value.
+        /// The new value.
         value: Bytes,
     },
     /// Removes a row.
     Delete {
-        /// Its table.
+        /// The row's column family.
         family: Family,
-        /// Its key.
+        /// The row's key.
         key: Bytes,
     },
-    /// Adds to a row of [`Family::Leaves`], a 128-bit number that wraps around; a row that is
-    /// not there is zero. The order of additions does not matter, so nobody need read first.
+    /// Adds to a row of [`Family::Leaves`], which holds a wrapping 128-bit sum. A missing row
+    /// counts as zero. Additions commute, so the writer does not need to read the row first.
     Add {
-        /// Its table.
+        /// The row's column family.
         family: Family,
-        /// Its key.
+        /// The row's key.
         key: Bytes,
-        /// What is added.
+        /// The amount to add.
         amount: u128,
     },
 }
 
-/// The stored form of a number that [`Operation::Add`] adds to.
+/// Encodes a sum in the stored format that [`Operation::Add`] uses.
 #[must_use]
 pub fn encode_sum(sum: u128) -> [u8; 16] {
     sum.to_le_bytes()
 }
 
-/// The number in a row that [`Operation::Add`] adds to; bytes of another length are zero, which
-/// an exchange with other replicas then finds to be wrong.
+/// Decodes a sum that [`Operation::Add`] maintains. A value of the wrong length decodes as zero,
+/// and anti-entropy later detects the mismatch.
 #[must_use]
 pub fn decode_sum(bytes: &[u8]) -> u128 {
     bytes.try_into().map_or(0, u128::from_le_bytes)
 }
 
-/// Changes that become visible and durable together or not at all.
+/// A set of changes that become visible and durable atomically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     operations: Vec<Operation>,
     holds: Vec<Hold>,
 }
 
-/// What must last until a batch was written, or given up.
+/// A guard that stays alive until its batch is written or dropped.
 #[derive(Clone)]
 struct Hold(Arc<dyn Any + Send + Sync>);
 
@@ -168,7 +170,7 @@ impl fmt::Debug for Hold {
     }
 }
 
-/// Batches that change the same are equal, whoever waits for them.
+/// Guards are ignored when batches are compared, so batches with the same operations are equal.
 impl PartialEq for Hold {
     fn eq(&self, _other: &Self) -> bool {
         true
@@ -178,7 +180,7 @@ impl PartialEq for Hold {
 impl Eq for Hold {}
 
 impl Batch {
-    /// No changes.
+    /// Creates an empty batch.
     #[must_use]
     pub const fn new() -> Self {
         Self { operations: Vec::new(), holds: Vec::new() }
@@ -194,7 +196,7 @@ impl Batch {
         self.operations.push(Operation::Delete { family, key: key.into() });
     }
 
-    /// Keeps `hold` until this batch and all its copies were written or dropped.
+    /// Keeps `hold` alive until this batch and all its clones have been written or dropped.
     pub(super) fn hold(&mut self, hold: Arc<dyn Any + Send + Sync>) {
         self.holds.push(Hold(hold));
     }
@@ -206,19 +208,20 @@ impl Batch {
         }
     }
 
-    /// The changes, in order.
+    /// Returns the operations in order.
     #[must_use]
     pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    /// Whether there are none.
+    /// Returns whether the batch has no operations.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.operations.is_empty()
     }
 
-    /// Bytes of keys and values, for the bound of a group commit.
+    /// Returns the total bytes of keys and values, which count toward the size limit of a group
+    /// commit.
     #[must_use]
     pub fn weight(&self) -> usize {
         self.operations
@@ -235,24 +238,24 @@ impl Batch {
 /// Whether a write is durable when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// On stable storage.
+    /// The write is on stable storage.
     Synced,
-    /// In memory and in the operating system's hands: for rows that are derived from other
-    /// durable data and replayed after a crash.
+    /// The write has reached the operating system but is not synced. Use this for rows that are
+    /// derived from other durable data and replayed after a crash.
     Derived,
 }
 
-/// Keys from `start` (inclusive) to `end` (exclusive; `None` is the table's end).
+/// The keys from `start` (inclusive) to `end` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     /// The first key.
     pub start: Vec<u8>,
-    /// The first key that is not in the range.
+    /// The first key after the range, or `None` for the end of the table.
     pub end: Option<Vec<u8>>,
 }
 
 impl KeyRange {
-    /// All keys that begin with `prefix`.
+    /// Returns the range of all keys that begin with `prefix`.
     #[must_use]
     pub fn prefix(prefix: impl Into<Vec<u8>>) -> Self {
         let start = prefix.into();
@@ -261,7 +264,7 @@ impl KeyRange {
     }
 }
 
-/// The least key that is greater than every key beginning with `prefix`, if there is one.
+/// Returns the smallest key that is greater than every key with `prefix`, if such a key exists.
 #[must_use]
 pub fn next_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|&byte| byte != 0xff)?;
@@ -270,54 +273,56 @@ pub fn next_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(next)
 }
 
-/// What a scan does after a row.
+/// The action that a scan takes after visiting a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Visit {
-    /// Goes on with the next row.
+    /// Continues with the next row.
     Next,
-    /// Goes on with the first row at or after this key, which must lie ahead.
+    /// Continues with the first row at or after this key, which must be greater than the current
+    /// key.
     Seek(Vec<u8>),
-    /// Ends.
+    /// Ends the scan.
     Stop,
 }
 
-/// Is shown rows of several families.
+/// A callback that visits rows of several column families.
 pub type FamilyVisitor<'a> = dyn FnMut(Family, &[u8], &[u8]) -> Visit + 'a;
 
-/// Sizes for `/metrics`.
+/// Size statistics of the metadata store, for `/metrics`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaFigures {
-    /// Bytes in memory tables.
+    /// Bytes in memtables.
     pub memtable_bytes: u64,
     /// Bytes in the block cache.
     pub cache_bytes: u64,
-    /// Bytes in table files on disk.
+    /// Bytes in SST files on disk.
     pub disk_bytes: u64,
-    /// Estimated rows of each family, in [`Family::ALL`]'s order.
+    /// Estimated row count of each column family, in the order of [`Family::ALL`].
     pub rows_estimated: Vec<(&'static str, u64)>,
 }
 
-/// One node's tables. Calls block; point gets are short enough to be made from async code,
-/// scans and writes go through `env::blocking`.
+/// One node's metadata store. All methods block. Point reads are short enough to call from async
+/// code, but scans and writes must go through `env::blocking`.
 pub trait MetaStore: Send + Sync + 'static {
-    /// The value of one row.
+    /// Returns the value of a row.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if its block does not match its checksum: never `None` for that.
+    /// Returns [`StoreError::Damaged`] if the row's block fails its checksum. A corrupt row is
+    /// never reported as `None`.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
-    /// The value of one row, if that is known without asking the disk.
+    /// Returns the value of a row if it can be determined without disk I/O.
     ///
     /// # Errors
-    /// As for [`MetaStore::get`].
+    /// Returns the same errors as [`MetaStore::get`].
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Cached, StoreError> {
         self.get(family, key).map(Cached::Known)
     }
 
-    /// Shows the rows of `range` to `visit`, in key order, from one consistent view.
+    /// Calls `visit` for each row of `range` in key order, reading from one consistent snapshot.
     ///
     /// # Errors
-    /// If a block cannot be read; rows before it may have been shown.
+    /// Returns an error if a block cannot be read. Earlier rows may already have been visited.
     fn scan(
         &self,
         family: Family,
@@ -325,11 +330,11 @@ pub trait MetaStore: Send + Sync + 'static {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError>;
 
-    /// Shows the rows of several ranges, one range after the other, all from one consistent view;
-    /// stopping ends the range only.
+    /// Scans several ranges in turn from one consistent snapshot. [`Visit::Stop`] ends only the
+    /// current range.
     ///
     /// # Errors
-    /// As for [`MetaStore::scan`].
+    /// Returns the same errors as [`MetaStore::scan`].
     fn scan_together(
         &self,
         ranges: &[(Family, KeyRange)],
@@ -339,30 +344,30 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Applies `batches` as one atomic write.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`] after a failed sync: from then on every write fails.
+    /// Returns [`StoreError::Stopped`] after a failed sync. Every later write also fails.
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError>;
 
-    /// Makes every earlier write durable, derived rows included.
+    /// Makes every earlier write durable, including derived rows.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`] as for a write.
+    /// Returns [`StoreError::Stopped`] after a failed sync.
     fn sync(&self) -> Result<(), StoreError>;
 
-    /// Free bytes on the disk without which a write may fail, however small it is.
+    /// Returns the free disk space, in bytes, below which even a small write may fail.
     fn working_room(&self) -> u64 {
         0
     }
 
-    /// Sizes for `/metrics`.
+    /// Returns size statistics for `/metrics`.
     fn figures(&self) -> MetaFigures;
 }
 
-/// What memory alone knows of a row.
+/// The result of a row lookup that uses only memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cached {
-    /// Its value, or that there is none.
+    /// The row's value, or `None` if the row does not exist.
     Known(Option<Bytes>),
-    /// The disk must be asked.
+    /// The lookup requires a disk read.
     Unknown,
 }
 

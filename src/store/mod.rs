@@ -1,17 +1,19 @@
-//! Records and chunks of one node, durable and checked (Dynamo §5).
+//! The local storage engine. It stores one node's rows and chunks durably and verifies their
+//! checksums (Dynamo §5).
 //!
 //! # Invariants
-//! 1. A commit that was answered is on stable storage: its batch, or its seal, was synced first.
-//! 2. Whatever [`MetaStore::get`] and [`MetaStore::scan`] show of a synced family is durable;
-//!    pending rows are seen only by the merge that replaces them.
-//! 3. A chunk is served only if its CRC-32C matches; damage is an error of its own and is never
-//!    taken for absence.
-//! 4. A failed sync stops its disk: nothing more is acknowledged from it.
+//! 1. An acknowledged commit is on stable storage, because its batch or seal was synced first.
+//! 2. In a synced column family, [`MetaStore::get`] and [`MetaStore::scan`] return only durable
+//!    rows. A pending row is visible only to the merge that replaces it.
+//! 3. A chunk is served only if its CRC-32C matches. Corruption is a distinct error and is never
+//!    reported as absence.
+//! 4. A failed sync stops the disk, and a stopped disk acknowledges no further writes.
 //!
-//! `simulation/tests/store_crash.rs` cuts power at every step and damages every part of a segment;
-//! `simulation/tests/store_conformance.rs` holds the twins to what the real seams do.
+//! `simulation/tests/store_crash.rs` cuts the power at every step and corrupts every part of a
+//! segment. `simulation/tests/store_conformance.rs` checks that the simulated disk and metadata
+//! store behave like the real ones.
 //!
-//! This folder does not interpret a value, resolve a conflict, or know a peer.
+//! This module does not interpret values, resolve conflicts or communicate with peers.
 
 mod disk;
 mod error;

@@ -1,10 +1,13 @@
-//! Notes about stretches of rows, which let a scan skip what an earlier one went through. They live in memory.
+//! An in-memory cache of scan results. Each entry summarizes a range of rows, so that a later scan
+//! can skip that range.
 //!
 //! # Invariants
-//! 1. A note is found only if no row of its stretch was written since the scan began that made it, nor was on its way
-//!    to the tables then; the same holds for the scan that finds it. So it says what that one would see by itself.
-//! 2. Stretches do not overlap.
-//! 3. Memory is bounded. A note that is dropped or refused costs a scan its time, and changes no answer.
+//! 1. An entry is returned only if no row in its range was pending when the scan that created it
+//!    began, or has been written since. The same condition holds for the scan that looks the entry
+//!    up. The entry therefore matches the rows that this scan would read itself.
+//! 2. The ranges of entries do not overlap.
+//! 3. Memory use is bounded. Dropping or rejecting an entry makes a scan slower but never changes
+//!    its result.
 
 use std::collections::BTreeMap;
 
@@ -12,44 +15,47 @@ use bytes::Bytes;
 
 use super::meta::{Family, KeyRange};
 
-/// Bytes of all notes and their keys; with one more all are dropped.
+/// Maximum bytes of all entries and their keys. Exceeding it clears the cache.
 const BYTES_MAX: usize = 4 << 20;
-/// What a note takes besides its keys and its text.
+/// Memory overhead of an entry in bytes, excluding its keys and summary.
 const NOTE_BYTES: usize = 256;
-/// A scan in whose range more rows are written meanwhile finds and leaves no notes.
+/// Maximum number of concurrent writes to a scan's range. Beyond it, the scan neither reads nor
+/// inserts entries.
 const WRITTEN_MAX: usize = 256;
 
-/// What a scan found in the rows from some key on.
+/// A scan's summary of a range of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// The key of the last of them.
+    /// The key of the last row in the range.
     pub last: Bytes,
-    /// What it found, in its own words.
+    /// The summary, in a format that the scan defines.
     pub text: Bytes,
 }
 
-/// The notes of one family, as one scan of it sees them.
+/// One scan's view of the scan cache of a column family.
 pub trait NoteKeeper {
-    /// The note about the stretch that begins with the row `first`, if all its rows are as they were.
+    /// Returns the entry for the range that starts at the row `first`, provided that no row in the
+    /// range has changed.
     fn find(&self, first: &[u8]) -> Option<Note>;
 
-    /// Says what this scan found in the rows from `first` on.
+    /// Inserts this scan's summary of the range that starts at the row `first`.
     fn leave(&self, first: Bytes, note: Note);
 }
 
-/// Names a scan that is under way.
+/// The identifier of a scan in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ScanNumber(u64);
 
 struct Scan {
     family: Family,
     range: KeyRange,
-    /// Keys of its range that it may have seen as they were before a write; `None` if they are too many.
+    /// Keys in the range for which the scan may have read a stale value, or `None` if there are too
+    /// many to track.
     written: Option<Vec<Bytes>>,
 }
 
 impl Scan {
-    /// Whether it sees the rows from `first` to `last` as they are now.
+    /// Returns whether the scan sees the current values of the rows from `first` to `last`.
     fn sees_present(&self, first: &[u8], last: &[u8]) -> bool {
         let is_within = |key: &Bytes| (first..=last).contains(&&key[..]);
         self.written.as_ref().is_some_and(|written| !written.iter().any(is_within))
@@ -65,10 +71,10 @@ impl Scan {
     }
 }
 
-/// The notes of one node, and the scans that may leave some.
+/// One node's cached scan results, and the scans in progress that may add to them.
 #[derive(Default)]
 pub(super) struct Notes {
-    /// By their first keys.
+    /// The entries of each column family, keyed by their first row.
     notes: BTreeMap<Family, BTreeMap<Bytes, Note>>,
     bytes: usize,
     scans: BTreeMap<ScanNumber, Scan>,
@@ -76,7 +82,8 @@ pub(super) struct Notes {
 }
 
 impl Notes {
-    /// A scan is about to look at `range`, while these rows, in order from its start on, are on their way to the tables.
+    /// Registers a scan of `range`. `pending` yields, in order from the start of the range, the
+    /// keys whose writes are not yet in the metadata store.
     pub(super) fn begin<'a>(
         &mut self,
         family: Family,
@@ -94,21 +101,21 @@ impl Notes {
         self.scans.remove(&scan);
     }
 
-    /// A row is about to be written or removed.
+    /// Invalidates cached results for a row that is about to be written or deleted.
     pub(super) fn hear_of(&mut self, family: Family, key: &Bytes) {
         let scans = self.scans.values_mut().filter(|scan| scan.family == family);
         scans.for_each(|scan| scan.hear_of(key));
         self.drop_between(family, key, key);
     }
 
-    /// The note that `scan` may use about the stretch that begins with `first`.
+    /// Returns the entry that starts at `first`, if it is valid for `scan`.
     pub(super) fn find(&self, scan: ScanNumber, first: &[u8]) -> Option<Note> {
         let scan = self.scans.get(&scan)?;
         let note = self.notes.get(&scan.family)?.get(first)?;
         scan.sees_present(first, &note.last).then(|| note.clone())
     }
 
-    /// Keeps what `scan` found in the rows from `first` on, unless it may be out of date.
+    /// Inserts the entry of `scan` that starts at `first`, unless it may be stale.
     pub(super) fn leave(&mut self, scan: ScanNumber, first: Bytes, note: Note) {
         let Some(scan) = self.scans.get(&scan).filter(|it| it.sees_present(&first, &note.last))
         else {
@@ -123,7 +130,7 @@ impl Notes {
         self.notes.entry(family).or_default().insert(first, note);
     }
 
-    /// Drops the notes whose stretches have any key from `first` to `last`.
+    /// Drops the entries that overlap the keys from `first` to `last`.
     fn drop_between(&mut self, family: Family, first: &Bytes, last: &Bytes) {
         let Some(notes) = self.notes.get_mut(&family) else { return };
         while let Some((begin, note)) = notes.range::<Bytes, _>(..=last).next_back()
@@ -166,17 +173,17 @@ mod tests {
     fn a_write_takes_the_note_of_its_stretch_whenever_it_comes() {
         let cases = [(9, &[10, 21][..]), (10, &[21]), (15, &[21]), (20, &[21]), (21, &[10])];
         for (written, left) in cases {
-            for moment in ["before the scan", "within it", "after it"] {
+            for moment in ["before the scan", "during the scan", "after the scan"] {
                 let mut notes = Notes::default();
                 let pending = Vec::from_iter((moment == "before the scan").then(|| key(written)));
                 let scan = begin(&mut notes, &pending);
                 let family = |now| [Family::Votes, FAMILY][usize::from(moment == now)];
 
-                notes.hear_of(family("within it"), &key(written));
+                notes.hear_of(family("during the scan"), &key(written));
                 leave(&mut notes, scan, 10, 20);
                 leave(&mut notes, scan, 21, 30);
                 notes.end(scan);
-                notes.hear_of(family("after it"), &key(written));
+                notes.hear_of(family("after the scan"), &key(written));
 
                 assert_eq!(firsts(&mut notes), left, "{written} {moment}");
             }

@@ -26,7 +26,8 @@ use crate::env::{Clock, Monotonic, OsClock};
 const STALLED_AFTER: Duration = Duration::from_millis(500);
 /// Reads of at least this size into a caller's buffer are windows of a sequential scan.
 const SCAN_BYTES_MIN: usize = 512 << 10;
-/// The number of cachestat(2), which Linux has since 6.5. It is the same on x86-64 and AArch64.
+/// The system call number of cachestat(2), available since Linux 6.5. It is the same on x86-64 and
+/// AArch64.
 const SYS_CACHESTAT: libc::c_long = 451;
 
 #[expect(unsafe_code, reason = "sysconf is a foreign function")]
@@ -71,7 +72,8 @@ pub(super) fn read_ahead_of_scan(file: &File, position: u64, length: usize) {
     }
 }
 
-/// Whether every page of the range is in the page cache. It starts no I/O, and returns false if it cannot tell.
+/// Returns whether every page of the range is in the page cache, or false if that cannot be
+/// determined. Starts no I/O.
 pub(super) fn is_resident(file: &File, position: u64, length: usize) -> bool {
     let Some(pages) = Pages::covering(position, length).filter(|_| *MAY_QUERY) else {
         return false;
@@ -151,7 +153,7 @@ struct Operations {
     next: u64,
 }
 
-/// One operation, which is in progress until this is dropped.
+/// A guard that marks one operation as in progress until it is dropped.
 pub(super) struct Operation<'a> {
     activity: &'a DiskActivity,
     number: u64,
@@ -167,7 +169,7 @@ impl DiskActivity {
         Operation { activity: self, number }
     }
 
-    /// Whether an operation has been in progress for [`STALLED_AFTER`].
+    /// Returns whether any operation has been in progress for [`STALLED_AFTER`].
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled_at(self.clock.monotonic())
     }
@@ -196,8 +198,8 @@ mod tests {
     const CHUNK: usize = 256 << 10;
     const CHUNKS: u64 = 64;
 
-    /// A file that is on the disk and not in the page cache, with a second handle to inspect it. `None` on a file
-    /// system that keeps everything in memory.
+    /// Creates a file that is on disk but not in the page cache, and a second handle for inspecting
+    /// it. Returns `None` on an in-memory file system.
     fn evicted_file(folder: &tempfile::TempDir) -> Option<(Arc<dyn DiskFile>, File)> {
         let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
         file.write_at(0, &[&vec![7; CHUNK * CHUNKS as usize]]).unwrap();
@@ -207,7 +209,7 @@ mod tests {
         cached_chunks(&observer).is_empty().then_some((file, observer))
     }
 
-    /// The chunks whose first page is in the page cache, or is being read into it.
+    /// Returns the chunks whose first page is in the page cache or is being read into it.
     fn cached_chunks(file: &File) -> Vec<u64> {
         let is_cached = |chunk: &u64| {
             let page = Pages::covering(chunk * CHUNK as u64, 1).unwrap();

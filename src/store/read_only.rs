@@ -1,4 +1,4 @@
-//! Rows for tests of what only reads them.
+//! A read-only, in-memory metadata store for tests.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{
     Batch, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, StoreError, Visit,
 };
 
-/// Rows in memory that never change. Whoever reads one that is an error fails with that error.
+/// An immutable set of rows in memory. Reading a row whose value is an error returns that error.
 pub(crate) struct ReadOnlyMeta(pub(crate) BTreeMap<(Family, Bytes), Result<Bytes, StoreError>>);
 
 impl MetaStore for ReadOnlyMeta {

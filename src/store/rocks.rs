@@ -1,12 +1,15 @@
-//! The real tables: RocksDB, one column family per [`Family`].
+//! The real metadata store: RocksDB with one column family per [`Family`].
 //!
-//! What can go wrong: a power cut tears the last records of the write-ahead log (their batches were
-//! never acknowledged and are dropped); a record that was synced is damaged (opening is refused,
-//! never rolled back in silence, which is what RocksDB's default recovery mode would do); a failed
-//! sync (every later write is refused, and as the log may be remembered by the system alone, the
-//! next start writes its rows into table files, synced, before it shows any); a block of a table file
-//! rots (its rows are not served, and every write is refused from the first compaction on that meets
-//! it: the node is to be rebuilt); a full disk (RocksDB resumes by itself once there is room).
+//! # Failure handling
+//! - *A power failure tears the last records of the write-ahead log (WAL).* Their batches were
+//!   never acknowledged and are dropped.
+//! - *A synced WAL record is corrupt.* Opening fails. RocksDB's default recovery mode would
+//!   silently roll back instead.
+//! - *A sync fails.* Every later write is rejected. The WAL may exist only in the page cache, so
+//!   the next start writes its rows to synced SST files before it serves any of them.
+//! - *A block of an SST file is corrupt.* Its rows are not served. Once a compaction reaches the
+//!   block, every write is rejected and the node must be rebuilt.
+//! - *The disk is full.* RocksDB resumes automatically when space is available.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,27 +35,27 @@ use crate::types::ByteCount;
 
 /// Background threads for flushes and compactions.
 const BACKGROUND_JOBS: i32 = 2;
-/// Bits of bloom filter per key: about 1 % of absent keys cost a block read.
+/// Bloom filter bits per key. With 10 bits, about 1% of lookups for absent keys read a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
-/// Bytes of one piece of an index or filter.
+/// Size in bytes of one partition of an index or filter.
 const METADATA_BLOCK: usize = 4 << 10;
-/// If half of so many rows in a row are deletions, their file is compacted.
+/// Window size in rows. A file is compacted if half of the rows in any such window are deletions.
 const CROWD_ROWS: usize = 2_048;
-/// How RocksDB begins to say that a checksum or format is wrong.
+/// The prefix of RocksDB's error messages for a bad checksum or format.
 const CORRUPTION: &str = "Corruption: ";
-/// What is to be done about tables that are damaged.
-const REBUILD: &str = "To have this node rebuilt from its peers, empty its data folder and start it \
-                       once with --rebuild";
-/// RocksDB's own information log: files kept, and bytes of each.
+/// The remedy that is appended to corruption errors.
+const REBUILD: &str = "To rebuild this node from its peers, empty its data directory and start it once with \
+     --rebuild";
+/// Number of RocksDB info log files to retain.
 const INFO_LOGS_KEPT: usize = 3;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 
-/// Memory that the tables may use, in all families together.
+/// Memory limits of the metadata store, shared by all column families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MetaOptions {
-    /// Cached blocks, with their indexes and filters. Default 64 MiB.
+    /// Size of the block cache, which includes indexes and filters. Default: 64 MiB.
     pub block_cache: ByteCount,
-    /// Rows not yet in table files. Default 32 MiB.
+    /// Total size of the memtables. Default: 32 MiB.
     pub write_buffers: ByteCount,
 }
 
@@ -62,35 +65,35 @@ impl Default for MetaOptions {
     }
 }
 
-/// RocksDB in a folder of its own. Every synced write is on stable storage when it returns.
+/// A RocksDB database in its own directory. A synced write is on stable storage when it returns.
 pub struct RocksMeta {
     database: DB,
     path: PathBuf,
     cache: Cache,
     buffers: WriteBufferManager,
-    /// Bytes that a flush of all rows in memory writes, and a log that is as long.
+    /// Disk space in bytes for a flush of all memtables plus a WAL of the same size.
     working_room: u64,
     marks: LogMarks,
-    /// Rows up to this sequence number are known to be on stable storage. 0 at first: the rows that
-    /// were there before are in table files, whatever becomes of the log.
+    /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
+    /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
-    /// What the system said when a write or sync failed; from then on nothing is written.
+    /// The error of the first failed write or sync. Once it is set, all writes are rejected.
     stopped: Mutex<Option<String>>,
 }
 
 impl RocksMeta {
-    /// Opens the tables in `path`, creating them if they are not there.
+    /// Opens the database in `path`, creating it if it is missing.
     ///
     /// # Errors
-    /// [`StoreError::Io`] if another process has them open or the system refuses,
-    /// [`StoreError::Damaged`] if the files do not match their checksums.
+    /// Returns [`StoreError::Io`] if another process has the database open or a system call fails,
+    /// and [`StoreError::Damaged`] if a file fails its checksum.
     pub fn open(path: &Path, options: MetaOptions) -> Result<Self, StoreError> {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
         // Cargo reads these flags from .cargo/config.toml, but not when it installs from a URL.
         if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
             tracing::warn!(
-                "RocksDB's checksums take thirty times as long as they could: compile this program with \
-                 RUSTFLAGS='-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq'"
+                "RocksDB was built without hardware checksums, which makes them 30 times slower; \
+                 rebuild with RUSTFLAGS='-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq'"
             );
         }
         let cache = Cache::new_lru_cache(options.block_cache.as_usize());
@@ -114,7 +117,7 @@ impl RocksMeta {
     fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
         self.database.cf_handle(family.name()).ok_or_else(|| StoreError::Damaged {
             path: self.path.clone(),
-            reason: format!("table '{}' is missing", family.name()),
+            reason: format!("column family '{}' is missing", family.name()),
         })
     }
 
@@ -124,7 +127,7 @@ impl RocksMeta {
         match error.kind() {
             ErrorKind::Corruption => {
                 DAMAGED_ROWS.inc();
-                tracing::error!(path = %path.display(), reason, "a damaged row is not served from here");
+                tracing::error!(path = %path.display(), reason, "failed to read a corrupt row");
                 StoreError::Damaged { path, reason }
             }
             _ => StoreError::Io { action: "read rows in", path, reason },
@@ -133,15 +136,18 @@ impl RocksMeta {
 
     fn write_error(&self, reason: String) -> StoreError {
         let path = self.path.clone();
-        // RocksDB gets over a full disk by itself, but over no quota: for it that is a disk that fails.
+        // RocksDB recovers from a full disk automatically, but it treats an exceeded quota as a
+        // disk failure.
         if reason.contains("No space left") && !is_failed_log(&reason) {
             return StoreError::Full { path };
         }
         let reason = match reason.starts_with(CORRUPTION) {
-            // A compaction met it, and the first one after each start does so again.
+            // A compaction found the corruption, and the first compaction after every restart will
+            // find it again.
             true => format!(
-                "{reason}. The tables are damaged, which will stop this node after each start. {REBUILD}, \
-                 when this log says that what it keeps for others (quorate hints) is handed on"
+                "{reason}. The metadata store is corrupt and will stop this node after every \
+                 restart. {REBUILD}, but first wait until the log reports that the node's hints \
+                 (see quorate hints) have been handed off"
             ),
             false => reason,
         };
@@ -210,7 +216,8 @@ impl MetaStore for RocksMeta {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
         let mut options = within(range);
-        // These are gone through again and again, and would take the place of what clients read.
+        // The garbage collection queue is scanned repeatedly and would evict blocks that clients
+        // read.
         options.fill_cache(family != Family::Unrefs);
         let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
         self.show(rows, range, visit)
@@ -246,8 +253,9 @@ impl MetaStore for RocksMeta {
                 }
             }
         }
-        // Every row takes a number, in the log's order. Rows that others write meanwhile can only
-        // push this batch further back, and a sync covers all that stands before it.
+        // Each row gets a sequence number in WAL order. Concurrent writes can only move this batch
+        // later in the WAL, and a sync covers everything before the batch, so `through` is a safe
+        // lower bound.
         let rows = u64::try_from(all.len()).unwrap_or_default();
         let through = self.database.latest_sequence_number().saturating_add(rows);
         let mut options = WriteOptions::default();
@@ -286,7 +294,7 @@ impl MetaStore for RocksMeta {
     }
 }
 
-/// What the tables are opened with.
+/// The parameters for opening the database.
 struct Opening<'a> {
     path: &'a Path,
     cache: &'a Cache,
@@ -295,10 +303,11 @@ struct Opening<'a> {
 }
 
 impl Opening<'_> {
-    /// Opens the tables, without the end of their log if a power cut tore it.
+    /// Opens the database, and drops the tail of the WAL if a power failure tore it.
     ///
-    /// No recovery mode does that alone: one refuses a torn end that has zeros in it, the other
-    /// drops all that stands behind the first damage, acknowledged writes among them.
+    /// No single RocksDB recovery mode does this. One mode rejects a torn tail that contains zeros,
+    /// and the other drops everything after the first corrupt record, including acknowledged
+    /// writes.
     fn database(&self) -> Result<DB, StoreError> {
         let refusal = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
             Err(error) if error.kind() == ErrorKind::Corruption => error,
@@ -308,15 +317,16 @@ impl Opening<'_> {
             match self.has_all_synced(mode) {
                 Ok(true) => {
                     let path = self.path.display();
-                    tracing::warn!(%path, %refusal, "the log ends in torn writes, never synced: they are dropped");
+                    tracing::warn!(%path, %refusal, "dropped torn, unsynced writes at the end of the write-ahead log");
                     return self.recover(mode).map_err(|error| open_error(self.path, &error));
                 }
-                // The first refuses a torn log that some tables are ahead of, as one is whose disk was full.
+                // The first mode rejects a torn WAL if some column families are ahead of it, which
+                // happens after a full disk.
                 Ok(false) | Err(StoreError::Damaged { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let what = format!("acknowledged writes in the tables' log cannot be read ({refusal})");
+        let what = format!("cannot read acknowledged writes from the metadata store's write-ahead log ({refusal})");
         Err(damaged(self.path, &what))
     }
 
@@ -325,13 +335,14 @@ impl Opening<'_> {
         DB::open_cf_descriptors(&database_options(self.buffers, mode), self.path, families)
     }
 
-    /// Whether all that the marks call synced stands before the log's first damage, or in table
-    /// files, when they are opened in `mode`. The last synced write has no mark behind it yet. Changes no
-    /// row on the disk.
+    /// Returns whether recovery in `mode` retains every row that the sync markers report as synced,
+    /// either in SST files or before the first corrupt WAL record. No marker covers the last synced
+    /// write yet. This check changes no rows on disk.
     fn has_all_synced(&self, mode: DBRecoveryMode) -> Result<bool, StoreError> {
         let refused = |error: rocksdb::Error| open_error(self.path, &error);
         let options = database_options(self.buffers, mode);
-        // Only what is there can be opened for reading; a new release may know more families.
+        // A read-only open accepts only existing column families, and a newer release may define
+        // more.
         let there = DB::list_cf(&options, self.path).map_err(refused)?;
         let families = Family::ALL
             .into_iter()
@@ -353,9 +364,9 @@ fn marks_of(database: &DB) -> Result<LogMarks, rocksdb::Error> {
     database.get_db_identity().map(|identity| LogMarks::new(&identity))
 }
 
-/// The sequence number up to which the logs in `folder` say that rows were synced.
+/// Returns the highest synced sequence number that the WAL files in `folder` record.
 fn synced_through(folder: &Path, marks: LogMarks) -> Result<u64, StoreError> {
-    let unreadable = |error: std::io::Error| StoreError::io("read the log in", folder, &error);
+    let unreadable = |error: std::io::Error| StoreError::io("read the write-ahead log in", folder, &error);
     let mut through = 0;
     for entry in std::fs::read_dir(folder).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
@@ -367,16 +378,20 @@ fn synced_through(folder: &Path, marks: LogMarks) -> Result<u64, StoreError> {
     Ok(through)
 }
 
-/// Whether RocksDB could not sync its log, or the folder that names it. Then the rows may be in the
-/// log or not, so even want of room, which some disks notice only now, is no plain refusal. Or whether it
-/// could not begin another log: then it refuses all writes until it is opened again, room or not.
+/// Returns whether `reason` describes a WAL failure, which must stop the store even if the cause is
+/// a full disk.
+///
+/// If RocksDB could not sync the WAL or its directory, the rows may or may not be in the WAL, so
+/// the write was not cleanly rejected. Some disks report a lack of space only at that point. If
+/// RocksDB could not create a new WAL file, it rejects all writes until it is reopened, even after
+/// space is freed.
 fn is_failed_log(reason: &str) -> bool {
     let calls = ["While fdatasync: ", "While fsync: ", "While open a file for appending: "];
     let target = calls.into_iter().find_map(|call| reason.split_once(call));
     target.is_some_and(|(_, file)| file.contains(".log: ") || file.starts_with("a directory"))
 }
 
-/// Options of an iterator that ends where the range does.
+/// Returns read options that stop an iterator at the end of `range`.
 fn within(range: &KeyRange) -> ReadOptions {
     let mut options = ReadOptions::default();
     if let Some(end) = &range.end {
@@ -385,7 +400,8 @@ fn within(range: &KeyRange) -> ReadOptions {
     options
 }
 
-/// A target that does not lie ahead moves on by one row, so that no visitor can loop for ever.
+/// Seeks to `target`. If `target` is not after the current key, advances by one row so that a
+/// visitor cannot loop forever.
 fn seek_ahead(rows: &mut DBRawIterator<'_>, target: &[u8]) {
     match rows.key() {
         Some(key) if target > key => rows.seek(target),
@@ -398,13 +414,13 @@ fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMode) -> Optio
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
-    // Marks are found in a log that is neither compressed nor written over an old one: both are
-    // RocksDB's defaults.
+    // Sync markers can be found only if the WAL is neither compressed nor recycled. RocksDB does
+    // neither by default.
     options.set_wal_recovery_mode(mode);
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_write_buffer_manager(buffers);
     options.set_max_background_jobs(BACKGROUND_JOBS);
-    // Table files; their indexes live in the block cache.
+    // This limits open SST files. Their indexes are in the block cache.
     options.set_max_open_files(i32::try_from(files_each()).unwrap_or(i32::MAX));
     options.set_keep_log_file_num(INFO_LOGS_KEPT);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
@@ -412,7 +428,7 @@ fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMode) -> Optio
     options
 }
 
-/// Sums of a row and what was added to it.
+/// Adds the merge operands to a row's sum.
 fn add_up(_key: &[u8], before: Option<&[u8]>, amounts: &MergeOperands) -> Option<Vec<u8>> {
     let before = before.map_or(0, decode_sum);
     let sum = amounts.iter().fold(before, |sum, amount| sum.wrapping_add(decode_sum(amount)));
@@ -424,8 +440,9 @@ fn family_options(of: Family, cache: &Cache, options: MetaOptions) -> Options {
     blocks.set_block_cache(cache);
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     blocks.set_optimize_filters_for_memory(true);
-    // Indexes and filters share the cache with the rows, in pieces of a block: whole ones of a
-    // large file do not fit a shard of the cache, and would be read again for every row.
+    // Indexes and filters share the block cache with rows and are split into block-sized
+    // partitions. The unpartitioned index of a large file would not fit in a cache shard and would
+    // be reread for every row.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_cache_index_and_filter_blocks_with_high_priority(true);
     blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
@@ -437,11 +454,14 @@ fn family_options(of: Family, cache: &Cache, options: MetaOptions) -> Options {
     family.set_block_based_table_factory(&blocks);
     family.set_compression_type(DBCompressionType::Lz4);
     family.set_level_compaction_dynamic_level_bytes(true);
-    // The manager bounds the sum; one busy family may use nearly all of it.
+    // The write buffer manager limits the total, and one busy column family may use nearly all of
+    // it.
     family.set_write_buffer_size(options.write_buffers.as_usize());
-    // Each family takes whole blocks. Those of a dozen busy ones must not fill the buffers.
+    // Each column family allocates whole arena blocks. The blocks of a dozen busy families must not
+    // fill the write buffers.
     family.set_arena_block_size((options.write_buffers.as_usize() / 32).min(1 << 20));
-    // A scan steps over what was deleted until a compaction drops it: files that have crowds of that come first.
+    // Scans must skip deleted rows until a compaction drops them, so files with many deletions are
+    // compacted first.
     family.add_compact_on_deletion_collector_factory(CROWD_ROWS, CROWD_ROWS / 2, 0.0);
     if of == Family::Leaves {
         family.set_merge_operator_associative("sum of 128 bits", add_up);
@@ -454,19 +474,20 @@ fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {
     let reason = error.to_string();
     if reason.contains("lock") && error.kind() == ErrorKind::IOError {
         let reason = format!(
-            "another process holds it; stop that node first, or give this one a folder of its own ({reason})"
+            "another process holds the lock; stop that node first, or give this node its own \
+             directory ({reason})"
         );
         return StoreError::Io { action: "lock", path, reason };
     }
     match error.kind() {
         ErrorKind::Corruption => damaged(&path, &reason),
-        _ => StoreError::Io { action: "open the tables in", path, reason },
+        _ => StoreError::Io { action: "open the metadata store in", path, reason },
     }
 }
 
-/// Tables that cannot be opened without a loss.
+/// Builds the error for a database that cannot be opened without losing data.
 fn damaged(path: &Path, what: &str) -> StoreError {
-    let reason = format!("{what}. Nothing was dropped. {REBUILD}");
+    let reason = format!("{what}. No data was discarded. {REBUILD}");
     StoreError::Damaged { path: path.to_owned(), reason }
 }
 
@@ -481,14 +502,16 @@ mod tests {
     use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
 
     const ROWS: [&str; 3] = ["first row", "second row", "third row"];
-    /// So often is a row's key repeated in its value: each record fills some blocks of the log.
+    /// Number of times a row's key is repeated in its value, so that each record spans several WAL
+    /// blocks.
     const REPEATS: usize = 8000;
 
     fn open(folder: &Path) -> Result<RocksMeta, StoreError> {
         RocksMeta::open(folder, MetaOptions::default())
     }
 
-    /// Tables with all rows, the second one made durable by a sync of its own if it is derived.
+    /// Opens a store and writes all rows. If `second` is `Derived`, a separate sync makes the
+    /// second row durable.
     fn filled(folder: &Path, second: Durability) -> RocksMeta {
         let meta = open(folder).unwrap();
         let durabilities = [Durability::Synced, second, Durability::Synced];
@@ -507,7 +530,7 @@ mod tests {
         ROWS.map(|row| meta.get(Family::Local, row.as_bytes()).unwrap().is_some())
     }
 
-    /// The folder as it is now, with the tables open.
+    /// Copies the directory of a store that is still open.
     fn copy(meta: &RocksMeta) -> TempDir {
         let folder = tempfile::tempdir().unwrap();
         for entry in std::fs::read_dir(&meta.path).unwrap() {
@@ -517,7 +540,7 @@ mod tests {
         folder
     }
 
-    /// Changes all files with that extension; how many.
+    /// Applies `change` to every file with the extension `kind`, and returns the number of files.
     fn change_files(folder: &Path, kind: &str, change: fn(&mut Vec<u8>)) -> usize {
         let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
         let of_kind = paths.filter(|path| path.extension().is_some_and(|found| found == kind));
@@ -563,7 +586,7 @@ mod tests {
         for second in [Durability::Synced, Durability::Derived] {
             let folder = tempfile::tempdir().unwrap();
             let left = copy(&filled(folder.path(), second));
-            // Done twice, this changes nothing.
+            // Applying this function twice restores the log.
             let damage: fn(&mut Vec<u8>) = |log| {
                 let at = memmem::find(log, b"econd row").unwrap();
                 log[at - 1] ^= 1;
@@ -597,13 +620,13 @@ mod tests {
     #[test]
     fn a_rotten_block_stops_the_tables_after_each_start_and_they_say_what_to_do() {
         let folder = tempfile::tempdir().unwrap();
-        // Each start writes the rows of the last one's log into a table file, and all files have the
-        // same keys: a compaction has to read them.
+        // Each start flushes the previous WAL to an SST file. All files have the same keys, so a
+        // compaction must read them.
         for _ in 0..2 {
             drop(filled(folder.path(), Durability::Synced));
         }
         drop(open(folder.path()).unwrap());
-        // A table file begins with its first rows.
+        // An SST file begins with row data.
         let rotten = change_files(folder.path(), "sst", |table| table[10] ^= 1);
         assert_eq!(rotten, 2);
 

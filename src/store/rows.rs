@@ -1,4 +1,5 @@
-//! Rows as the replicas use them: durable reads, and atomic updates that commit in groups.
+//! The row interface used by replicas. It provides durable reads, and atomic updates with group
+//! commit.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
 use super::notes::NoteKeeper;
 use crate::env::{TaskHandle, Tasks, blocking};
 
-/// One node's rows. Clones share one committer, which ends with the last of them.
+/// One node's rows. Clones share one committer, which stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Rows {
     inner: Arc<Inner>,
@@ -24,24 +25,25 @@ struct Inner {
     _task: TaskHandle,
 }
 
-/// A row that is written for nothing but its place in the queue.
+/// The key of a dummy row that is written only to take a position in the commit queue.
 const BARRIER_KEY: &[u8] = b"barrier";
 
-/// Names a state of one family, and of all that was decided on its rows, for as long as the node runs.
+/// A change counter for one column family. It covers writes to the family and updates that depended
+/// on its rows, and is valid until the node restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edition(u64);
 
-/// What an update decided.
+/// The result of an update's decision function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decided<T> {
-    /// The rows to write; none if the newest value needs no change.
+    /// The rows to write. The batch is empty if the newest value needs no change.
     pub batch: Batch,
-    /// What the caller of the update gets once that is durable.
+    /// The value that the update returns once the batch is durable.
     pub outcome: T,
 }
 
 impl Rows {
-    /// Starts the committer over `meta`.
+    /// Starts the committer for `meta`.
     #[must_use]
     pub fn start(meta: Arc<dyn MetaStore>, tasks: Arc<dyn Tasks>, limits: CommitLimits) -> Self {
         let committer = Arc::new(Committer::new(meta, limits));
@@ -49,19 +51,20 @@ impl Rows {
         Self { inner: Arc::new(Inner { committer, tasks, _task: task }) }
     }
 
-    /// The durable value of a row. Not for what clients wait for: it may ask the disk.
+    /// Returns the durable value of a row. This may block on disk I/O, so do not use it on the
+    /// request path.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if it cannot be verified.
+    /// Returns [`StoreError::Damaged`] if the row is corrupt.
     pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.meta().get(family, key)
     }
 
-    /// As [`Rows::get`], off the async threads if the disk must be asked: there a read may take
-    /// as long as all other requests together.
+    /// Behaves like [`Rows::get`], but moves to a blocking thread if the row must be read from
+    /// disk. A slow disk read would otherwise stall every request on the async thread.
     ///
     /// # Errors
-    /// As for [`Rows::get`], or [`StoreError::Stopping`].
+    /// Returns the errors of [`Rows::get`], or [`StoreError::Stopping`].
     pub async fn fetch(&self, family: Family, key: &Bytes) -> Result<Option<Bytes>, StoreError> {
         match self.meta().get_cached(family, key)? {
             Cached::Known(value) => Ok(value),
@@ -78,31 +81,33 @@ impl Rows {
         self.scan_with(move |meta| meta.get(family, &key)).await
     }
 
-    /// The newest value of a row, which may be pending: for decisions under the lock of another
-    /// row that every change of this one goes through. It is durable once that decision is.
+    /// Returns the newest value of a row, which may be pending. Call this only inside an update of
+    /// another row whose lock covers every change to this row. The value is durable once that
+    /// update is durable.
     ///
     /// # Errors
-    /// As for [`Rows::get`].
+    /// Returns the same errors as [`Rows::get`].
     pub fn newest(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         Ok(self.inner.committer.newest(family, key)?.value)
     }
 
-    /// Why no row is committed any more until the node is started again; `None` while rows are.
+    /// Returns the error that has stopped all commits until the node restarts, or `None` if commits
+    /// are running.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
         self.inner.committer.stopped()
     }
 
-    /// Updates that are decided and not yet durable.
+    /// Returns the number of queued updates that are not yet durable.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.inner.committer.waiting()
     }
 
-    /// Runs `work`, which may scan for long, off the async threads. It sees durable rows only.
+    /// Runs `work`, which may be a long scan, on a blocking thread. It sees only durable rows.
     ///
     /// # Errors
-    /// What `work` answers, or [`StoreError::Stopping`].
+    /// Returns the error of `work`, or [`StoreError::Stopping`].
     pub async fn scan_with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn MetaStore) -> Result<T, StoreError> + Send + 'static,
@@ -112,25 +117,25 @@ impl Rows {
         done.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// The notes that a scan of `range` may use and leave; it must begin after this call. Only for families whose
-    /// rows are all written through [`Rows`].
+    /// Returns the scan cache for a scan of `range`. The scan must start after this call. Use it
+    /// only for column families that are written exclusively through [`Rows`].
     #[must_use]
     pub fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
         self.inner.committer.notes_for(family, range)
     }
 
-    /// Shows `decide` the newest value of a row, pending or durable, queues the batch that it
-    /// returns, and resolves once all that the outcome relies on is durable: that batch, or the
-    /// pending value that was seen if nothing is written.
+    /// Performs an atomic read-modify-write. It passes the newest value of a row (pending or
+    /// durable) to `decide` and queues the resulting batch. It returns once that batch is durable
+    /// or, if the batch is empty, once the value that was read is durable.
     ///
-    /// Updates of one `(family, key)` exclude each other while they decide. The batch may touch
-    /// other rows too; these are safe from other writers only if all of them go through this key.
-    /// An update that is dropped while it waits may still become durable.
+    /// Updates of the same `(family, key)` never run `decide` concurrently. The batch may also
+    /// change other rows, but those rows are protected only if all their writers lock this key. An
+    /// update that is cancelled while it waits may still become durable.
     ///
     /// # Errors
-    /// Outside: [`StoreError::Full`] (this update and those queued behind it failed, later ones
-    /// may succeed) or [`StoreError::Stopped`] (all later ones fail). Inside: what `decide` says,
-    /// and then nothing was written.
+    /// The outer error is [`StoreError::Full`] (this update and those queued behind it failed, but
+    /// later ones may succeed) or [`StoreError::Stopped`] (all later updates fail). The inner error
+    /// comes from `decide`, and means that nothing was written.
     pub async fn update<T, E>(
         &self,
         family: Family,
@@ -151,7 +156,7 @@ impl Rows {
                     break self.queue(decide(seen.value.as_deref()), &seen, room)?;
                 }
             }
-            // The row is brought into memory without the key's lock, and without a place in the queue.
+            // Load the row into the cache without holding the key lock or a queue permit.
             drop(room);
             self.read_from_disk(family, &key).await?;
             is_fetched = true;
@@ -160,7 +165,8 @@ impl Rows {
         Ok(outcome)
     }
 
-    /// Queues what was decided on `seen`, under the key's lock; says what its outcome waits for.
+    /// Queues the batch that was computed from `seen`, and returns the commit to wait for. The
+    /// caller holds the key lock.
     fn queue<T, E>(
         &self,
         decided: Result<Decided<T>, E>,
@@ -176,23 +182,24 @@ impl Rows {
         }
     }
 
-    /// The state of a family; `None` while a change of it is on its way to the disk. What is read after this call
-    /// holds for as long as it answers the same.
+    /// Returns the change counter of `family`, or `None` while a change to it is pending. Rows read
+    /// after this call remain valid for as long as the counter is unchanged.
     #[must_use]
     pub fn edition(&self, family: Family) -> Option<Edition> {
         self.inner.committer.last_touch(family).map(Edition)
     }
 
-    /// How many commits have failed. Whatever was decided on their rows is gone, too.
+    /// Returns the number of failed group commits. A failure also discards every update that
+    /// depended on the failed rows.
     #[must_use]
     pub fn failures(&self) -> u64 {
         self.inner.committer.failures()
     }
 
-    /// Writes `batch` without looking at older values; durable when it returns.
+    /// Writes `batch` without reading existing values, and returns once it is durable.
     ///
     /// # Errors
-    /// As for [`Rows::update`].
+    /// Returns the outer errors of [`Rows::update`].
     pub async fn commit(&self, batch: Batch) -> Result<(), StoreError> {
         if batch.is_empty() {
             return Ok(());
@@ -201,11 +208,11 @@ impl Rows {
         self.inner.committer.enqueue(batch, None, room)?.done().await
     }
 
-    /// Resolves when everything that was decided before this call is durable, so that a scan of
-    /// the tables sees it.
+    /// Waits until every update decided before this call is durable, and is therefore visible to
+    /// scans.
     ///
     /// # Errors
-    /// As for [`Rows::update`].
+    /// Returns the outer errors of [`Rows::update`].
     pub async fn barrier(&self) -> Result<(), StoreError> {
         self.inner.committer.pass_deciders();
         let mut batch = Batch::new();
@@ -213,7 +220,7 @@ impl Rows {
         self.commit(batch).await
     }
 
-    /// The tables below, whose values are durable.
+    /// Returns the underlying metadata store, which contains no pending rows.
     #[must_use]
     pub fn meta(&self) -> &Arc<dyn MetaStore> {
         self.inner.committer.meta()

@@ -1,30 +1,33 @@
-//! Memory for a chunk that is about to be written over from end to end.
+//! A pool of buffers for chunks that the caller overwrites completely.
 //!
-//! A chunk is too large for the allocator's quick ways, and new memory would have to be filled before safe code may
-//! write to it. So the last few that were let go are kept, and these are likely to be in the processor's cache, too.
+//! A chunk is too large for the allocator's fast paths, and safe code must initialize new memory
+//! before writing to it. The pool therefore retains the most recently released buffers, which are
+//! also likely to be in the CPU cache.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Lengths for which memory is kept: a whole chunk, with or without the header of its record.
+/// The buffer lengths that are pooled: one full chunk, with or without its record header.
 const KEPT_LENGTHS: RangeInclusive<usize> = 256 << 10..=257 << 10;
-/// How many are kept, by the whole process.
+/// Maximum number of pooled buffers in the process.
 const KEPT_MAX: usize = 16;
 
 static KEPT: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-/// Bytes of no meaning. They may be those of another client: **write all of them** before any is shown.
+/// A buffer with unspecified contents. It may hold another client's data, so **overwrite every
+/// byte** before exposing it.
 pub struct Scratch(Vec<u8>);
 
 impl Scratch {
-    /// So many bytes.
+    /// Returns a buffer of `length` bytes.
     #[must_use]
     pub fn new(length: usize) -> Self {
         let mut bytes = match KEPT_LENGTHS.contains(&length) {
             true => KEPT.lock().pop().unwrap_or_else(|| Vec::with_capacity(*KEPT_LENGTHS.end())),
-            // Memory that is asked for as zeros comes from the system, page by page, so the compiler is not to see that.
+            // `black_box` stops the compiler from turning this into a zeroed allocation, which the
+            // kernel would supply page by page.
             false => std::hint::black_box(Vec::with_capacity(length)),
         };
         bytes.resize(length, 0);

@@ -1,21 +1,23 @@
-//! How much of what a log writes stays in the system's page cache: the last segment's worth, of those groups
-//! that are too small to go past it (`store/direct.rs`).
+//! Page cache eviction for written segments. The cache retains about one segment's worth of the
+//! most recent writes that were too small for direct I/O.
 //!
-//! What was just written is likely to be read. If all of it stayed, a stream of puts would push out what clients do read,
-//! and every write would take pages that no cache of the processor, nor of a virtual machine's host, has seen of late.
+//! Recently written data is likely to be read. If all written data stayed cached, a stream of PUTs
+//! would evict the data that clients read. Every write would also use pages that are cold in the
+//! CPU caches and, in a virtual machine, on the host.
 
 use std::ops::Range;
 
-/// Bytes that are let go at once. Linux drops only whole folios, and those have 2 MiB at most.
+/// Eviction granularity in bytes. Linux evicts only whole folios, which are at most 2 MiB.
 const STEP: u64 = 4 << 20;
 
-/// What is let go of the segment before, when the active one has grown by `written`.
+/// Returns the range of the previous segment to evict after the range `written` was appended to the
+/// active segment.
 pub(super) fn outdated_by(written: Range<u64>) -> Range<u64> {
     written.start / STEP * STEP..written.end / STEP * STEP
 }
 
-/// What is left of the segment before, when the active one ends at `end`. No segment is longer than `size`, by more than
-/// a record.
+/// Returns the range of the previous segment that is still cached when the active segment ends at
+/// `end`. A segment exceeds `size` by at most one record.
 pub(super) fn left_after(end: u64, size: u64) -> Range<u64> {
     outdated_by(end..size.saturating_add(2 * STEP))
 }

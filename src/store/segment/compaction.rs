@@ -1,13 +1,13 @@
-//! Gives the room of dead bytes back, a few segments at a time.
+//! Segment compaction. It reclaims the space of dead bytes, a few segments at a time.
 //!
-//! The living chunks of these *victims* are copied to the end of the log, checked against their
-//! checksums on the way; a seal of its own kind makes the copies durable, and the rows are moved to
-//! them. Once no row points to a victim any more, and rows and position are durable, its file is
-//! removed. All that a step leaves behind is in the rows, so a step that fails, or a crash, costs
-//! no more than the copies whose rows were not moved: dead bytes for a later compaction.
+//! The live chunks of the selected segments (the *victims*) are verified and copied to the end of
+//! the log. A `Moved` seal makes the copies durable, and the index rows are then updated to point
+//! to them. A victim's file is removed once no row points to it and the rows and the log position
+//! are durable. All progress is stored in the rows, so a failed step or a crash wastes only the
+//! copies whose rows were not updated. A later compaction reclaims those as dead bytes.
 //!
-//! Which extents are in a segment is known from the whole index only. It is read once to find those
-//! of all victims, and once more to see that nothing needs them.
+//! Finding the extents in a segment requires a scan of the whole index. Compaction scans it once to
+//! find the extents of all victims, and again to confirm that no row still points to a victim.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -30,31 +30,32 @@ use crate::store::figures::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
 use crate::store::meta::Visit;
 use crate::types::{ByteCount, ExtentId};
 
-/// Extents of one step.
+/// Maximum number of extents moved in one step.
 const EXTENTS_MAX: usize = 4096;
-/// Bytes of rows that one step keeps in memory.
+/// Maximum bytes of index rows that one step holds in memory.
 const ROW_BYTES_MAX: usize = 4 << 20;
-/// Extents, and bytes of copies, that share one sync.
+/// Maximum number of moved extents that share one sync.
 const MOVES_PER_SYNC: usize = 256;
 const BYTES_PER_SYNC: u64 = 8 << 20;
-/// The least room that a compaction leaves on the disk.
+/// Minimum free space in bytes that compaction leaves on the disk.
 const SPARE_BYTES: u64 = 1 << 20;
-/// A compaction leaves at most this fraction of the disk free: half of the largest reserve.
+/// The free space that compaction leaves is capped at the disk size divided by this value, which is
+/// half of the largest reserve.
 const SPARE_PART_MAX: u64 = 16;
-/// Segments that are gone through together. For each such round the whole index is read twice, which takes
-/// minutes where there are a hundred million extents.
+/// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
+/// takes minutes with a hundred million extents.
 const VICTIMS_MAX: usize = 32;
-/// Idle steps for which a segment is left alone that an extent needs of which a chunk could not be
-/// read: at first, and at most. The number doubles each time, for a look costs a read of the index.
+/// Initial backoff, in idle steps, for a segment that holds an unreadable chunk. The backoff
+/// doubles up to the maximum below, because each retry scans the index.
 const DAMAGED_PAUSE_MIN: u32 = 6;
 const DAMAGED_PAUSE_MAX: u32 = 360;
 
-/// When a segment is compacted, and how much is done at once.
+/// The threshold and step size of compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactionLimits {
-    /// Dead bytes of a segment, in percent, from which on it is compacted. Default 50.
+    /// Minimum percentage of dead bytes at which a segment is compacted. Default: 50.
     pub dead_percent_min: u8,
-    /// Bytes copied in one step, unless one extent alone has more. Default 32 MiB.
+    /// Maximum bytes copied in one step. A single extent may exceed it. Default: 32 MiB.
     pub copied_max: ByteCount,
 }
 
@@ -64,72 +65,73 @@ impl Default for CompactionLimits {
     }
 }
 
-/// How far a step of a compaction came.
+/// The outcome of one compaction step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompactionStep {
-    /// No segment is worth it now, or there is no room for the copies.
+    /// No segment needs compaction, or there is no free space for the copies.
     #[default]
     Idle,
-    /// Some extents were moved; the next step goes on.
+    /// Some extents were moved, and the next step continues the round.
     Copied,
-    /// Segments were gone through and are all still needed: by an extent that is damaged, or one
-    /// that is just being forgotten. They are left alone for a while, or until their use changes.
+    /// The round finished but removed no segment, because each one holds an extent that is corrupt
+    /// or is being deleted. The segments are skipped for a while, or until their live bytes change.
     Kept,
-    /// Segments are gone.
+    /// Segments were removed.
     Removed,
 }
 
-/// What one step of a compaction did.
+/// The report of one compaction step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompactionReport {
-    /// How far it came.
+    /// The outcome of the step.
     pub step: CompactionStep,
-    /// The segments that it worked on.
+    /// The numbers of the segments that the step processed.
     pub segments: Vec<u32>,
-    /// Extents whose chunks were moved.
+    /// Number of extents whose chunks were moved.
     pub moved_extents: u64,
-    /// Bytes written for that.
+    /// Bytes written to move those extents.
     pub copied_bytes: u64,
-    /// Bytes of the files that were removed.
+    /// Total size in bytes of the removed files.
     pub freed_bytes: u64,
-    /// Extents that stay where they are, for a chunk of theirs is damaged. To be repaired.
+    /// Extents that were not moved because they have a corrupt chunk. The caller should repair
+    /// them.
     pub damaged: Vec<(ExtentId, u8)>,
 }
 
-/// What compactions remember from step to step; none of it is needed.
+/// The state carried between compaction steps. Losing it does not affect correctness.
 #[derive(Default)]
 pub(super) struct Compacting {
     underway: Option<Underway>,
     kept: BTreeMap<SegmentNumber, Kept>,
 }
 
-/// Segments that are being gone through.
+/// A compaction round in progress.
 #[derive(Clone, Default)]
 struct Underway {
     victims: BTreeSet<SegmentNumber>,
-    /// The last row that was looked at.
+    /// The key of the last index row that was processed.
     after: Bytes,
-    /// Segments that an extent needs of which a chunk is damaged.
+    /// Victims in which this round found a corrupt chunk.
     damaged: BTreeSet<SegmentNumber>,
-    /// Victims that were such ones when they were gone through before.
+    /// Victims in which an earlier round found a corrupt chunk.
     doubted: BTreeSet<SegmentNumber>,
 }
 
-/// Why a segment could not be removed.
+/// The reason why a segment could not be removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum WhyKept {
-    /// An extent needs it of which a chunk is damaged.
+    /// The segment holds an extent with a corrupt chunk.
     Damaged,
-    /// An extent that was just being forgotten needed it.
+    /// The segment holds an extent whose deletion was in progress.
     Forgetting,
 }
 
-/// A segment that was gone through and could not be removed.
+/// The backoff state of a segment that was compacted but could not be removed.
 struct Kept {
     live: u64,
-    /// Idle steps for which it is left alone, unless its use changes.
+    /// Number of idle steps to skip the segment, unless its live bytes change.
     pause: u32,
-    /// How many of them are left.
+    /// Number of idle steps remaining.
     left: u32,
 }
 
@@ -140,23 +142,26 @@ struct Candidate {
     runs: Arc<Runs>,
 }
 
-/// Extents to move, in the order of their rows.
+/// The extents to move, in index order.
 struct Candidates {
     extents: Vec<Candidate>,
-    /// Whether there may be more behind them.
+    /// Whether the index may have more candidates after these.
     more: bool,
 }
 
 impl SegmentLog {
-    /// Does one step of compaction: removes the segments that nothing needs, else moves extents
-    /// out of those with the most dead bytes. Call it again at once unless it says
-    /// [`CompactionStep::Idle`] or [`CompactionStep::Kept`]; pauses are the caller's. Concurrent
-    /// calls wait for one another; one that is dropped half-way does no harm.
+    /// Runs one compaction step. The step removes unreferenced segments if there are any, and
+    /// otherwise moves extents out of the segments with the most dead bytes.
+    ///
+    /// Call this again immediately unless it returns [`CompactionStep::Idle`] or
+    /// [`CompactionStep::Kept`]. The caller is responsible for pacing. Concurrent calls are
+    /// serialized, and a call can be cancelled safely.
     ///
     /// # Errors
-    /// [`StoreError::Full`] if there was no room for copies; [`StoreError::Damaged`] if a row of
-    /// the index cannot be read, for nobody knows which segment it needs;
-    /// [`StoreError::Stopped`]. Nothing is lost.
+    /// Returns [`StoreError::Full`] if there is no space for the copies, and
+    /// [`StoreError::Stopped`] if the log has stopped. Returns [`StoreError::Damaged`] if an index
+    /// row is unreadable, because that row could point to any segment. No data is lost in any of
+    /// these cases.
     pub async fn compact(&self, limits: CompactionLimits) -> Result<CompactionReport, StoreError> {
         let mut compacting = self.inner.compacting.lock().await;
         let ledger = Arc::clone(&self.inner.ledger);
@@ -188,7 +193,7 @@ impl SegmentLog {
         }
         let done = self.compact_segments(&mut compacting, underway, limits).await;
         if matches!(done, Err(StoreError::Full { .. })) {
-            // For fewer of them there may be room.
+            // A new round with fewer victims may fit.
             compacting.underway = None;
         }
         done
@@ -235,8 +240,8 @@ impl Compacting {
         self.kept.get(&number).is_some_and(|kept| kept.live == live && kept.left > 0)
     }
 
-    /// Leaves a segment alone for a while. What was being forgotten may fail soon; a chunk that
-    /// could not be read may be readable soon, as after a loose cable, later, or never.
+    /// Skips a segment for a while. A pending deletion will soon commit or fail. An unreadable
+    /// chunk may become readable soon (after a loose cable, for example), later or never.
     fn keep(&mut self, number: SegmentNumber, live: u64, why: WhyKept) {
         let before = self.kept.get(&number).filter(|kept| kept.live == live);
         let doubled = before.map_or(0, |kept| kept.pause.saturating_mul(2));
@@ -247,14 +252,14 @@ impl Compacting {
         self.kept.insert(number, Kept { live, pause, left: pause });
     }
 
-    /// Those of the victims that were left alone because of damage.
+    /// Returns the victims that were previously skipped because of corruption.
     fn doubted(&self, victims: &BTreeSet<SegmentNumber>) -> BTreeSet<SegmentNumber> {
         let was_damaged =
             |number: &&SegmentNumber| self.kept.get(number).is_some_and(|kept| kept.pause > 1);
         victims.iter().filter(was_damaged).copied().collect()
     }
 
-    /// A step found nothing to do.
+    /// Counts one idle step against the backoff of every skipped segment.
     fn rest(&mut self) {
         for kept in self.kept.values_mut() {
             kept.left = kept.left.saturating_sub(1);
@@ -270,8 +275,8 @@ impl Compacting {
         self.kept.retain(|number, _| there(*number));
     }
 
-    /// Segments without living bytes. Victims wait for one another, so that the index is read once
-    /// for all of them.
+    /// Returns the segments without live bytes. Victims of the current round are returned only when
+    /// all of them are dead, so that one index scan covers them all.
     fn dead(&self, segments: &[(SegmentNumber, SegmentUse)]) -> BTreeSet<SegmentNumber> {
         let dead: BTreeSet<SegmentNumber> = segments
             .iter()
@@ -284,8 +289,9 @@ impl Compacting {
         }
     }
 
-    /// The segments with the most dead bytes, of those that are dead enough and whose living bytes
-    /// fit into `room`. Several only if that leaves half of it: they give room back together.
+    /// Selects the segments with the most dead bytes among those that reach the threshold and whose
+    /// live bytes fit into `room`. Several victims may use only half of `room`, because none of
+    /// them frees space until the round ends.
     fn choose(
         &self,
         segments: &[(SegmentNumber, SegmentUse)],
@@ -316,14 +322,17 @@ impl Compacting {
 }
 
 impl Inner {
-    /// Room that copies must leave. Without a flush the tables take no rows, and no segment goes
-    /// without one. Half of what they need is for their log, and that has mostly been written.
-    /// On a disk of `total` bytes it is limited, because a small disk never has that much free once it is full.
+    /// Returns the free space in bytes that compaction must leave on a disk of `total` bytes.
+    ///
+    /// Removing a segment requires a row write, and the metadata store accepts rows only if it can
+    /// flush. Half of its working space is enough, because the other half is for its write-ahead
+    /// log, which is mostly written already. The result is capped because a small disk never has
+    /// that much free space once it is full.
     fn spare(&self, total: u64) -> u64 {
         (self.reader.meta().working_room() / 2).min(total / SPARE_PART_MAX).max(SPARE_BYTES)
     }
 
-    /// Extents with chunks in the victims, behind the last row that was looked at.
+    /// Returns the next extents with chunks in the victims, starting after the last processed row.
     async fn candidates(
         &self,
         underway: &Underway,
@@ -358,7 +367,7 @@ impl Inner {
         self.blocking(find).await
     }
 
-    /// Moves what can be moved out of the victims.
+    /// Moves every movable extent in `extents` out of the victims.
     async fn move_all(
         &self,
         underway: &mut Underway,
@@ -375,7 +384,7 @@ impl Inner {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    // What was copied already is not to be for nothing.
+                    // Commit the copies made so far, so that they are not wasted.
                     report.moved_extents += self.move_rows(moves).await.unwrap_or_default();
                     return Err(error);
                 }
@@ -389,11 +398,12 @@ impl Inner {
         Ok(())
     }
 
-    /// Copies an extent's chunks out of the victims; `None` if the extent is not to be moved now.
+    /// Copies an extent's chunks out of the victims. Returns `None` if the extent cannot be moved
+    /// now.
     ///
-    /// Where one of its chunks in a victim fails its check, all of them stay there: what is damaged
-    /// stays so, and the victim with it, until the extent is written again or forgotten, or can be
-    /// read at a later look.
+    /// If a chunk in a victim fails verification, all of the extent's chunks in that victim stay in
+    /// place. The victim is then retained until the extent is rewritten or deleted, or until a
+    /// retry can read the chunk.
     async fn copy_out(
         &self,
         underway: &mut Underway,
@@ -403,7 +413,8 @@ impl Inner {
         let mut copies: BTreeMap<u32, Located> = BTreeMap::new();
         let mut is_damaged = false;
         for victim in &underway.victims {
-            // What cannot be moved is not to be copied in part at each look.
+            // Verify first, so that each retry does not copy part of an extent that cannot be
+            // moved.
             let checked = match underway.doubted.contains(victim) {
                 true => self.check(*victim, &extent).await,
                 false => Ok(()),
@@ -439,7 +450,7 @@ impl Inner {
         Ok(Some((bytes, Move { key, expected: row, row: row_after, chunks })))
     }
 
-    /// Reads all that an extent has in a segment.
+    /// Reads and verifies all of an extent's chunks in `victim`.
     async fn check(&self, victim: SegmentNumber, extent: &Candidate) -> Result<(), StoreError> {
         for mut range in extent.runs.chunks_in(victim) {
             while range.start < range.end {
@@ -454,8 +465,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Copies an extent's chunks out of one segment, and tells where they are now; `None` if the
-    /// extent is not to be moved now.
+    /// Copies an extent's chunks out of one segment and returns their new locations. Returns `None`
+    /// if the extent cannot be moved now.
     async fn copy_from(
         &self,
         victim: SegmentNumber,
@@ -479,7 +490,8 @@ impl Inner {
         Ok(Some(copies))
     }
 
-    /// Reads some of an extent's chunks; none if its row is another by now, or is about to go.
+    /// Reads some of an extent's chunks. Returns no chunks if the extent's index row has changed or
+    /// is being deleted.
     async fn read_current(
         &self,
         extent: &Candidate,
@@ -496,7 +508,7 @@ impl Inner {
         self.blocking(read).await
     }
 
-    /// Writes chunks to the end of the log.
+    /// Appends chunks to the end of the log.
     async fn copy(
         &self,
         key: FragmentKey,
@@ -518,19 +530,19 @@ impl Inner {
         self.ask(bytes, |reply| Work::Move { moves, reply }).await
     }
 
-    /// Removes those of `segments` that nothing needs.
+    /// Removes the unreferenced segments among `segments`.
     async fn remove(
         self: &Arc<Self>,
         segments: BTreeSet<SegmentNumber>,
     ) -> Result<CompactionReport, StoreError> {
-        // In this order: from the answer on, no extent that is being written has chunks there, so
-        // no further row can come to point there; and no seal from before is replayed, so the
-        // rows that are seen next are those that a restart finds or derives.
+        // The order matters. After the writer replies, no open extent has chunks in these segments,
+        // so no new row can point to them. No earlier seal will be replayed either, so the index
+        // scan that follows sees the rows that a restart would find or derive.
         let settled = match is_planted(Mutation::UnlinkUnsettled) {
             true => segments,
             false => self.ask(0, |reply| Work::Settle { segments, reply }).await?,
         };
-        probe::crash_point("segments settled, not unlinked");
+        probe::crash_point("segments checkpointed but not yet unlinked");
         let inner = Arc::clone(self);
         self.blocking(move || {
             let unneeded = inner.ledger.unneeded(settled)?;
@@ -539,11 +551,11 @@ impl Inner {
         .await
     }
 
-    /// Removes the files of segments. Blocks.
+    /// Removes the files of `segments`. Blocks.
     fn unlink(&self, segments: BTreeSet<SegmentNumber>) -> Result<CompactionReport, StoreError> {
         let mut report = CompactionReport::default();
         for number in segments {
-            // A call that was dropped may be doing the same.
+            // A cancelled call may still be removing the same segment.
             let Some(segment) = self.ledger.retire(number) else { continue };
             if let Err(error) = self.files.remove(number) {
                 self.ledger.restore(number, segment);

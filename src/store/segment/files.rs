@@ -1,4 +1,4 @@
-//! Open segment files, so that a read does not open one.
+//! A cache of open segment files, which saves reads from opening a file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,7 +13,7 @@ use crate::store::error::StoreError;
 
 pub(super) struct SegmentFiles {
     disk: Arc<dyn Disk>,
-    /// Files kept open for reading; the one unused for longest is closed for another.
+    /// Maximum number of cached files. The least recently used file is closed first.
     open_max: usize,
     open: Mutex<OpenFiles>,
 }
@@ -22,8 +22,8 @@ pub(super) struct SegmentFiles {
 struct OpenFiles {
     uses: u64,
     files: BTreeMap<SegmentNumber, (u64, Arc<dyn DiskFile>)>,
-    /// Segments that are gone: whoever still has one open keeps it to himself, so that its room
-    /// is given back with the last read.
+    /// Segments that were removed. They are never cached again, so their space is freed when the
+    /// last reader closes the file.
     removed: BTreeSet<SegmentNumber>,
 }
 
@@ -50,7 +50,8 @@ impl OpenFiles {
 }
 
 impl SegmentFiles {
-    /// The files of one of so many `logs`, which share the descriptors that segments may have.
+    /// Creates the cache for one of `logs` segment logs, which share the descriptor budget for
+    /// segments.
     pub(super) fn new(disk: Arc<dyn Disk>, logs: usize) -> Self {
         Self {
             disk,
@@ -63,7 +64,7 @@ impl SegmentFiles {
         &*self.disk
     }
 
-    /// The file of an existing segment.
+    /// Returns the file of an existing segment, opening it if necessary.
     pub(super) fn existing(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
         if let Some(file) = self.opened(number) {
             return Ok(file);
@@ -73,25 +74,25 @@ impl SegmentFiles {
         Ok(file)
     }
 
-    /// The file of a segment, if it need not be opened.
+    /// Returns the file of a segment if it is already open.
     pub(super) fn opened(&self, number: SegmentNumber) -> Option<Arc<dyn DiskFile>> {
         self.open.lock().get(number)
     }
 
-    /// Lets the system reuse the memory of these bytes of a segment, if it is open.
+    /// Evicts a byte range of a segment from the page cache, if the segment is open.
     pub(super) fn uncache(&self, number: SegmentNumber, bytes: Range<u64>) {
         let file = self.open.lock().files.get(&number).map(|(_, file)| Arc::clone(file));
         file.inspect(|file| file.uncache(bytes));
     }
 
-    /// The file of a segment that is about to be begun.
+    /// Creates the file for a new segment.
     pub(super) fn created(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
         let file = self.disk.open(&number.file_name(), Create::IfMissing)?;
         self.open.lock().put(number, Arc::clone(&file), self.open_max);
         Ok(file)
     }
 
-    /// Removes a segment for good. Its name is gone durably once the folder is synced.
+    /// Removes a segment permanently. The removal is durable once the directory is synced.
     pub(super) fn remove(&self, number: SegmentNumber) -> Result<(), StoreError> {
         self.disk.remove(&number.file_name())?;
         let mut open = self.open.lock();

@@ -1,11 +1,14 @@
-//! Which extents have a row in `Family::Fresh`, known without a scan.
+//! The queue of unregistered extents. It tracks the keys of `Family::Fresh` in memory to avoid
+//! scans.
 //!
-//! Every seal makes a row there that is deleted a moment later. A scan steps over all deleted ones until the tables
-//! compact them, so it gets dearer with every put. The keys are kept in memory instead, and the table is scanned only
-//! for what memory lacks: after a start, and when more wait than it keeps.
+//! Every seal writes a row to that column family, and the row is deleted a moment later. A scan
+//! must skip all deleted rows until RocksDB compacts them, so it would get slower with every PUT.
+//! The column family is therefore scanned only when the in-memory set is incomplete: after a
+//! restart, or after the set has overflowed.
 //!
 //! # Invariants
-//! 1. The key of every row is in memory, or `is_partial` says that some are not. Memory may have more.
+//! 1. Unless `is_partial` is set, the key of every row is in memory. Memory may also hold keys that
+//!    have no row.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -19,13 +22,13 @@ use super::index::{extent_key, parse_extent_key};
 use crate::store::error::StoreError;
 use crate::store::meta::{Family, KeyRange, MetaStore, Visit};
 
-/// Keys that memory keeps: more than anybody asks for at once.
+/// Maximum number of keys in memory. It exceeds the number that any caller requests at once.
 const KEPT_MAX: usize = 1 << 16;
 
-/// The extents that wait to be registered.
+/// The extents that are waiting to be registered.
 pub(super) struct FreshQueue {
     known: Mutex<Known>,
-    /// Held by who scans, so that nobody takes half of the keys for all.
+    /// Held during a scan, so that no caller mistakes a partly loaded set for a complete one.
     scanning: Mutex<()>,
     kept_max: usize,
     told: Arc<Notify>,
@@ -43,18 +46,18 @@ impl FreshQueue {
 
     fn keeping(kept_max: usize) -> Self {
         let told = Arc::new(Notify::new());
-        // Rows of an earlier run may wait.
+        // Rows from an earlier run may be waiting.
         told.notify_one();
         let known = Mutex::new(Known { keys: BTreeSet::new(), is_partial: true });
         Self { known, scanning: Mutex::default(), kept_max, told }
     }
 
-    /// Is told whenever there are more.
+    /// Returns the signal that is notified when extents are added.
     pub(super) fn told(&self) -> Arc<Notify> {
         Arc::clone(&self.told)
     }
 
-    /// The rows of these extents were written.
+    /// Adds extents whose rows have been written.
     pub(super) fn add(&self, keys: impl IntoIterator<Item = FragmentKey>) {
         for key in keys {
             self.keep(key);
@@ -62,7 +65,7 @@ impl FreshQueue {
         self.told.notify_one();
     }
 
-    /// False if there is no room.
+    /// Inserts a key. Returns false if the set is full.
     fn keep(&self, key: FragmentKey) -> bool {
         let mut known = self.known.lock();
         let has_room = known.keys.len() < self.kept_max;
@@ -71,7 +74,7 @@ impl FreshQueue {
         has_room
     }
 
-    /// Extents that have a row, at most `max`. Blocks.
+    /// Returns up to `max` extents that have a row. Blocks.
     pub(super) fn some(
         &self,
         meta: &dyn MetaStore,
@@ -90,7 +93,8 @@ impl FreshQueue {
         self.known_to_wait(meta, max)
     }
 
-    /// The first keys in memory that have a row; those before them that have none are let go.
+    /// Returns the first `max` keys in memory that have a row, and removes the keys without a row
+    /// that it passes.
     fn known_to_wait(
         &self,
         meta: &dyn MetaStore,
@@ -98,7 +102,8 @@ impl FreshQueue {
     ) -> Result<Vec<FragmentKey>, StoreError> {
         let (mut found, mut after) = (Vec::new(), Bound::Unbounded);
         while found.len() < max {
-            // Looked at under the lock: who writes the row anew adds its key after it was let go.
+            // The row is read under the lock, so a writer that recreates the row adds its key after
+            // this removal.
             let mut known = self.known.lock();
             let Some(&key) = known.keys.range((after, Bound::Unbounded)).next() else { break };
             if meta.get(Family::Fresh, &extent_key(key))?.is_some() {
@@ -140,7 +145,7 @@ mod tests {
         change(&meta, &[key(2), key(3)], &[key(1)]);
         queue.add([key(3)]);
 
-        assert_eq!(queue.some(&meta, 9).unwrap(), [key(3)], "a scan would find the other");
+        assert_eq!(queue.some(&meta, 9).unwrap(), [key(3)], "only a scan would find key 2");
     }
 
     #[test]

@@ -1,17 +1,21 @@
-//! Whom the last room on the disk is for.
+//! The free space reserve of a disk.
 //!
-//! A compaction copies before it gives room back, and the tables need some to write down that an
-//! object was deleted. If clients could take all of it, nothing could ever be freed again. So they
-//! are refused while there is still a reserve. What other owners take in meanwhile is brought here
-//! later, and could use it up as well: it may take one segment of the reserve.
+//! Compaction must copy data before it frees space, and the metadata store needs space to record a
+//! deletion. If clients could fill the disk, no space could ever be freed again, so their writes
+//! are rejected when only the reserve is left. Repair later fetches the writes that other replicas
+//! accepted in the meantime. Those could also exhaust the disk, so repair may use only one segment
+//! of the reserve.
 //!
-//! # Why that is enough
-//! Clients leave two segments and what the tables need (a flush, and a log that is as long); peers
-//! leave one segment and the same. A compaction wants to leave a flush, and copies less than a
-//! segment, for no other is worth it. So it finds a victim even if deletions made the tables grow by
-//! a flush since then, and each victim gives back more than it took. An eighth of the disk holds
-//! all that, for segments and write buffers are smaller on small disks (`node/sizes.rs`): 24 MiB of
-//! 256 MiB, 96 MiB of 1 GiB, 384 MiB of 10 GiB, and 576 MiB of any disk from 16 GiB on.
+//! # Why the reserve is sufficient
+//! Clients leave two segments plus the working space of the metadata store (one flush, and a
+//! write-ahead log of the same size). Repair leaves one segment plus the same working space.
+//! Compaction leaves space for one flush, and copies less than one segment per victim, because a
+//! fully live segment is never selected. It can therefore process a victim even if deletions have
+//! since grown the metadata store by one flush, and each victim frees more space than it uses.
+//!
+//! The reserve fits in an eighth of the disk, because small disks use smaller segments and write
+//! buffers (`node/sizes.rs`). It is 24 MiB on a 256 MiB disk, 96 MiB on 1 GiB, 384 MiB on 10 GiB,
+//! and 576 MiB on 16 GiB or more.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,32 +27,34 @@ use super::files::SegmentFiles;
 use crate::store::disk::DiskSpace;
 use crate::store::error::StoreError;
 
-/// The reserve is at most this part of the disk, so that a small one is of use.
+/// The reserve is capped at the disk size divided by this value, so that a small disk remains
+/// usable.
 const PART_OF_DISK: u64 = 8;
 
-/// Room is measured again after so many bytes, or a quarter of the reserve if that is less.
+/// Free space is measured again after this many written bytes, or after a quarter of the reserve if
+/// that is less.
 const MEASURED_EVERY: u64 = 16 << 20;
 
-/// Who has the bytes that are to be written.
+/// The origin of a write, which determines how much of the reserve it may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// A client, who is told that there is no room.
+    /// A client request, which is rejected when only the reserve is left.
     Client,
-    /// Other nodes, which keep them.
+    /// Repair of data that other nodes already store.
     Peers,
 }
 
-/// What the last room is for, in bytes.
+/// The components of the reserve, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reserve {
     /// The size of a segment.
     pub(super) segment: u64,
-    /// What the tables need to write anything.
+    /// The working space that the metadata store needs for any write.
     pub(super) tables: u64,
 }
 
 impl Reserve {
-    /// Bytes that `source` leaves free on a disk of `total` bytes.
+    /// Returns the bytes that writes from `source` must leave free on a disk of `total` bytes.
     fn kept_from(self, source: Source, total: u64) -> u64 {
         let all = self.segment.saturating_mul(2).saturating_add(self.tables);
         let all = all.min(total / PART_OF_DISK);
@@ -59,8 +65,8 @@ impl Reserve {
     }
 }
 
-/// The free bytes of a disk. Where the file system does not tell, there is no end of them: then
-/// failed writes alone decide.
+/// Returns the free bytes of a disk. If the file system reports no size, the space is treated as
+/// unlimited and only failed writes reveal a full disk.
 pub(super) fn free_on(space: DiskSpace) -> u64 {
     match space.total {
         0 => u64::MAX,
@@ -68,7 +74,7 @@ pub(super) fn free_on(space: DiskSpace) -> u64 {
     }
 }
 
-/// Free room, as far as it is known without asking the system for every write.
+/// An estimate of a disk's free space, which avoids a system call for every write.
 pub(super) struct Headroom {
     files: Arc<SegmentFiles>,
     reserve: Reserve,
@@ -79,9 +85,9 @@ pub(super) struct Headroom {
 
 struct Seen {
     space: DiskSpace,
-    /// Bytes that were written since it was measured.
+    /// Bytes written since the last measurement.
     written: u64,
-    /// Whether clients were refused when it was asked last.
+    /// Whether the last check rejected client writes.
     refuses: bool,
 }
 
@@ -92,17 +98,18 @@ impl Seen {
 }
 
 impl Headroom {
-    /// Measures the disk. Blocks.
+    /// Creates the estimate from a first measurement of the disk. Blocks.
     pub(super) fn open(files: Arc<SegmentFiles>, reserve: Reserve) -> Result<Self, StoreError> {
         let space = files.disk().space()?;
         let seen = Mutex::new(Seen { space, written: 0, refuses: false });
         Ok(Self { files, reserve, seen, has_rejected: AtomicBool::new(false) })
     }
 
-    /// Measures the disk now: others fill it too. Blocks for a system call.
+    /// Measures the free space again, because other writers also use the disk. Blocks for one
+    /// system call.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     pub(super) fn measure(&self) -> Result<(), StoreError> {
         let space = self.files.disk().space()?;
         let mut seen = self.seen.lock();
@@ -110,19 +117,20 @@ impl Headroom {
         Ok(())
     }
 
-    /// So many bytes went to the disk.
+    /// Records that `bytes` were written to the disk.
     pub(super) fn used(&self, bytes: u64) {
         let mut seen = self.seen.lock();
         seen.written = seen.written.saturating_add(bytes);
     }
 
-    /// Bytes that `source` may still write, as far as is known.
+    /// Returns the estimated bytes that `source` may still write.
     pub(super) fn room(&self, source: Source) -> u64 {
         let seen = self.seen.lock();
         seen.free().saturating_sub(self.reserve.kept_from(source, seen.space.total))
     }
 
-    /// As [`Headroom::check`], for a chunk that is about to be written. Records the rejection of a client.
+    /// Runs [`Headroom::check`] for a chunk that is about to be written, and records whether a
+    /// client was rejected.
     pub(super) fn admit(&self, source: Source) -> Result<(), StoreError> {
         self.check(source).inspect_err(|error| {
             if source == Source::Client && matches!(error, StoreError::Full { .. }) {
@@ -131,20 +139,20 @@ impl Headroom {
         })
     }
 
-    /// The disk's directory, if it has rejected a client's chunk since the last call.
+    /// Returns the disk's directory if the disk has rejected a client's chunk since the last call.
     pub(super) fn take_rejection(&self) -> Option<PathBuf> {
         self.has_rejected.swap(false, Ordering::Relaxed).then(|| self.files.disk().location())
     }
 
-    /// Whether bytes of `source` may be written now.
+    /// Checks that `source` may write now.
     ///
     /// # Errors
-    /// [`StoreError::Full`] if what is left is kept for others.
+    /// Returns [`StoreError::Full`] if only reserved space is left.
     pub(super) fn check(&self, source: Source) -> Result<(), StoreError> {
         let mut seen = self.seen.lock();
         let kept = self.reserve.kept_from(source, seen.space.total);
         if seen.free() <= kept || seen.written > MEASURED_EVERY.min(kept / 4) {
-            // The system knows this without asking the disk.
+            // This system call needs no disk I/O.
             seen.space = self.files.disk().space()?;
             seen.written = 0;
         }
@@ -154,9 +162,10 @@ impl Headroom {
             let free = seen.free();
             match refuses {
                 true => {
-                    tracing::warn!(free, kept, "a disk is nearly full: clients may only delete")
+                    tracing::warn!(free, kept, "started rejecting client writes other than deletes because a disk is \
+                         nearly full")
                 }
-                false => tracing::info!(free, kept, "there is room for clients again"),
+                false => tracing::info!(free, kept, "resumed accepting client writes because the disk has free space again"),
             }
         }
         match refuses {
@@ -172,7 +181,8 @@ mod tests {
 
     #[test]
     fn what_is_kept_has_room_for_a_compaction_and_for_tables_that_grew() {
-        // In MiB: the disk, a segment, the write buffers, and what clients and peers leave.
+        // Each case lists, in MiB: disk size, segment size, write buffers, reserve for client
+        // writes, reserve for repair.
         let cases = [
             (256, 4, 8, 24, 20),
             (1 << 10, 16, 32, 96, 80),

@@ -1,6 +1,7 @@
-//! Where an extent's chunks lie: runs of equally long chunks that follow one another in a segment.
+//! The chunk index format. An extent's locations are stored as runs of equally long, adjacent
+//! chunks in a segment.
 //!
-//! The same bytes are part of the seal and the value of the `Family::Chunks` row.
+//! The same encoding is used in the seal and as the value of the `Family::Chunks` row.
 
 use std::ops::Range;
 
@@ -15,7 +16,7 @@ const POSITION_FORMAT: u16 = 1;
 const RUN_BYTES: usize = 20;
 const ROW_HEADER_BYTES: usize = 8;
 
-/// Consecutive chunks.
+/// A sequence of adjacent chunks of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
     first: Place,
@@ -24,7 +25,7 @@ struct Run {
 }
 
 impl Run {
-    /// Bytes of its records.
+    /// Returns the size of the run's records in bytes, including headers.
     fn bytes(&self) -> u64 {
         u64::from(self.count).saturating_mul(HEADER_LENGTH + u64::from(self.length))
     }
@@ -36,7 +37,7 @@ impl Run {
     }
 }
 
-/// One chunk's record.
+/// The location and payload length of one chunk record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Located {
     pub(super) place: Place,
@@ -44,13 +45,13 @@ pub(super) struct Located {
 }
 
 impl Located {
-    /// Bytes of the record.
+    /// Returns the size of the record in bytes, including its header.
     pub(super) fn bytes(&self) -> u64 {
         HEADER_LENGTH + u64::from(self.length)
     }
 }
 
-/// The runs of one extent, in the order of its chunks.
+/// The runs of one extent, in chunk order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Runs(Vec<Run>);
 
@@ -71,36 +72,36 @@ impl Runs {
         self.0.iter().fold(0, |sum, run| sum.saturating_add(run.count))
     }
 
-    /// Payload bytes of all chunks.
+    /// Returns the total payload length in bytes.
     pub(super) fn length(&self) -> u64 {
         let lengths = self.0.iter().map(|run| u64::from(run.count) * u64::from(run.length));
         lengths.fold(0, u64::saturating_add)
     }
 
-    /// Every chunk in order.
+    /// Iterates over the chunks in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = Located> + '_ {
         self.0.iter().flat_map(|run| {
             (0..run.count).map(|index| Located { place: run.place(index), length: run.length })
         })
     }
 
-    /// The segments of the runs, and the bytes of each run's records.
+    /// Returns the segment and size in bytes of each run.
     pub(super) fn bytes_by_segment(&self) -> impl Iterator<Item = (SegmentNumber, u64)> + '_ {
         self.0.iter().map(|run| (run.first.segment, run.bytes()))
     }
 
-    /// Where the last chunk lies: the seal is near.
+    /// Returns the segment of the last chunk. The seal is in or near that segment.
     pub(super) fn last_segment(&self) -> Option<SegmentNumber> {
         self.0.last().map(|run| run.first.segment)
     }
 
-    /// Bytes of the records that lie in `segment`; `None` if no run points there.
+    /// Returns the size in bytes of the records in `segment`, or `None` if no run points to it.
     pub(super) fn bytes_in(&self, segment: SegmentNumber) -> Option<u64> {
         let there = self.bytes_by_segment().filter(|(number, _)| *number == segment);
         there.map(|(_, bytes)| bytes).reduce(u64::saturating_add)
     }
 
-    /// The numbers of the chunks in `segment`, as ranges.
+    /// Returns the ranges of chunk numbers that are stored in `segment`.
     pub(super) fn chunks_in(&self, segment: SegmentNumber) -> Vec<Range<u32>> {
         let mut first = 0_u32;
         let mut ranges = Vec::new();
@@ -126,12 +127,13 @@ impl Runs {
     }
 }
 
-/// What is known of an extent in this log.
+/// The index entry of an extent in this log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum IndexRow {
-    /// Durable.
+    /// The extent is durable at these locations.
     Sealed(Runs),
-    /// Its seal may have been in a damaged span: it may have been here, and cannot be read.
+    /// The extent's seal may have been in a corrupt range. The extent may have been stored here,
+    /// but cannot be read.
     Suspect,
 }
 
@@ -155,7 +157,7 @@ impl IndexRow {
         bytes.freeze()
     }
 
-    /// The row at the front of `bytes`, and what follows it.
+    /// Decodes the row at the start of `bytes`, and returns it with the remaining bytes.
     pub(super) fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (format, rest) = take_u16(bytes)?;
         let (state, rest) = rest.split_first_chunk::<2>()?;
@@ -177,7 +179,8 @@ impl IndexRow {
     }
 }
 
-/// The runs in the value of a `Family::Chunks` row, if it is of a sealed extent.
+/// Decodes the runs of a `Family::Chunks` row. Returns `None` unless the row describes a sealed
+/// extent.
 pub(super) fn sealed_runs(row: &[u8]) -> Option<Runs> {
     match IndexRow::decode(row) {
         Some((IndexRow::Sealed(runs), [])) => Some(runs),
@@ -185,7 +188,7 @@ pub(super) fn sealed_runs(row: &[u8]) -> Option<Runs> {
     }
 }
 
-/// The key of the extent's record: sixteen bytes of id, one of fragment.
+/// Returns the key of an extent record: the 16-byte id followed by the 1-byte fragment number.
 pub(super) fn extent_key(key: FragmentKey) -> Bytes {
     let mut bytes = BytesMut::with_capacity(17);
     bytes.put_slice(key.extent.as_bytes());
@@ -193,7 +196,7 @@ pub(super) fn extent_key(key: FragmentKey) -> Bytes {
     bytes.freeze()
 }
 
-/// The key of the extent's places on one disk.
+/// Returns the key of an extent's index row for one disk.
 pub(super) fn chunks_key(key: FragmentKey, disk: DiskId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(33);
     bytes.put_slice(key.extent.as_bytes());
@@ -202,14 +205,14 @@ pub(super) fn chunks_key(key: FragmentKey, disk: DiskId) -> Bytes {
     bytes.freeze()
 }
 
-/// The extent of a row in `Family::Extents` or `Family::Fresh`.
+/// Parses a key of `Family::Extents` or `Family::Fresh`.
 pub(super) fn parse_extent_key(key: &[u8]) -> Option<FragmentKey> {
     let (extent, rest) = key.split_first_chunk::<16>()?;
     let [fragment] = rest else { return None };
     Some(FragmentKey { extent: ExtentId::from_bytes(*extent), fragment: *fragment })
 }
 
-/// The extent of a row in `Family::Chunks`, if the row is about `disk`.
+/// Parses a key of `Family::Chunks`. Returns `None` if the row belongs to a disk other than `disk`.
 pub(super) fn parse_chunks_key(key: &[u8], disk: DiskId) -> Option<FragmentKey> {
     let (extent_key, of) = key.split_at_checked(17)?;
     if of != disk.as_bytes() {
@@ -218,12 +221,12 @@ pub(super) fn parse_chunks_key(key: &[u8], disk: DiskId) -> Option<FragmentKey> 
     parse_extent_key(extent_key)
 }
 
-/// The disk that a row in `Family::Chunks` is about.
+/// Returns the disk id in a key of `Family::Chunks`.
 pub(super) fn disk_in_chunks_key(key: &[u8]) -> Option<DiskId> {
     Some(DiskId::from_bytes(key.get(17..)?.try_into().ok()?))
 }
 
-/// The key of a log's position in `Family::Local`.
+/// Returns the key of a log's position in `Family::Local`.
 pub(super) fn position_key(disk: DiskId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(32);
     bytes.put_slice(b"segment-position");
@@ -261,7 +264,7 @@ fn take_u16(bytes: &[u8]) -> Option<(u16, &[u8])> {
     Some((u16::from_le_bytes(*number), rest))
 }
 
-/// A little-endian number at the front of `bytes`, and what follows it.
+/// Decodes a little-endian `u32` at the start of `bytes`, and returns it with the remaining bytes.
 pub(super) fn take_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (number, rest) = bytes.split_first_chunk::<4>()?;
     Some((u32::from_le_bytes(*number), rest))

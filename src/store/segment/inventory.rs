@@ -1,4 +1,5 @@
-//! What a log holds: page by page, checked, and fresh.
+//! The inventory of a segment log. It lists stored extents, verifies them and reports the
+//! unregistered ones.
 
 use std::sync::Arc;
 
@@ -15,45 +16,47 @@ use crate::store::error::StoreError;
 use crate::store::meta::{Batch, Family, KeyRange, MetaStore, Visit, next_prefix};
 use crate::types::{DiskId, ExtentId};
 
-/// An extent (or fragment) whose bytes are on this disk, or are damaged there.
+/// An extent or fragment that is stored on this disk, possibly corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldExtent {
-    /// Its id.
+    /// The extent id.
     pub extent: ExtentId,
-    /// Its fragment.
+    /// The fragment number.
     pub fragment: u8,
-    /// Bytes of its chunks; `None` if nothing of it can be read: it answers `Damaged`.
+    /// Total length of the chunks in bytes, or `None` if the whole extent is unreadable and reads
+    /// return `Damaged`.
     pub length: Option<u64>,
 }
 
-/// An extent that was sealed here and is not yet known to be in the replicated table.
+/// An extent that was sealed on this node and is not yet known to be in the replicated extent
+/// table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FreshExtent {
-    /// Its id.
+    /// The extent id.
     pub extent: ExtentId,
-    /// Its fragment.
+    /// The fragment number.
     pub fragment: u8,
-    /// Its row in `Family::Extents`.
+    /// The extent's record in `Family::Extents`.
     pub record: Bytes,
 }
 
-/// An extent of which every chunk was read.
+/// The result of verifying every chunk of an extent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VerifiedExtent {
-    /// How many chunks.
+    /// Number of chunks.
     pub chunks: u32,
-    /// Bytes of those that matched their checksums.
+    /// Total bytes of the chunks that matched their checksums.
     pub verified_bytes: u64,
-    /// The chunks that could not be read or did not match, in order.
+    /// The numbers of the unreadable or corrupt chunks, in order.
     pub damaged: Vec<u32>,
 }
 
 impl SegmentLog {
-    /// Extents on this disk behind `after`, in the order of their ids and fragments, at most
-    /// `max`; none is the end. Begin with `None` and go on behind the last one.
+    /// Lists up to `max` extents on this disk after `after`, ordered by id and fragment. Pass
+    /// `None` for the first page and the last entry for the next page. An empty page marks the end.
     ///
     /// # Errors
-    /// If rows cannot be read.
+    /// Returns an error if the index cannot be read.
     pub async fn held(
         &self,
         after: Option<(ExtentId, u8)>,
@@ -64,12 +67,12 @@ impl SegmentLog {
         self.inner.blocking(move || held_rows(reader.meta(), Some(disk), after, max)).await
     }
 
-    /// Reads and checks every chunk of an extent, 4 MiB at a time; `None` if it is certainly not
-    /// here. The caller sees to pauses between extents.
+    /// Reads and verifies every chunk of an extent, 4 MiB at a time. Returns `None` if the extent
+    /// is definitely not stored here. The caller is responsible for pacing between extents.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the extent as a whole cannot be read; others if a chunk could not
-    /// be looked at.
+    /// Returns [`StoreError::Damaged`] if the whole extent is unreadable, or another error if a
+    /// chunk read could not be attempted.
     pub async fn verify(
         &self,
         extent: ExtentId,
@@ -95,11 +98,11 @@ impl SegmentLog {
         Ok(Some(verified))
     }
 
-    /// Extents that were sealed here and wait to be [registered](Self::registered), at most `max`.
-    /// Those of an earlier run are among them.
+    /// Returns up to `max` sealed extents that are waiting to be [registered](Self::registered),
+    /// including those from before a restart.
     ///
     /// # Errors
-    /// If rows cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<FreshExtent>, StoreError> {
         let reader = Arc::clone(&self.inner.reader);
         let disk = self.inner.ledger.disk();
@@ -112,30 +115,31 @@ impl SegmentLog {
             .await
     }
 
-    /// Extents whose seal survived a crash that some of their chunks did not, and that were not registered
-    /// since.
+    /// Returns the unregistered extents whose seal survived a crash while some of their chunks did
+    /// not.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn incomplete(&self) -> Result<Vec<ExtentId>, StoreError> {
         incomplete_rows(self.inner.reader.meta())
     }
 
-    /// Adds to `batch` that an extent is in the replicated table: [`SegmentLog::fresh`] does not
-    /// name it any more.
+    /// Marks an extent as registered in the replicated extent table. Once `batch` is committed,
+    /// [`SegmentLog::fresh`] no longer returns the extent.
     pub fn registered(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         batch.delete(Family::Fresh, extent_key(FragmentKey { extent, fragment }));
     }
 
-    /// Told whenever extents became fresh, and once at the start. A worker waits for it, then
-    /// works until [`SegmentLog::fresh`] has no more; it need not keep the log itself.
+    /// Returns a signal that is notified once at startup and whenever extents are sealed. A worker
+    /// waits for it and then drains [`SegmentLog::fresh`]. The worker does not need to hold the log
+    /// while it waits.
     #[must_use]
     pub fn freshened(&self) -> Arc<Notify> {
         self.inner.fresh.told()
     }
 }
 
-/// See [`SegmentLog::held`]: of one disk, or of all. Blocks.
+/// Implements [`SegmentLog::held`] for one disk, or for all disks if `disk` is `None`. Blocks.
 pub(super) fn held_rows(
     meta: &dyn MetaStore,
     disk: Option<DiskId>,
@@ -163,7 +167,7 @@ pub(super) fn held_rows(
     Ok(held)
 }
 
-/// See [`SegmentLog::incomplete`].
+/// Implements [`SegmentLog::incomplete`].
 pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, StoreError> {
     let mut incomplete = Vec::new();
     meta.scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, note| {
@@ -174,7 +178,7 @@ pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, Sto
     Ok(incomplete)
 }
 
-/// A fresh extent, unless it was forgotten since.
+/// Loads an unregistered extent. Returns `None` if it has been deleted.
 fn fresh_extent(
     meta: &dyn MetaStore,
     disk: DiskId,

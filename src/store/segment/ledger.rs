@@ -1,16 +1,17 @@
-//! Which bytes of which segment are needed, and which extents are about to be forgotten.
+//! Space accounting for segments. It tracks the bytes in use in each segment, and the extents that
+//! are being deleted.
 //!
-//! The bytes of a segment are *live* if a row of `Family::Chunks` points to them, *open* if an
-//! extent that is being written does, and dead otherwise: chunks that were forgotten, replaced or
-//! abandoned, and their seals. The seals of living extents are estimated. The sums choose what to compact; whether a
-//! segment may go is decided by its rows, never by a sum.
+//! Bytes are *live* if a row of `Family::Chunks` points to them, and *open* if they belong to an
+//! extent that is being written. All other bytes are dead: deleted, replaced or abandoned chunks
+//! and their seals. The size of live seals is estimated. These totals only select segments for
+//! compaction. Whether a segment can be removed is always decided from the index rows.
 //!
 //! # Invariants
-//! 1. From [`Ledger::forget`] until the batch was written or dropped, and every copy of it, the
-//!    extent's row is not replaced by a compaction.
-//! 2. A row is moved only if it is still the one whose chunks were copied, and one without a record
-//!    deleted only while there is none; looking and writing happen under one lock, which whoever
-//!    forgets or seals an extent takes too.
+//! 1. After [`Ledger::forget`], compaction does not replace the extent's row until the batch and
+//!    all its clones have been written or dropped.
+//! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
+//!    record is deleted only while the record is still missing. The check and the write happen
+//!    under one lock, which deleting and sealing an extent also take.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -27,21 +28,22 @@ use crate::store::error::StoreError;
 use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use crate::types::DiskId;
 
-/// What a seal is taken to need, about: with a long key it is a kilobyte. A copied extent is sealed
-/// again, so if seals were dead bytes, a segment of tiny extents would be compacted for ever.
+/// Estimated size of a seal in bytes; a seal with a long object key is about 1 KiB. A moved extent
+/// is sealed again, so if seals counted as dead bytes, a segment of tiny extents would be compacted
+/// forever.
 const SEAL_BYTES: u64 = 1024;
 
-/// Rows looked at again with each batch that forgets something.
+/// Number of unpinned extents that are recounted on each deletion.
 const SETTLED_PER_FORGET: usize = 2;
 
-/// A row that a compaction wants to replace.
+/// An index row that compaction wants to replace.
 pub(super) struct Move {
     pub(super) key: FragmentKey,
     /// The row whose chunks were copied.
     pub(super) expected: Bytes,
-    /// The row that names the copies.
+    /// The new row, which points to the copies.
     pub(super) row: Bytes,
-    /// How many chunks the extent has.
+    /// Number of chunks in the extent.
     pub(super) chunks: u32,
 }
 
@@ -54,20 +56,20 @@ pub(super) struct Ledger {
 #[derive(Default)]
 struct Books {
     segments: BTreeMap<SegmentNumber, SegmentUse>,
-    /// Extents whose row is being changed, or was: what is counted for them.
+    /// The accounting state of extents whose row is being changed or was recently changed.
     touched: BTreeMap<FragmentKey, Touched>,
-    /// Extents in `touched` that nobody holds any more.
+    /// Extents in `touched` that are no longer pinned.
     released: VecDeque<FragmentKey>,
     open_extents: u64,
 }
 
-/// What a segment's bytes are for.
+/// The space usage of one segment, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SegmentUse {
     pub(super) length: u64,
     pub(super) live: u64,
     pub(super) open: u64,
-    /// Extents whose seals are here, or near.
+    /// Number of extents whose seal is in or near this segment.
     sealed: u64,
 }
 
@@ -85,7 +87,7 @@ struct Touched {
     counted: Runs,
 }
 
-/// An extent is held until this is dropped.
+/// A guard that pins an extent until it is dropped.
 struct Held {
     ledger: Arc<Ledger>,
     key: FragmentKey,
@@ -124,8 +126,8 @@ impl Books {
         }
     }
 
-    /// Counts `after` for an extent instead of what was counted for it: `before`, unless its row
-    /// is being changed by others too.
+    /// Counts `after` as the extent's live bytes and subtracts its previous runs. These are
+    /// `before`, unless the extent has an entry in `touched`.
     fn recount(&mut self, key: FragmentKey, before: &Runs, after: Runs) {
         self.count(&after);
         match self.touched.get_mut(&key) {
@@ -151,7 +153,8 @@ impl Books {
 }
 
 impl Ledger {
-    /// The use of `segments`, by their lengths, as the rows tell. Blocks.
+    /// Computes the usage of each segment from the index rows. `segments` gives the file lengths.
+    /// Blocks.
     pub(super) fn open(
         disk: DiskId,
         meta: Arc<dyn MetaStore>,
@@ -163,7 +166,7 @@ impl Ledger {
             books.segments.insert(*number, segment);
         }
         let counted = meta.scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, row| {
-            // A row that cannot be decoded points nowhere; reads of its extent tell.
+            // An undecodable row is not counted. Reads of its extent report the corruption.
             if parse_chunks_key(key, disk).is_some()
                 && let Some(runs) = sealed_runs(row)
             {
@@ -172,9 +175,10 @@ impl Ledger {
             Visit::Next
         });
         match counted {
-            // Damage is no reason not to start. Compactions look at every row themselves.
+            // Corruption here must not prevent startup. Compaction checks every row itself before
+            // it removes a segment.
             Err(error @ StoreError::Damaged { .. }) => {
-                tracing::error!(%error, "the living bytes of the segments could not be counted");
+                tracing::error!(%error, "failed to count the live bytes of the segments");
             }
             other => other?,
         }
@@ -185,32 +189,32 @@ impl Ledger {
         self.disk
     }
 
-    /// Whether this is still the extent's row, and nobody is about to forget it.
+    /// Returns whether `row` is still the extent's index row and the extent is not pinned.
     pub(super) fn is_current(&self, key: FragmentKey, row: &[u8]) -> Result<bool, StoreError> {
         self.check_row(&self.books.lock(), key, row)
     }
 
-    /// A segment was begun.
+    /// Records a new segment.
     pub(super) fn begun(&self, number: SegmentNumber) {
         let segment = SegmentUse { length: HEADER_LENGTH, ..SegmentUse::default() };
         self.books.lock().segments.insert(number, segment);
     }
 
-    /// A segment has `bytes` more.
+    /// Records that `bytes` were appended to a segment.
     pub(super) fn grew(&self, number: SegmentNumber, bytes: u64) {
         if let Some(segment) = self.books.lock().segments.get_mut(&number) {
             segment.length = segment.length.saturating_add(bytes);
         }
     }
 
-    /// An extent that is being written has a chunk there.
+    /// Counts a chunk of an unsealed extent as open bytes.
     pub(super) fn opened(&self, chunk: Located) {
         if let Some(segment) = self.books.lock().segments.get_mut(&chunk.place.segment) {
             segment.open = segment.open.saturating_add(chunk.bytes());
         }
     }
 
-    /// An extent that is being written no longer needs these.
+    /// Stops counting `chunks` as open bytes.
     pub(super) fn closed(&self, chunks: impl IntoIterator<Item = Located>) {
         let mut books = self.books.lock();
         for chunk in chunks {
@@ -224,8 +228,8 @@ impl Ledger {
         self.books.lock().open_extents = count;
     }
 
-    /// Adds to `batch` what forgets an extent, and keeps compactions from its row until the batch
-    /// was written or dropped.
+    /// Adds the deletion of an extent to `batch`, and pins the extent against compaction until the
+    /// batch is written or dropped.
     pub(super) fn forget(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
         self.settle(SETTLED_PER_FORGET);
         self.hold(key);
@@ -234,11 +238,11 @@ impl Ledger {
         batch.delete(Family::Fresh, extent_key(key));
     }
 
-    /// Deletes the row of an extent that has no record here; false if it has one, or is just being
-    /// sealed or forgotten. Blocks.
+    /// Deletes the index row of an extent that has no extent record. Returns false if it has a
+    /// record or is being sealed or deleted. Blocks.
     pub(super) fn forget_unsealed(&self, key: FragmentKey) -> Result<bool, StoreError> {
-        // Who seals the extent holds it while its rows are written: that is over, and there is a
-        // record, or begins when this lock is free, and then the new row stays.
+        // A seal pins the extent while it writes its rows. Either that write has finished and the
+        // record exists, or it starts after this lock is released and its new row is retained.
         let mut books = self.books.lock();
         if books.is_held(key) || self.meta.get(Family::Extents, &extent_key(key))?.is_some() {
             return Ok(false);
@@ -247,14 +251,14 @@ impl Ledger {
         let mut rows = Batch::new();
         rows.delete(Family::Chunks, chunks_key(key, self.disk));
         rows.delete(Family::Fresh, extent_key(key));
-        // If a crash brings the row back, it is found again.
+        // If a crash restores the row, a later pass finds it again.
         self.meta.write(&[rows], Durability::Derived)?;
         books.recount(key, &before, Runs::default());
         Ok(true)
     }
 
-    /// Nobody but the caller moves the extent's row until it is released. What is counted for it
-    /// is exact from here on, whoever changes it in between.
+    /// Pins an extent, so that compaction cannot move its row until it is released. The extent's
+    /// byte count stays exact even if other writers change the row in the meantime.
     fn hold(&self, key: FragmentKey) {
         let mut books = self.books.lock();
         if let Some(touched) = books.touched.get_mut(&key) {
@@ -265,14 +269,14 @@ impl Ledger {
         books.touched.insert(key, Touched { holds: 1, counted });
     }
 
-    /// The runs that the extent's row names now.
+    /// Returns the runs in the extent's current index row.
     fn runs(&self, key: FragmentKey) -> Result<Runs, StoreError> {
         let row = self.meta.get(Family::Chunks, &chunks_key(key, self.disk))?;
         Ok(row.and_then(|row| sealed_runs(&row)).unwrap_or_default())
     }
 
-    /// Looks again at the rows of up to `max` extents that are no longer held: whether they were
-    /// forgotten is known now.
+    /// Recounts up to `max` extents that are no longer pinned. Their rows now show whether the
+    /// deletion was committed.
     pub(super) fn settle(&self, max: usize) {
         for _ in 0..max {
             let mut books = self.books.lock();
@@ -281,7 +285,7 @@ impl Ledger {
                 continue;
             }
             let Some(touched) = books.touched.remove(&key) else { continue };
-            // What cannot be read stays counted.
+            // If the row is unreadable, its bytes remain counted as live.
             if let Ok(now) = self.runs(key) {
                 books.uncount(&touched.counted);
                 books.count(&now);
@@ -289,7 +293,8 @@ impl Ledger {
         }
     }
 
-    /// Writes the rows of sealed extents with `write`, and counts them once they are written.
+    /// Calls `write` to write the rows of sealed extents, and counts the extents as live if it
+    /// succeeds.
     pub(super) fn derive(
         &self,
         seals: &[(FragmentKey, Runs)],
@@ -319,11 +324,11 @@ impl Ledger {
         Ok(now.as_deref() == Some(row))
     }
 
-    /// Replaces the rows that may be moved, together with the `rows` of the caller; answers how
-    /// many.
+    /// Replaces the rows that can still be moved, in one write with the caller's `rows`. Returns
+    /// the number of moved rows.
     pub(super) fn relocate(&self, moves: &[Move], mut rows: Batch) -> Result<u64, StoreError> {
-        // The lock is kept until the rows are written: a batch that forgets one of these extents
-        // is begun before, and then its row stays, or behind, and then it deletes the new row.
+        // The lock is held until the rows are written. A deletion that started earlier has pinned
+        // its extent, so that row is not moved. A deletion that starts later deletes the new row.
         let mut books = self.books.lock();
         let mut moved = Vec::new();
         for of in moves {
@@ -341,8 +346,8 @@ impl Ledger {
         Ok(super::widened(moved.len()))
     }
 
-    /// The segments that a compaction may look at, in order: never the last one, nor one that an
-    /// open extent needs.
+    /// Returns, in order, the segments that compaction may process. The last segment and segments
+    /// with open bytes are excluded.
     pub(super) fn closed_segments(&self) -> Vec<(SegmentNumber, SegmentUse)> {
         self.settle(usize::MAX);
         let books = self.books.lock();
@@ -351,25 +356,26 @@ impl Ledger {
         segments.filter(|(number, segment)| Some(*number) != last && segment.open == 0).collect()
     }
 
-    /// How a segment is used, if it is there.
+    /// Returns the usage of a segment, or `None` if it does not exist.
     pub(super) fn segment(&self, number: SegmentNumber) -> Option<SegmentUse> {
         self.books.lock().segments.get(&number).copied()
     }
 
-    /// Takes a segment off the books, so that it is removed once.
+    /// Stops tracking a segment, so that only one caller removes its file.
     pub(super) fn retire(&self, number: SegmentNumber) -> Option<SegmentUse> {
         self.books.lock().segments.remove(&number)
     }
 
-    /// Puts a segment back that could not be removed.
+    /// Resumes tracking a segment whose file could not be removed.
     pub(super) fn restore(&self, number: SegmentNumber, segment: SegmentUse) {
         self.books.lock().segments.insert(number, segment);
     }
 
-    /// Those of `segments` that no row points to. Blocks.
+    /// Returns the members of `segments` that no index row points to. Blocks.
     ///
     /// # Errors
-    /// If a row cannot be read or decoded: then nobody knows where it points.
+    /// Returns an error if a row cannot be read or decoded, because that row could point to any
+    /// segment.
     pub(super) fn unneeded(
         &self,
         mut segments: BTreeSet<SegmentNumber>,
@@ -383,10 +389,10 @@ impl Ledger {
         Ok(segments)
     }
 
-    /// Shows the rows of sealed extents behind the key `after` of `Family::Chunks`. Blocks.
+    /// Visits the rows of sealed extents in `Family::Chunks` after the key `after`. Blocks.
     ///
     /// # Errors
-    /// If a row cannot be read or decoded.
+    /// Returns an error if a row cannot be read or decoded.
     pub(super) fn each_row(
         &self,
         after: &[u8],
@@ -412,7 +418,7 @@ impl Ledger {
             Err(StoreError::Damaged {
                 path: Family::Chunks.name().into(),
                 reason: format!(
-                    "the row of extent {} cannot be decoded; write the extent again, or forget it",
+                    "cannot decode the index row of extent {}; rewrite or delete the extent",
                     key.extent
                 ),
             })

@@ -1,4 +1,4 @@
-//! The segment log as its callers see it.
+//! The public interface of the segment log.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -28,16 +28,17 @@ use crate::store::figures::SEGMENT_LATENCY;
 use crate::store::meta::{Batch, MetaStore};
 use crate::types::{DiskId, ExtentId};
 
-/// The longest record of an extent.
+/// Maximum size of an extent record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 20;
-/// The most chunks of an extent.
+/// Maximum number of chunks in an extent.
 const CHUNKS_MAX: u32 = 1 << 16;
 
-/// The chunks of one disk. Clones share one writer, which ends with the last of them.
+/// The segment log of one disk. Clones share one writer, which stops when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct SegmentLog {
     pub(super) inner: Arc<Inner>,
-    /// Who has the bytes that are written by this handle.
+    /// The origin of the writes made through this handle.
     source: Source,
 }
 
@@ -48,7 +49,7 @@ pub(super) struct Inner {
     pub(super) ledger: Arc<Ledger>,
     pub(super) fresh: Arc<FreshQueue>,
     pub(super) headroom: Arc<Headroom>,
-    /// Held by the one compaction that works.
+    /// The compaction state. The lock serializes compaction steps.
     pub(super) compacting: tokio::sync::Mutex<Compacting>,
     tasks: Arc<dyn Tasks>,
     room_max: u32,
@@ -70,12 +71,14 @@ struct Queue {
 }
 
 impl SegmentLog {
-    /// Opens the log in `disk`, recovering what a crash left, and starts its writer.
+    /// Opens the log on `disk`, runs crash recovery and starts the writer.
     ///
-    /// Damage is no error: it is in the report, and what it hit answers `Damaged`.
+    /// Corruption does not make this call fail. It is listed in the report, and reads of the
+    /// affected extents return `Damaged`.
     ///
     /// # Errors
-    /// If the folder belongs to another disk or cannot be read, or the tables fail.
+    /// Returns an error if the directory belongs to another disk or cannot be read, or if the
+    /// metadata store fails.
     pub async fn open(
         disk: Arc<dyn Disk>,
         meta: Arc<dyn MetaStore>,
@@ -85,7 +88,7 @@ impl SegmentLog {
         Self::open_among(disk, meta, tasks, options, Company::none()).await
     }
 
-    /// As [`SegmentLog::open`], for one of several logs with the same tables.
+    /// Behaves like [`SegmentLog::open`] for one of several logs that share a metadata store.
     pub(super) async fn open_among(
         disk: Arc<dyn Disk>,
         meta: Arc<dyn MetaStore>,
@@ -141,8 +144,7 @@ impl SegmentLog {
         Ok((Self { inner: Arc::new(inner), source: Source::Client }, recovered.report))
     }
 
-    /// The same log for bytes that other nodes have: these may use a part of the room that is kept
-    /// from clients.
+    /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
         self.writing_for(Source::Peers)
@@ -156,31 +158,33 @@ impl SegmentLog {
         self.inner.ledger.disk()
     }
 
-    /// Whether there is room for more than compactions and deletions need. `bytes` are counted as
-    /// written, by somebody else than the log.
+    /// Checks that the disk has free space beyond the reserve for compaction and deletion. It then
+    /// counts `bytes`, which the caller writes outside the log, as used.
     ///
     /// # Errors
-    /// [`StoreError::Full`] if there is none.
+    /// Returns [`StoreError::Full`] if only reserved space is left.
     pub fn check_headroom(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.headroom.check(self.source)?;
         self.inner.headroom.used(bytes);
         Ok(())
     }
 
-    /// Measures the free room now, which others use up too. Blocks for a system call.
+    /// Measures the free space again, because other writers also use the disk. Blocks for one
+    /// system call.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the system call fails.
     pub fn measure_headroom(&self) -> Result<(), StoreError> {
         self.inner.headroom.measure()
     }
 
-    /// Queues one chunk of an extent and resolves once there is room for it; it is durable only
-    /// with the extent's seal, which also reports if it could not be written. Chunks of one extent
-    /// are numbered from 0; one that is appended again replaces the first.
+    /// Queues one chunk of an extent, waiting for queue capacity if necessary. The chunk becomes
+    /// durable with the extent's seal, which also reports any write error. Chunks are numbered from
+    /// 0, and appending the same number again replaces the earlier chunk.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if `payload` does not match `crc`; [`StoreError::Stopped`].
+    /// Returns [`StoreError::Damaged`] if `payload` does not match `crc`, and
+    /// [`StoreError::Stopped`] if the log has stopped.
     pub async fn append(
         &self,
         extent: ExtentId,
@@ -196,13 +200,13 @@ impl SegmentLog {
         self.inner.shared.send(Work::Extent(key, self.source, action), Some(room))
     }
 
-    /// Makes the extent's chunks 0 to `chunks` durable together with `record`, which becomes its
-    /// row in `Family::Extents`. Many seals share one sync.
+    /// Makes the extent's chunks `0..chunks` durable together with `record`, which becomes the
+    /// extent's row in `Family::Extents`. Concurrent seals share one sync.
     ///
     /// # Errors
-    /// [`StoreError::Full`] if any of it found no room, or only such as is kept for compactions;
-    /// [`StoreError::Stopped`] after a failed sync; [`StoreError::Io`] if chunks are missing. The
-    /// extent is then abandoned.
+    /// Returns [`StoreError::Full`] if the disk is full or only reserved space is left,
+    /// [`StoreError::Stopped`] after a failed sync, and [`StoreError::Io`] if chunks are missing.
+    /// The extent is then abandoned.
     pub async fn seal(
         &self,
         extent: ExtentId,
@@ -219,10 +223,10 @@ impl SegmentLog {
         answer.await.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// Writes a small extent at once: its chunks and its seal, with one sync.
+    /// Writes the chunks and the seal of a small extent with one request and one sync.
     ///
     /// # Errors
-    /// As for [`SegmentLog::append`] and [`SegmentLog::seal`].
+    /// Returns the errors of [`SegmentLog::append`] and [`SegmentLog::seal`].
     pub async fn put_whole(
         &self,
         extent: ExtentId,
@@ -243,30 +247,31 @@ impl SegmentLog {
         answer.await.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// Forgets an extent that was appended to and not sealed: its writer went away.
+    /// Discards an unsealed extent whose writer was cancelled.
     pub fn abandon(&self, extent: ExtentId, fragment: u8) {
         let key = FragmentKey { extent, fragment };
-        // A log that has stopped has forgotten it already.
+        // The send fails only if the log has stopped, and a stopped log never seals the extent.
         drop(self.inner.shared.send(Work::Extent(key, self.source, Action::Abandon), None));
     }
 
-    /// Adds to `batch` what forgets a sealed extent here: once it is committed, its bytes are
-    /// dead, and a compaction gives their room back. If it is dropped or fails, nothing changes.
-    /// The row in `Family::Extents` is the caller's to change in the same batch.
+    /// Adds the local deletion of a sealed extent to `batch`. Once the batch is committed, the
+    /// extent's bytes are dead and compaction reclaims them. Nothing changes if the batch is
+    /// dropped or fails. The caller must update the row in `Family::Extents` in the same batch.
     ///
-    /// The batch itself, or a copy of it, must be what is written: it keeps compactions from the
-    /// extent until then.
+    /// The caller must write this batch or a clone of it, because the batch pins the extent against
+    /// compaction until then.
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
-        // Replay begins behind the seals whose rows were durable before this batch, so it does
-        // not bring the extent back.
+        // Replay starts after the seals whose rows were durable before this batch, so it cannot
+        // resurrect the extent.
         self.inner.ledger.forget(FragmentKey { extent, fragment }, batch);
     }
 
-    /// Forgets an extent that may have been here and has no record that can be read; false if it
-    /// has one, or is being sealed: whoever brings its bytes at the same time does not lose them.
+    /// Deletes the index row of an extent that may have been stored here but has no readable
+    /// record. Returns false if the extent has a record or is being sealed, so a concurrent repair
+    /// does not lose its data.
     ///
     /// # Errors
-    /// If rows cannot be read or written.
+    /// Returns an error if the metadata store cannot be read or written.
     pub async fn forget_unsealed(
         &self,
         extent: ExtentId,
@@ -277,22 +282,24 @@ impl SegmentLog {
         self.inner.blocking(forget).await
     }
 
-    /// What is durable of an extent.
+    /// Looks up a sealed extent.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if it may have been here and its seal cannot be read.
+    /// Returns [`StoreError::Damaged`] if the extent may have been stored here but its seal is
+    /// unreadable.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
         self.inner.reader.find(FragmentKey { extent, fragment })
     }
 
-    /// The first chunks of a range, in one hop off the async threads: as many as lie within
-    /// 4 MiB, at least one if there is one; ask again from where it ended. Each is checked by
-    /// itself. `None` only if the extent is certainly not here; fewer than asked for if it is
-    /// forgotten meanwhile.
+    /// Reads and verifies the first chunks of a range in one call on a blocking thread. It returns
+    /// up to 4 MiB, and at least one chunk if any exists. Call it again for the rest of the range.
+    ///
+    /// Returns `None` only if the extent is definitely not stored here. Returns fewer chunks if the
+    /// extent is deleted during the read.
     ///
     /// # Errors
-    /// Outside, if the extent cannot be found; inside, for that chunk: [`StoreError::Damaged`], or
-    /// [`StoreError::TooManyFiles`] if it could not be looked at.
+    /// The outer error means that the extent lookup failed. An inner error applies to one chunk:
+    /// [`StoreError::Damaged`], or [`StoreError::TooManyFiles`] if its segment could not be opened.
     pub async fn read_many(
         &self,
         extent: ExtentId,
@@ -308,32 +315,33 @@ impl SegmentLog {
         self.inner.blocking(read).await
     }
 
-    /// Makes the derived rows durable, which shortens the next recovery. Called now and then, and
-    /// at the node's stop.
+    /// Makes the derived rows durable, which shortens the next recovery. It is called periodically
+    /// and at shutdown.
     ///
     /// # Errors
-    /// Those of the tables.
+    /// Returns an error if the metadata store cannot be synced.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
         let reader = Arc::clone(&self.inner.reader);
         self.inner.blocking(move || reader.meta().sync()).await
     }
 
-    /// Why nothing more is written until the node is started again; `None` while the log goes on.
+    /// Returns the error that has stopped all writes until the node restarts, or `None` if the log
+    /// is running.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
         self.inner.shared.queue.lock().stopped.clone()
     }
 
-    /// Sizes for `/metrics`.
+    /// Returns size statistics for `/metrics`.
     #[must_use]
     pub fn figures(&self) -> SegmentFigures {
         self.inner.ledger.figures()
     }
 
-    /// Room on the disk, the reserve that is kept from clients included.
+    /// Returns the disk's size and free space, including the reserve.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// Returns an error if the system call fails.
     pub async fn space(&self) -> Result<DiskSpace, StoreError> {
         let files = Arc::clone(&self.inner.files);
         self.inner.blocking(move || files.disk().space()).await
@@ -341,7 +349,7 @@ impl SegmentLog {
 }
 
 impl Inner {
-    /// Runs `work` off the async threads.
+    /// Runs `work` on a blocking thread.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
@@ -349,7 +357,7 @@ impl Inner {
         blocking(&self.tasks, work).await.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// Queues work of `bytes` and waits for its answer.
+    /// Queues a request of size `bytes` and waits for the writer's reply.
     pub(super) async fn ask<T>(
         &self,
         bytes: usize,
@@ -361,13 +369,13 @@ impl Inner {
         answer.await.unwrap_or(Err(StoreError::Stopping))
     }
 
-    /// Nothing more is written.
+    /// Stops the log, so that it rejects all further writes.
     pub(super) fn stop(&self, error: &StoreError) {
         self.shared.stop(error);
     }
 
     async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
-        // A request that is larger than the whole queue gets the queue for itself.
+        // A request that is larger than the queue takes all of the queue's capacity.
         let bytes = u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.room_max);
         match Arc::clone(&self.shared.room).acquire_many_owned(bytes).await {
             Ok(room) => Ok(room),
@@ -444,13 +452,13 @@ fn check_chunk(
     payload: &Bytes,
 ) -> Result<(), StoreError> {
     if payload.len() > PAYLOAD_BYTES_MAX || chunk >= CHUNKS_MAX {
-        let reason = format!("chunk {chunk} of {} bytes is out of bounds", payload.len());
+        let reason = format!("chunk {chunk} ({} bytes) exceeds the limit on chunk number or size", payload.len());
         return Err(refused("append", key, reason));
     }
     if !crc.matches(payload) {
         return Err(StoreError::Damaged {
             path: std::path::PathBuf::from(format!("extent {}", key.extent)),
-            reason: format!("chunk {chunk} was damaged on its way here"),
+            reason: format!("chunk {chunk} was corrupted in transit"),
         });
     }
     Ok(())
@@ -459,7 +467,7 @@ fn check_chunk(
 fn check_seal(key: FragmentKey, chunks: u32, record: &Bytes) -> Result<(), StoreError> {
     if chunks > CHUNKS_MAX || record.len() > RECORD_BYTES_MAX {
         let reason =
-            format!("{chunks} chunks and a record of {} bytes are out of bounds", record.len());
+            format!("the chunk count ({chunks}) or the record size ({} bytes) exceeds its limit", record.len());
         return Err(refused("seal", key, reason));
     }
     Ok(())

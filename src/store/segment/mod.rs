@@ -1,85 +1,89 @@
-//! The segment log: chunks of extents in append-only files, many writers to one sync.
+//! The segment log. It stores the chunks of extents in append-only files, and lets many writers
+//! share one sync.
 //!
-//! A put appends its chunks, then a *seal*: a record that carries the places of all chunks and the
-//! caller's extent record. One `fdatasync` later the extent is durable and acknowledged. Two rows
-//! are derived from the seal, unsynced: where the chunks lie (`Family::Chunks`) and the extent
-//! record (`Family::Extents`). In the same batch goes the log's *position*, up to which all rows
-//! are derived; a crash loses a suffix of RocksDB's log, rows and position together, so recovery
-//! replays the seals behind the position that survived, and never undoes a later change of a row.
+//! A PUT appends its chunks and then a *seal*, which is a record with the locations of all chunks
+//! and the caller's extent record. After one `fdatasync` the extent is durable and acknowledged.
+//! Two unsynced rows are derived from the seal: the chunk locations (`Family::Chunks`) and the
+//! extent record (`Family::Extents`). The same batch stores the log's *position*, the offset up to
+//! which all rows have been derived. A crash loses a suffix of RocksDB's write-ahead log, so it
+//! loses rows and position together. Recovery replays the seals after the surviving position, and
+//! therefore never undoes a later change to a row.
 //!
-//! A node has a log on each of its disks; `disks/` makes one of them all.
+//! A node has one log per disk, and `disks/` combines them.
 //!
-//! What can go wrong, and what is done about it:
+//! # Failure handling
 //!
-//! - *Power is cut while records are written.* The tail of the last segment is any mix of old and
-//!   new bytes. Nothing behind the last sync was acknowledged; what fails its checksum and has no
-//!   valid seal behind it is cut off, and chunks without a seal are dead bytes.
-//! - *Bytes rot, or a file is cut.* What fails its checksum before the surviving position, before
-//!   a valid seal, or in an older segment was synced once: that is damage. It is kept, reported and
-//!   counted; the search for the next valid header goes on behind it; extents that may have had
-//!   their seal there answer `Damaged`, never absence; and writing goes on in another segment.
-//!   Damage before the position is not looked for at start: reads find it.
-//! - *A seal survives a crash and one of its chunks does not.* Whether it was acknowledged cannot
-//!   be told, so the extent answers `Damaged` for that chunk.
-//! - *A record is read from the wrong place*, or a client stores bytes that look like a record, or
-//!   a whole segment file. A header's checksum covers the disk's random id, the segment and the
-//!   offset, so it holds at one place only.
-//! - *The disk is full.* The written part is cut off again, the extents in it fail with `Full`,
-//!   and the log goes on from where it was.
-//! - *Clients fill the disk.* They are refused with `Full` while compactions and the tables still
-//!   have the room that they need to free some.
-//! - *Too many files are open.* Whoever needs one more is told so: an extent that was to begin
-//!   another segment fails, a chunk is not taken for damaged, and the next try may succeed.
-//! - *A sync fails.* The kernel may take the pages for written, and a second sync would report
-//!   success: the log stops, and nothing is acknowledged until the node is restarted. The restart
-//!   writes what was not known to be durable once more (`renewal.rs`), then trusts it.
-//! - *The index cannot be written after the sync.* The seal is answered with that error: like any
-//!   failed write, it may or may not be there after a restart.
-//! - *A writer goes away.* Its extent is abandoned; without a seal its chunks are dead bytes.
-//! - *An extent is sealed again*, because a chunk of it was damaged, or a compaction moved it. The
-//!   new row replaces the old one, whose bytes are dead. If a crash kept the new seal and lost one
-//!   of its chunks, recovery keeps the old row, whose bytes are still there.
-//! - *A crash between creating a segment and using it.* The old segment is synced before a new one
-//!   is created, and the folder before the new one is used; a last segment without a valid header
-//!   and without seals is removed.
+//! - *Power fails during a write.* The tail of the last segment may be any mix of old and new
+//!   bytes, but nothing after the last sync was acknowledged. Recovery truncates bytes that fail
+//!   their checksum and have no valid seal after them. Chunks without a seal become dead bytes.
+//! - *Bytes are corrupted, or a file is truncated.* Bytes that fail their checksum were once synced
+//!   if they are before the surviving position, before a valid seal or in an older segment. They
+//!   are retained, reported and counted as corruption, and the scan resumes at the next valid
+//!   header. An extent whose seal may have been in the corrupt range returns `Damaged` and is never
+//!   reported as absent. Writing continues in a new segment. Startup does not check the bytes
+//!   before the position; reads detect corruption there.
+//! - *A seal survives a crash but one of its chunks does not.* It is unknown whether the extent was
+//!   acknowledged, so reads of that chunk return `Damaged`.
+//! - *A read is misdirected*, or a client stores bytes that look like a record or a whole segment
+//!   file. A header's checksum covers the disk's random id, the segment number and the offset, so a
+//!   header is valid at only one location.
+//! - *The disk is full.* The partial write is truncated, the extents in it fail with `Full`, and
+//!   the log continues from its previous end.
+//! - *Clients fill the disk.* Their writes are rejected with `Full` while compaction and the
+//!   metadata store still have enough space to free more.
+//! - *Too many files are open.* Only the operation that needs another file fails. An extent that
+//!   needs a new segment is rejected, a chunk is not treated as corrupt, and a retry may succeed.
+//! - *A sync fails.* The kernel may mark the pages as clean, so a second sync would falsely report
+//!   success. The log stops and acknowledges nothing until the node restarts. Recovery rewrites the
+//!   bytes that were not known to be durable (`renew`) before it relies on them.
+//! - *The index cannot be written after the sync.* The seal returns that error. Like any failed
+//!   write, the extent may or may not exist after a restart.
+//! - *A writer is cancelled.* Its extent is abandoned, and the unsealed chunks become dead bytes.
+//! - *An extent is sealed again*, after repair of a corrupt chunk or a move by compaction. The new
+//!   row replaces the old row, whose bytes become dead. If the new seal survives a crash but one of
+//!   its chunks does not, recovery retains the old row, whose bytes still exist.
+//! - *The node crashes between creating a segment and using it.* The old segment is synced before a
+//!   new one is created, and the directory is synced before the new one is used. Recovery removes a
+//!   last segment that has no valid header and no seals.
 //!
 //! # Compaction
 //!
-//! Bytes die when an extent is forgotten, sealed again or abandoned. A compaction copies what
-//! lives in a segment to the end of the log, makes the copies durable with a seal of another kind
-//! (`Moved`), moves the rows, and removes the file. The races, and who wins:
+//! Bytes become dead when an extent is deleted, sealed again or abandoned. Compaction copies the
+//! live chunks of a segment to the end of the log, makes the copies durable with a `Moved` seal,
+//! updates the index rows and removes the file. Races are resolved as follows:
 //!
-//! - *The extent is being forgotten.* [`SegmentLog::forget`] only adds to a batch that somebody
-//!   commits later. The batch holds the extent until it was committed, failed or dropped, and a
-//!   row that is held is not moved; looking and moving are under the lock that `forget` takes too.
-//!   If the batch failed, the row and its bytes are where they were. A `Moved` seal whose row was
-//!   not moved stays in the log: recovery applies it only to a row that is there, so it does not
-//!   bring the extent back. (If the row committer decided this instead, every batch of the node would
-//!   have to know about compactions.)
-//! - *The extent is sealed again.* Both go through the one writer, and a row is moved only if it
-//!   is the one whose chunks were copied.
-//! - *The extent is still being written.* Its chunks may lie in a segment without a row that says
-//!   so; the writer knows, and such a segment stays.
-//! - *A reader has found the old place.* Bytes there do not change. If the file is gone, or
-//!   anything else fails, the reader looks at the row again, and says `Damaged` only if the row
-//!   still names what it tried.
-//! - *A chunk is damaged.* It is not copied, and its extent not moved: it answers `Damaged` as
-//!   before, and the segment stays until the extent is written again or forgotten. The segment is
-//!   looked at again now and then, for the disk may have failed for a moment only.
-//! - *A crash.* Until the file is removed, both copies are there and every row points to one. A
-//!   file that a crash brings back is dead: no row points to it.
+//! - *The extent is being deleted.* [`SegmentLog::forget`] only adds operations to a batch that the
+//!   caller commits later. The batch pins the extent until it is committed, fails or is dropped,
+//!   and compaction does not move a pinned row. The check and the move happen under the lock that
+//!   `forget` also takes. If the batch fails, the row and its bytes are unchanged. A `Moved` seal
+//!   whose row was not moved stays in the log, but recovery applies it only to an existing row, so
+//!   it cannot resurrect the extent. (Resolving this race in the row committer would make every
+//!   batch on the node depend on compaction.)
+//! - *The extent is sealed again.* Both operations go through the single writer, and a row is moved
+//!   only if it is still the row whose chunks were copied.
+//! - *The extent is still being written.* No row refers to its chunks yet, but the writer tracks
+//!   them and their segments are retained.
+//! - *A reader has looked up the old location.* The bytes at that location never change. If the
+//!   file is gone or the read fails for another reason, the reader reloads the row. It returns
+//!   `Damaged` only if the row still points to the same location.
+//! - *A chunk is corrupt.* The chunk is not copied and its extent is not moved. Reads still return
+//!   `Damaged`, and the segment is retained until the extent is rewritten or deleted. Compaction
+//!   retries the segment periodically, because the disk error may have been transient.
+//! - *The node crashes.* Until the file is removed, both copies exist and every row points to one
+//!   of them. A removed file that reappears after a crash is dead, because no row points to it.
 //!
 //! # Invariants
-//! 1. A seal is answered only after its segment was synced, all its chunks with it.
-//! 2. A row derived from a seal is written only after that sync, so whatever can be found is
-//!    durable.
-//! 3. Recovery repeated changes nothing more.
-//! 4. A segment is removed only when no row points to it and none can come to: the position is
-//!    durable behind it, so no seal is replayed that names it; no extent that is being written has
-//!    chunks in it; and after both, no row of the whole index names it.
-//! 5. A compaction never creates a row: it replaces one, and what it names holds the same bytes.
-//! 6. The row of an extent in `Family::Fresh` is written with the rows of a seal, never with those
-//!    of a compaction.
+//! 1. A seal is acknowledged only after the seal and all its chunks have been synced.
+//! 2. Rows are derived from a seal only after that sync, so every extent in the index is durable.
+//! 3. Recovery is idempotent.
+//! 4. A segment is removed only when no row points to it and no row can do so later. This requires
+//!    that the durable position is past the segment, so that no replayed seal refers to it, and
+//!    that no open extent has chunks in it. After both conditions hold, a scan of the whole index
+//!    must find no reference to the segment.
+//! 5. Compaction never creates a row. It only replaces a row with one that points to identical
+//!    bytes.
+//! 6. An extent's row in `Family::Fresh` is written together with the rows of a seal, and never by
+//!    compaction.
 
 mod cached;
 mod compaction;
@@ -115,28 +119,30 @@ use super::error::StoreError;
 use crate::types::{ByteCount, DiskId, ExtentId};
 use bytes::Bytes;
 
-/// One fragment of an extent; replicated extents have the fragment 0 only.
+/// The identifier of one fragment of an extent. A replicated extent has only fragment 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FragmentKey {
     extent: ExtentId,
     fragment: u8,
 }
 
-/// Bounds of one log.
+/// Configuration of one segment log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentOptions {
-    /// The disk's own id, which is part of every checksum of a header.
+    /// The disk's id, which is included in every header checksum.
     pub disk: DiskId,
-    /// Bytes after which another segment is begun. Default 256 MiB.
+    /// Size at which the log starts a new segment. Default: 256 MiB.
     pub segment_size: ByteCount,
-    /// Bytes of chunks that are queued or being written; more of them wait. Default 32 MiB.
+    /// Maximum bytes of chunks that are queued or being written. Further appends wait. Default: 32
+    /// MiB.
     pub queue_bytes_max: ByteCount,
-    /// Extents that are appended to and not sealed; appends to more are refused. Default 16,384.
+    /// Maximum number of unsealed extents. Appends to further extents are rejected. Default:
+    /// 16,384.
     pub open_extents_max: usize,
 }
 
 impl SegmentOptions {
-    /// The defaults for the folder of `disk`.
+    /// Returns the default options for `disk`.
     #[must_use]
     pub const fn new(disk: DiskId) -> Self {
         Self {
@@ -148,33 +154,33 @@ impl SegmentOptions {
     }
 }
 
-/// An extent (or fragment) that is durable here.
+/// An extent or fragment that is durable on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SealedExtent {
-    /// Bytes of all chunks.
+    /// Total length of the chunks in bytes.
     pub length: u64,
-    /// How many chunks.
+    /// Number of chunks.
     pub chunks: u32,
-    /// The extent's row as it is now: the record given at the seal, or what replaced it since.
+    /// The current extent record: the record passed to the seal, or a later replacement.
     pub record: Bytes,
 }
 
-/// Sizes for `/metrics`.
+/// Size statistics of a segment log, for `/metrics`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SegmentFigures {
-    /// Segment files.
+    /// Number of segment files.
     pub segments: u64,
-    /// Bytes in them, dead ones included.
+    /// Total size of the segment files in bytes, including dead bytes.
     pub bytes: u64,
-    /// Bytes of the chunks that sealed extents consist of, with their headers.
+    /// Bytes of the chunks of sealed extents, including their headers.
     pub live_bytes: u64,
-    /// Bytes that nothing needs, about: of forgotten, replaced and abandoned chunks.
+    /// Estimated bytes of deleted, replaced and abandoned chunks.
     pub dead_bytes: u64,
-    /// Extents that are being written.
+    /// Number of extents that are being written.
     pub open_extents: u64,
 }
 
-/// The number of a segment: its files sort in the order of writing.
+/// The sequence number of a segment. File names sort in the order of writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SegmentNumber(u32);
 
@@ -190,7 +196,7 @@ impl SegmentNumber {
     }
 
     fn next(self) -> Self {
-        // 2^32 segments of 256 MiB are an exabyte on one disk.
+        // Overflow would take 2^32 segments of 256 MiB, which is an exabyte on one disk.
         Self(self.0.saturating_add(1))
     }
 

@@ -1,11 +1,13 @@
-//! Logs on several disks that write into one index: an extent lies on one of them.
+//! The chunk index shared by the segment logs of several disks. It ensures that each extent is
+//! stored on only one disk.
 //!
-//! An extent has one record, and it says which fragment the bytes are. So the row of a seal replaces the rows of all
-//! other disks, in one batch with the record.
+//! An extent has a single record, which identifies the fragment that the stored bytes belong to.
+//! The index row of a seal therefore replaces the rows of all other disks, in the same batch as the
+//! record.
 //!
 //! # Invariants
-//! 1. An extent has one row in `Family::Chunks` at most.
-//! 2. A log that has left makes no row any more.
+//! 1. An extent has at most one row in `Family::Chunks`.
+//! 2. A log that has been detached creates no further rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,28 +22,28 @@ use crate::store::error::StoreError;
 use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use crate::types::DiskId;
 
-/// What a log shares with the other logs of its node.
+/// The state that a log shares with the other logs of its node.
 #[derive(Clone)]
 pub(super) struct Company {
     pub(super) fresh: Arc<FreshQueue>,
-    /// `None` if there are no others.
+    /// The shared index, or `None` if the node has a single log.
     pub(super) neighbours: Option<Arc<Neighbours>>,
-    /// Among so many logs the files that may be kept open are shared out.
+    /// Number of logs that share the open file budget.
     pub(super) logs: usize,
 }
 
 impl Company {
-    /// That of a node's only log.
+    /// Returns the state for a node with a single log.
     pub(super) fn none() -> Self {
         Self { fresh: Arc::new(FreshQueue::new()), neighbours: None, logs: 1 }
     }
 }
 
-/// The logs of one index.
+/// The segment logs that share one chunk index.
 pub(super) struct Neighbours {
     meta: Arc<dyn MetaStore>,
     ledgers: Mutex<BTreeMap<DiskId, Arc<Ledger>>>,
-    /// Held from looking where extents lie until their rows are written.
+    /// Held from the lookup of an extent's disk until its rows are written.
     sealing: Mutex<()>,
 }
 
@@ -50,18 +52,20 @@ impl Neighbours {
         Self { meta, ledgers: Mutex::default(), sealing: Mutex::default() }
     }
 
-    /// A log was opened.
+    /// Attaches a log that was opened.
     pub(super) fn enter(&self, ledger: &Arc<Ledger>) {
         self.ledgers.lock().insert(ledger.disk(), Arc::clone(ledger));
     }
 
-    /// From the return on no row comes to name `disk`, even if its writer wakes from a sync that hung. Blocks.
+    /// Detaches `disk`. After this returns, no new row can point to the disk, even if its writer
+    /// resumes from a hung sync. Blocks.
     pub(super) fn leave(&self, disk: DiskId) {
         let _sealing = self.sealing.lock();
         self.ledgers.lock().remove(&disk);
     }
 
-    /// The disk that an extent lies on. All disks are looked at in one view, so one that is moved is not missed.
+    /// Returns the disk that stores an extent. One snapshot covers all disks, so a concurrent move
+    /// cannot hide the extent.
     pub(super) fn place(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
         let mut place = None;
         self.meta.scan(Family::Chunks, &KeyRange::prefix(extent_key(key)), &mut |row, _| {
@@ -71,7 +75,8 @@ impl Neighbours {
         Ok(place)
     }
 
-    /// Adds to `batch` what forgets an extent on `disk`, whose log need not be open.
+    /// Adds the deletion of an extent on `disk` to `batch`. The disk's log does not need to be
+    /// open.
     pub(super) fn evict(&self, key: FragmentKey, disk: DiskId, batch: &mut Batch) {
         let ledger = self.ledgers.lock().get(&disk).cloned();
         match ledger {
@@ -83,7 +88,8 @@ impl Neighbours {
         }
     }
 
-    /// Writes `rows`, which put these extents on `disk`, and takes them from where they lay. Blocks.
+    /// Writes `rows`, which assign these extents to `disk`, and deletes the extents from their
+    /// previous disks. Blocks.
     pub(super) fn take_over(
         &self,
         disk: DiskId,
@@ -93,7 +99,7 @@ impl Neighbours {
         let _sealing = self.sealing.lock();
         if !self.ledgers.lock().contains_key(&disk) {
             let path = format!("disk {disk}").into();
-            return Err(StoreError::Stopped { path, reason: "it is out of use".to_owned() });
+            return Err(StoreError::Stopped { path, reason: "the disk is offline".to_owned() });
         }
         let mut evicted = Batch::new();
         for key in keys {
@@ -104,7 +110,8 @@ impl Neighbours {
         self.meta.write(&[evicted, rows], Durability::Derived)
     }
 
-    /// Deletes the row of an extent that has no record; false if it has one. Blocks.
+    /// Deletes the index row of an extent that has no extent record. Returns false if it has a
+    /// record. Blocks.
     pub(super) fn forget_unsealed(&self, key: FragmentKey) -> Result<bool, StoreError> {
         let _sealing = self.sealing.lock();
         if self.meta.get(Family::Extents, &extent_key(key))?.is_some() {

@@ -1,4 +1,4 @@
-//! Reads chunks back, each checked before it is shown.
+//! The read path of the segment log. It verifies every chunk before returning it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,23 +17,24 @@ use crate::store::figures::{BYTES_READ, BYTES_READ_CACHED, DAMAGED_READS};
 use crate::store::meta::{Cached, Family, MetaStore};
 use crate::types::DiskId;
 
-/// Bytes of records that one call for many chunks reads, unless one chunk alone has more.
+/// Maximum bytes that one multi-chunk read returns. A single chunk may exceed it.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// How often one read looks for bytes that went elsewhere while it read.
+/// Maximum number of times that a read retries because its chunk was moved concurrently.
 const MOVES_FOLLOWED_MAX: u32 = 16;
 
-/// A disk for which so many reads wait may soon have no place in its queue.
+/// Number of in-flight reads at which a disk counts as busy, because its request queue may soon be
+/// full.
 const BUSY_FROM: usize = 8;
 
-/// A chunk that matched the checksum stored with it.
+/// A chunk that matched its stored checksum.
 pub type CheckedChunk = (Crc32c, Bytes);
 
 pub(super) struct Reader {
     disk: DiskId,
     meta: Arc<dyn MetaStore>,
     files: Arc<SegmentFiles>,
-    /// Every read of many chunks holds a clone for as long as it blocks.
+    /// A counter of in-flight reads. Each multi-chunk read holds a clone while it blocks.
     under_way: Arc<()>,
 }
 
@@ -54,7 +55,7 @@ impl Reader {
         Ok(Some(SealedExtent { length: runs.length(), chunks: runs.chunks(), record }))
     }
 
-    /// Where the chunks of a sealed extent lie.
+    /// Returns the chunk locations of a sealed extent.
     pub(super) fn runs(&self, key: FragmentKey) -> Result<Option<Runs>, StoreError> {
         let Some(row) = self.meta.get(Family::Chunks, &chunks_key(key, self.disk))? else {
             return Ok(None);
@@ -62,13 +63,14 @@ impl Reader {
         match IndexRow::decode(&row) {
             Some((IndexRow::Sealed(runs), [])) => Ok(Some(runs)),
             Some((IndexRow::Suspect, [])) => {
-                Err(self.damaged(key, "its seal was in a damaged span"))
+                Err(self.damaged(key, "the extent's seal was in a corrupt part of a segment"))
             }
-            _ => Err(self.damaged(key, "its row in the chunk index cannot be decoded")),
+            _ => Err(self.damaged(key, "cannot decode the extent's row in the chunk index")),
         }
     }
 
-    /// A sealed extent, if memory alone knows where it lies, and the disk is not busy.
+    /// Returns a page cache reader for a sealed extent, provided that its index row is cached and
+    /// the disk is not busy.
     pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<InMemory> {
         if Arc::strong_count(&self.under_way) > BUSY_FROM {
             return None;
@@ -79,10 +81,10 @@ impl Reader {
         Some(InMemory { reader: Arc::clone(self), key, runs })
     }
 
-    /// Reads one chunk, which lay where `runs` say. Blocks.
+    /// Reads one chunk from the location given by `runs`. Blocks.
     ///
-    /// A compaction or another seal may have taken the bytes elsewhere since; then the row says
-    /// where. `None` if the extent was forgotten meanwhile.
+    /// If compaction or a new seal has moved the chunk, the read follows the current index row.
+    /// Returns `None` if the extent has been deleted.
     fn read(
         &self,
         key: FragmentKey,
@@ -104,19 +106,19 @@ impl Reader {
             let Some(now) = self.runs(key)? else { return Ok(None) };
             if now == *runs {
                 DAMAGED_READS.inc();
-                probe::sometimes("a damaged chunk is found");
+                probe::sometimes("a corrupt chunk is detected");
                 tracing::warn!(%error, extent = %key.extent, fragment = key.fragment, chunk,
-                    "a chunk failed its check");
+                    "chunk verification failed");
                 return Err(error);
             }
             moved = now;
             runs = &moved;
         }
-        Err(self.damaged(key, "its bytes move faster than they can be read"))
+        Err(self.damaged(key, "the extent was moved too many times during the read"))
     }
 
-    /// Reads the first of `chunks`, and as many more as one hop may, in order; ends early where
-    /// the extent was forgotten meanwhile. Blocks.
+    /// Reads a prefix of `chunks` in order, up to `READ_BYTES_MAX` and at least one chunk. Stops
+    /// early if the extent has been deleted. Blocks.
     pub(super) fn read_many(
         &self,
         key: FragmentKey,
@@ -134,7 +136,7 @@ impl Reader {
             if bytes > room && !read.is_empty() {
                 break;
             }
-            tracing::trace!(extent = %key.extent, last = last.place.offset, bytes, "reads a span");
+            tracing::trace!(extent = %key.extent, last = last.place.offset, bytes, "started reading a span of chunks");
             let count = self.read_span(key, next, &span, runs, &mut read);
             if count < span.len() {
                 break;
@@ -145,7 +147,7 @@ impl Reader {
         read
     }
 
-    /// Chunks whose records touch, so that one read fetches them all.
+    /// Returns the leading chunks whose records are adjacent, so that one read can fetch them all.
     fn span(&self, runs: &Runs, chunks: Range<u32>, room: u64) -> Vec<Located> {
         let mut span: Vec<Located> = Vec::new();
         let mut bytes = 0;
@@ -164,8 +166,8 @@ impl Reader {
         span
     }
 
-    /// Reads touching chunks into `read` and returns how many: all, unless the extent was
-    /// forgotten meanwhile.
+    /// Reads adjacent chunks into `read` and returns their number. The result is short only if the
+    /// extent has been deleted.
     fn read_span(
         &self,
         key: FragmentKey,
@@ -174,8 +176,8 @@ impl Reader {
         runs: &Runs,
         read: &mut Vec<Result<CheckedChunk, StoreError>>,
     ) -> usize {
-        // One unreadable sector must not take its neighbours along, so each chunk that fails is
-        // read once more by itself: counted and logged in one place.
+        // One bad sector must not fail the adjacent chunks, so each failed chunk is retried
+        // separately. The retry also counts and logs the failure.
         let mut records = read_records(&self.files, span).unwrap_or_default().into_iter();
         for (index, (chunk, located)) in (first..).zip(span).enumerate() {
             let record = records.next().unwrap_or_default();
@@ -200,7 +202,7 @@ impl Reader {
     }
 }
 
-/// What the page cache has of an extent. Reading it starts no disk I/O.
+/// A reader for the chunks of an extent that are in the page cache. It never starts disk I/O.
 pub struct InMemory {
     reader: Arc<Reader>,
     key: FragmentKey,
@@ -208,8 +210,8 @@ pub struct InMemory {
 }
 
 impl InMemory {
-    /// A chunk, checked as any other. `None` says nothing of it: whether it has moved, is damaged, or only lies on
-    /// the disk, a read that may block finds out.
+    /// Returns a verified chunk from the page cache. `None` is inconclusive: only a blocking read
+    /// can determine whether the chunk is uncached, moved or corrupt.
     #[must_use]
     pub fn chunk(&self, chunk: u32) -> Option<CheckedChunk> {
         let located = self.runs.locate(chunk)?;
@@ -224,7 +226,7 @@ impl InMemory {
     }
 }
 
-/// Reads the record of one chunk and checks it. Blocks.
+/// Reads and verifies the record of one chunk. Blocks.
 pub(super) fn read_checked(
     files: &SegmentFiles,
     disk: DiskId,
@@ -244,25 +246,26 @@ fn check(
     record: &Bytes,
 ) -> Result<CheckedChunk, StoreError> {
     let segment = located.place.segment;
-    let what = || format!("chunk {chunk} of extent {} at {}", key.extent, located.place.offset);
+    let what = || format!("chunk {chunk} of extent {} at offset {}", key.extent, located.place.offset);
     let header = RecordHeader::decode(record, disk, located.place)
-        .ok_or_else(|| segment.damaged(format!("the header of {} is not valid", what())))?;
+        .ok_or_else(|| segment.damaged(format!("invalid record header for {}", what())))?;
     let expected = (Kind::Chunk, key, chunk, located.length);
     if (header.kind, header.key, header.chunk, header.length) != expected {
-        return Err(segment.damaged(format!("another record lies in the place of {}", what())));
+        return Err(segment.damaged(format!("found a different record in place of {}", what())));
     }
     let payload = record.slice(HEADER_BYTES..);
     if !header.payload.matches(&payload) && !is_planted(Mutation::ChunksUnchecked) {
-        return Err(segment.damaged(format!("the bytes of {} fail their checksum", what())));
+        return Err(segment.damaged(format!("checksum mismatch in {}", what())));
     }
     Ok((header.payload, payload))
 }
 
-/// Reads records that touch. A slow client keeps one of them for long, so they share no memory.
+/// Reads adjacent records into separate buffers, because a slow client may hold one record for a
+/// long time.
 fn read_records(files: &SegmentFiles, span: &[Located]) -> Result<Vec<Bytes>, StoreError> {
     let Some(place) = span.first().map(|first| first.place) else { return Ok(Vec::new()) };
     let unreadable = |error: StoreError| match error {
-        // Nobody has looked at the bytes.
+        // The file was never read, so this error does not indicate corruption.
         StoreError::TooManyFiles { .. } => error,
         error => place.segment.damaged(error.to_string()),
     };
@@ -270,12 +273,12 @@ fn read_records(files: &SegmentFiles, span: &[Located]) -> Result<Vec<Bytes>, St
     let lengths: Vec<usize> = span.iter().map(length_of).collect();
     let length = lengths.iter().copied().fold(0, usize::saturating_add);
     if length > HEADER_BYTES + PAYLOAD_BYTES_MAX {
-        return Err(place.segment.damaged("an index row names an impossible length"));
+        return Err(place.segment.damaged("an index row has an invalid chunk length"));
     }
     let file = files.existing(place.segment).map_err(unreadable)?;
     let records = file.read_parts(place.offset, &lengths).map_err(unreadable)?;
     if records.iter().map(Bytes::len).sum::<usize>() < length {
-        let reason = format!("it ends before {} + {length}", place.offset);
+        let reason = format!("the segment ends before offset {} + {length}", place.offset);
         return Err(place.segment.damaged(reason));
     }
     Ok(records)

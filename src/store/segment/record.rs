@@ -1,18 +1,18 @@
-//! The bytes of a segment: a file header, then records of a header and a payload.
+//! The segment file format: a file header followed by records, each with a header and a payload.
 //!
-//! All integers are little-endian. A format that changes takes another number.
+//! All integers are little-endian. Any change to a format requires a new format number.
 
 use super::{FragmentKey, SegmentNumber};
 use crate::codec::Crc32c;
 use crate::types::{DiskId, ExtentId};
 
-/// Bytes of a record's header, and of the file's.
+/// Size in bytes of a record header, and also of the file header.
 pub(super) const HEADER_BYTES: usize = 40;
-/// The same, as a position in a file.
+/// `HEADER_BYTES` as a file offset.
 pub(super) const HEADER_LENGTH: u64 = 40;
-/// The longest payload; a header that says more is none.
+/// Maximum payload size in bytes. A header with a larger length is invalid.
 pub(super) const PAYLOAD_BYTES_MAX: usize = 16 << 20;
-/// What every record begins with.
+/// The first bytes of every record.
 pub(super) const RECORD_MAGIC: [u8; 4] = *b"QREC";
 
 const FILE_MAGIC: [u8; 8] = *b"QUORSEG\0";
@@ -20,29 +20,28 @@ const FILE_FORMAT: u16 = 1;
 const RECORD_FORMAT: u16 = 1;
 const SUM_AT: usize = HEADER_BYTES - 4;
 
-/// What a record holds.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// One chunk.
     Chunk,
-    /// The end of an extent: the places of its chunks, and its record.
+    /// The commit record of an extent, which holds its chunk locations and its extent record.
     Seal,
-    /// The same of an extent that was sealed before, some of whose chunks were copied.
+    /// A new seal for an existing extent after compaction has copied some of its chunks.
     Moved,
 }
 
-/// A record's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordHeader {
     pub(super) kind: Kind,
     pub(super) key: FragmentKey,
-    /// The chunk's number, or how many chunks a seal closes.
+    /// The chunk number or, in a seal, the number of chunks in the extent.
     pub(super) chunk: u32,
     pub(super) length: u32,
     pub(super) payload: Crc32c,
 }
 
-/// Where a record begins; its checksum holds nowhere else.
+/// The address of a record. A header's checksum is valid only at its own address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) segment: SegmentNumber,
@@ -69,7 +68,8 @@ impl RecordHeader {
         bytes
     }
 
-    /// The header in the first bytes of `bytes`, if there is a valid one of this place.
+    /// Decodes the header at the start of `bytes`. Returns `None` unless it is valid for `disk` and
+    /// `place`.
     pub(super) fn decode(bytes: &[u8], disk: DiskId, place: Place) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         if bytes[..4] != RECORD_MAGIC || bytes[6..8] != RECORD_FORMAT.to_le_bytes() {
@@ -95,24 +95,24 @@ impl RecordHeader {
         Some(Self { kind, key, chunk, length, payload })
     }
 
-    /// Bytes of the whole record.
+    /// Returns the size of the record in bytes, including the header.
     pub(super) fn record_length(&self) -> u64 {
         HEADER_LENGTH + u64::from(self.length)
     }
 }
 
-/// What a segment file begins with.
+/// The result of validating a segment's file header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FileHeader {
-    /// Ours.
+    /// The header matches this disk and segment number.
     Valid,
-    /// Intact, and of another disk, another number or a newer format.
+    /// The header is intact, but has a different disk id, segment number or format.
     Foreign,
-    /// Not intact.
+    /// The header is corrupt or incomplete.
     Damaged,
 }
 
-/// The first bytes of a segment.
+/// Encodes the file header of a segment.
 pub(super) fn encode_file_header(disk: DiskId, segment: SegmentNumber) -> [u8; HEADER_BYTES] {
     let mut bytes = [0; HEADER_BYTES];
     bytes[..8].copy_from_slice(&FILE_MAGIC);
@@ -124,7 +124,7 @@ pub(super) fn encode_file_header(disk: DiskId, segment: SegmentNumber) -> [u8; H
     bytes
 }
 
-/// What the first bytes of a segment say.
+/// Validates the file header at the start of `bytes`.
 pub(super) fn decode_file_header(bytes: &[u8], disk: DiskId, number_: SegmentNumber) -> FileHeader {
     let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return FileHeader::Damaged };
     if bytes[..8] != FILE_MAGIC || Crc32c::of(&bytes[..SUM_AT]).0 != number(bytes, SUM_AT) {

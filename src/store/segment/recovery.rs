@@ -1,4 +1,5 @@
-//! Opens a log: derives the rows that a crash lost, cuts a torn tail, reports damage.
+//! Crash recovery for a segment log. It rebuilds lost index rows, truncates a torn tail and reports
+//! corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,65 +24,67 @@ use crate::store::figures::DAMAGED_SPANS;
 use crate::store::meta::{Batch, Durability, Family, MetaStore};
 use crate::types::{DiskId, ExtentId};
 
-/// Spans and extents that a report lists; more are only counted.
+/// Maximum number of corrupt spans, and of suspect extents, listed in a report. Further spans are
+/// only counted.
 const REPORTED_MAX: usize = 1000;
-/// In [`Family::Fresh`]: chunks of the extent did not survive the crash that its seal survived.
+/// The value in [`Family::Fresh`] for an extent whose seal survived a crash while some of its
+/// chunks did not.
 pub(super) const INCOMPLETE: &[u8] = b"incomplete";
-/// Bytes of rows derived in one write.
+/// Batch size in bytes at which derived rows are written.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// What opening a log found.
+/// The result of recovering a segment log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
-    /// Segment files.
+    /// Number of segment files.
     pub segments: u64,
-    /// Bytes read behind the position that the tables knew.
+    /// Bytes scanned after the stored log position.
     pub replayed_bytes: u64,
-    /// Extents whose rows were derived again.
+    /// Number of extents whose rows were rebuilt.
     pub replayed_seals: u64,
-    /// The tail that a crash tore, and that was cut off.
+    /// The torn tail that was truncated, if any.
     pub torn: Option<TornTail>,
-    /// Damaged spans, the first thousand.
+    /// The first 1,000 corrupt spans.
     pub damage: Vec<DamagedSpan>,
-    /// Damaged spans in all.
+    /// Total number of corrupt spans.
     pub damage_count: u64,
-    /// Extents that may have been sealed in a damaged span, the first thousand. They answer
-    /// `Damaged` until they are written again.
+    /// The first 1,000 extents whose seal may have been in a corrupt span. Reads return `Damaged`
+    /// until they are rewritten.
     pub suspects: Vec<(ExtentId, u8)>,
 }
 
-/// Bytes cut off the last segment: never acknowledged.
+/// Bytes truncated from the last segment. They were never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// The segment's number.
+    /// The segment number.
     pub segment: u32,
-    /// Where it was cut.
+    /// The offset at which the segment was truncated.
     pub offset: u64,
-    /// How many bytes were cut off.
+    /// Number of bytes removed.
     pub bytes: u64,
 }
 
-/// Bytes that were synced once and do not match their checksums now, or are gone.
+/// A range of previously synced bytes that is now corrupt or missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedSpan {
-    /// The segment's number.
+    /// The segment number.
     pub segment: u32,
-    /// The first bad byte.
+    /// The offset of the first corrupt byte.
     pub start: u64,
-    /// The next byte that is good, or the end.
+    /// The offset of the next valid byte, or the end of the file.
     pub end: u64,
 }
 
-/// Where the writer goes on.
+/// The recovered state from which the writer resumes.
 pub(super) struct Recovered {
     pub(super) report: RecoveryReport,
-    /// The last segment and its end, unless nothing may be written behind what it holds.
+    /// The end of the last segment, or `None` if the writer must start a new segment.
     pub(super) active: Option<Place>,
     /// The number of the next segment.
     pub(super) next: SegmentNumber,
-    /// Up to where all rows are derived.
+    /// The position up to which all rows have been derived.
     pub(super) position: Option<Place>,
-    /// The length of every segment.
+    /// The length of every segment in bytes.
     pub(super) lengths: BTreeMap<SegmentNumber, u64>,
 }
 
@@ -119,12 +122,13 @@ pub(super) fn recover(
         });
         lengths.insert(number, recovery.segment(number, from)?);
     }
-    // The last segment's name may not be durable yet, and it is written on.
+    // The writer will append to the last segment, whose directory entry may not be durable yet.
     files.disk().sync_folder()?;
     recovery.finish(meta, known, lengths)
 }
 
-/// A last segment with neither header nor seals was being created when power was cut.
+/// Removes the last segment if it has neither a valid header nor seals, which means that a crash
+/// interrupted its creation.
 fn remove_unused(
     files: &SegmentFiles,
     disk: DiskId,
@@ -137,7 +141,7 @@ fn remove_unused(
     }
     let found = scan(files.disk().open(&last.file_name(), Create::MustExist)?, disk, last, 0)?;
     if found.header == FileHeader::Damaged && found.seals.is_empty() {
-        tracing::warn!(segment = last.0, "removed a segment whose creation was cut short");
+        tracing::warn!(segment = last.0, "removed a segment whose creation was interrupted");
         files.disk().remove(&last.file_name())?;
         files.disk().sync_folder()?;
         numbers.pop();
@@ -149,11 +153,11 @@ fn known_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<Place>, S
     let Some(row) = meta.get(Family::Local, &position_key(disk))? else { return Ok(None) };
     decode_position(&row).map(Some).ok_or_else(|| StoreError::Damaged {
         path: Family::Local.name().into(),
-        reason: format!("the position of the segment log of disk {disk} cannot be decoded"),
+        reason: format!("cannot decode the segment log position of disk {disk}"),
     })
 }
 
-/// What the segments say, in order.
+/// The records found in the segments, in log order.
 #[derive(Default)]
 struct Replay {
     seals: Vec<(SegmentNumber, FoundSeal)>,
@@ -173,20 +177,22 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    /// Takes in one segment from `from` on and returns its length.
+    /// Recovers one segment, starting at offset `from`, and returns its length.
     fn segment(&mut self, number: SegmentNumber, from: u64) -> Result<u64, StoreError> {
         let file = self.files.existing(number)?;
         if from == u64::MAX {
             return file.length();
         }
         if Some(number) == self.last {
-            // Before it is read, so that what is found is what the disk holds.
+            // Rewrite the tail before scanning it, so that the scan sees the bytes that are
+            // actually on disk.
             renew(&*file, from)?;
         }
         let mut found = scan(std::sync::Arc::clone(&file), self.disk, number, from)?;
         if found.header == FileHeader::Foreign {
             return Err(number.damaged(format!(
-                "it belongs to another disk than {} or to a newer release; check which folder this is",
+                "the segment does not belong to disk {}, or was written by a newer release; \
+                 check that the correct directory is configured",
                 self.disk
             )));
         }
@@ -201,20 +207,20 @@ impl Recovery<'_> {
         }
         if let Some(cut) = self.torn(number, &found) {
             file.truncate(cut)?;
-            probe::sometimes("a torn tail is cut");
+            probe::sometimes("a torn tail is truncated");
             self.report.torn =
                 Some(TornTail { segment: number.0, offset: cut, bytes: found.length - cut });
             tracing::warn!(
                 segment = number.0,
                 offset = cut,
                 bytes = found.length - cut,
-                "cut the tail that a crash tore off the segment log"
+                "truncated the torn tail of the segment log"
             );
             found.bad.retain(|span| span.start < cut);
             found.seen.retain(|_, offset| *offset < cut);
             found.length = cut;
         }
-        // What is replayed becomes readable, so it must be durable first.
+        // Replayed extents become readable, so they must be durable first.
         file.sync()?;
         self.report.replayed_bytes += found.length.saturating_sub(from);
         let length = found.length;
@@ -222,7 +228,8 @@ impl Recovery<'_> {
         Ok(length)
     }
 
-    /// Where to cut: the first bad span behind the last seal of the last segment.
+    /// Returns the truncation offset, which is the start of the first invalid span after the last
+    /// seal of the last segment.
     fn torn(&self, number: SegmentNumber, found: &SegmentScan) -> Option<u64> {
         if Some(number) != self.last {
             return None;
@@ -246,7 +253,8 @@ impl Recovery<'_> {
     fn damage(&mut self, segment: SegmentNumber, start: u64, end: u64) {
         DAMAGED_SPANS.inc();
         tracing::error!(segment = segment.0, start, end, disk = %self.disk,
-            "damage in the segment log: other copies are needed for what was there");
+            "found corruption in the segment log; the affected data must be repaired from other \
+             replicas");
         self.report.damage_count += 1;
         if self.report.damage.len() < REPORTED_MAX {
             self.report.damage.push(DamagedSpan { segment: segment.0, start, end });
@@ -256,7 +264,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Extents whose seal may have been in a damaged span.
+    /// Returns the extents whose seal may have been in a corrupt span.
     fn suspects(&self) -> BTreeSet<FragmentKey> {
         let seals = self.replay.seals.iter().filter(|(_, seal)| seal.kind == Kind::Seal);
         let sealed: BTreeSet<FragmentKey> = seals.map(|(_, seal)| seal.key).collect();
@@ -331,20 +339,22 @@ impl Recovery<'_> {
     ) -> Result<(), StoreError> {
         let row = rows.current(seal.key)?;
         let before = row.as_deref().and_then(sealed_runs);
-        // A power cut may have kept a seal and lost one of its chunks. The bytes that it was to
-        // replace are still there: their segment goes only once such a seal is not replayed.
+        // A power failure may have preserved a seal but lost one of its chunks. The older bytes
+        // still exist, because their segment is removed only after the log position has passed this
+        // seal.
         if let Some(before) = &before
             && !self.is_intact(&seal, Some(before))?
         {
             tracing::warn!(extent = %seal.key.extent, fragment = seal.key.fragment,
-                "kept an extent's older bytes: the newer ones did not survive a crash");
+                "retained an extent's older bytes because the newer bytes were lost in a crash");
             return Ok(());
         }
         let moved = seal.kind == Kind::Moved;
         if moved && row.is_none() && absence == Absence::Forgotten {
             return Ok(());
         }
-        // Which of two disks sealed it last is not known, and either will do if it is whole.
+        // It is unknown which of the two disks sealed the extent last, but either copy is
+        // acceptable if it is intact.
         if let Some((neighbours, other)) = self.neighbours.zip(self.elsewhere(seal.key)?) {
             if moved || !self.is_intact(&seal, None)? {
                 return Ok(());
@@ -363,13 +373,13 @@ impl Recovery<'_> {
         rows.flush_if_large()
     }
 
-    /// The other disk that has an extent, if one has.
+    /// Returns the other disk that stores the extent, if any.
     fn elsewhere(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
         let Some(neighbours) = self.neighbours else { return Ok(None) };
         Ok(neighbours.place(key)?.filter(|disk| *disk != self.disk))
     }
 
-    /// Whether all chunks of a seal that do not lie where they lay `before` can be read.
+    /// Returns whether every chunk of `seal` whose location differs from `before` is readable.
     fn is_intact(&self, seal: &FoundSeal, before: Option<&Runs>) -> Result<bool, StoreError> {
         let Some(runs) = sealed_runs(&seal.row) else { return Ok(false) };
         let mut old = before.into_iter().flat_map(Runs::iter);
@@ -387,26 +397,26 @@ impl Recovery<'_> {
     }
 }
 
-/// Why an extent that was sealed before has no row.
+/// The reason why a previously sealed extent has no index row.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Absence {
-    /// Its older seal was derived, so somebody forgot it.
+    /// The rows of its earlier seal were derived, so the extent must have been deleted.
     Forgotten,
-    /// There may have been one.
+    /// The row may have been lost.
     Lost,
 }
 
-/// Derived rows on their way.
+/// A buffer of derived rows that have not yet been written.
 struct Rows<'a> {
     meta: &'a dyn MetaStore,
     disk: DiskId,
     batch: Batch,
-    /// The last row of each extent that was replayed.
+    /// The latest replayed index row of each extent.
     replayed: BTreeMap<FragmentKey, Bytes>,
 }
 
 impl Rows<'_> {
-    /// The extent's row as far as it was replayed.
+    /// Returns the extent's index row, including the changes replayed so far.
     fn current(&self, key: FragmentKey) -> Result<Option<Bytes>, StoreError> {
         match self.replayed.get(&key) {
             Some(row) => Ok(Some(row.clone())),
@@ -415,7 +425,8 @@ impl Rows<'_> {
     }
 
     fn flush_if_large(&mut self) -> Result<(), StoreError> {
-        // Counting the weight of a batch walks over it, so only every so many rows.
+        // Computing the batch size takes linear time, so it is checked only at multiples of 512
+        // operations.
         let due = self.batch.operations().len().is_multiple_of(512);
         if due && self.batch.weight() > BATCH_BYTES_MAX {
             return self.flush(Durability::Derived);

@@ -1,24 +1,25 @@
-//! Writes the end of the log once more before a start trusts it.
+//! The tail rewrite, which recovery performs before it relies on the end of the log.
 //!
-//! When a sync fails, the kernel may take pages for written that never got to the disk. They can
-//! still be read, no later sync writes them, and a power cut loses them. A process that was started
-//! again cannot tell them from good ones. So it writes what it finds there, as it is and where it
-//! is: then the next sync means what it says. A crash in the middle changes nothing.
+//! After a failed sync, the kernel may mark pages as clean although they never reached the disk.
+//! Such pages are still readable, but no later sync writes them and a power failure loses them. A
+//! restarted process cannot distinguish them from durable pages. Recovery therefore writes the same
+//! bytes back to the same offsets, so that the next sync really persists them. A crash during the
+//! rewrite is harmless.
 //!
-//! That concerns only the last segment, behind the position that the tables know: a position is
-//! written after a sync, and a segment is synced before the next one is begun.
+//! Only the part of the last segment after the stored log position needs this, because a position
+//! is written after a sync and each segment is synced before the next one is created.
 
 use std::ops::Range;
 
 use crate::store::disk::DiskFile;
 use crate::store::error::StoreError;
 
-/// Bytes that are written at once.
+/// Bytes rewritten per write call.
 const WINDOW_BYTES: u64 = 1 << 20;
-/// What is left out where the disk cannot read.
+/// Granularity in bytes at which unreadable ranges are skipped.
 const SECTOR_BYTES: u64 = 4096;
 
-/// Makes durable what can be read of `file` from `from` on. Blocks.
+/// Rewrites and syncs the readable bytes of `file`, starting at `from`. Blocks.
 pub(super) fn renew(file: &dyn DiskFile, from: u64) -> Result<(), StoreError> {
     let length = file.length()?;
     if from >= length {
@@ -26,7 +27,7 @@ pub(super) fn renew(file: &dyn DiskFile, from: u64) -> Result<(), StoreError> {
     }
     for window in parts(from..length, WINDOW_BYTES) {
         if !write_again(file, &window)? {
-            // One bad sector must not keep its neighbours from being written.
+            // One bad sector must not prevent the rewrite of the other sectors.
             for sector in parts(window, SECTOR_BYTES) {
                 write_again(file, &sector)?;
             }
@@ -35,7 +36,7 @@ pub(super) fn renew(file: &dyn DiskFile, from: u64) -> Result<(), StoreError> {
     file.sync()
 }
 
-/// Writes a part of `file` as it is; false if it cannot be read.
+/// Rewrites a range of `file` in place. Returns false if the range cannot be read.
 fn write_again(file: &dyn DiskFile, part: &Range<u64>) -> Result<bool, StoreError> {
     let mut bytes = vec![0; usize::try_from(part.end - part.start).unwrap_or_default()];
     let Ok(filled) = file.read_at(part.start, &mut bytes) else { return Ok(false) };
@@ -43,7 +44,7 @@ fn write_again(file: &dyn DiskFile, part: &Range<u64>) -> Result<bool, StoreErro
     Ok(true)
 }
 
-/// `whole`, cut at every multiple of `length`.
+/// Splits `whole` at every multiple of `length`.
 fn parts(whole: Range<u64>, length: u64) -> impl Iterator<Item = Range<u64>> {
     let mut start = whole.start;
     std::iter::from_fn(move || {

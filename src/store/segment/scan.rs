@@ -1,4 +1,4 @@
-//! Walks over a segment from record to record, past damage.
+//! The segment scanner. It reads a segment record by record and skips corrupt ranges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::store::disk::DiskFile;
 use crate::store::error::StoreError;
 use crate::types::DiskId;
 
-/// Bytes read ahead.
+/// Size of the read-ahead window in bytes.
 const WINDOW_BYTES: usize = 1 << 20;
-/// What is skipped where the disk cannot read.
+/// Granularity in bytes at which unreadable ranges are skipped.
 const SECTOR_BYTES: u64 = 4096;
 
 /// A seal whose record is intact.
@@ -30,18 +30,18 @@ pub(super) struct FoundSeal {
     pub(super) record: Bytes,
 }
 
-/// What a span that is not valid may have hidden.
+/// The records that an invalid span may have contained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hidden {
-    /// Any records.
+    /// Any number of records of any kind.
     Anything,
-    /// The payload of a chunk; its header is intact.
+    /// The payload of a chunk whose header is intact.
     Chunk,
-    /// This extent's seal; its header is intact.
+    /// The seal of this extent. The seal's header is intact.
     Seal(FragmentKey),
 }
 
-/// Bytes that are no valid record.
+/// A byte range that is not a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BadSpan {
     pub(super) start: u64,
@@ -49,17 +49,17 @@ pub(super) struct BadSpan {
     pub(super) hidden: Hidden,
 }
 
-/// What a segment holds from some position on.
+/// The result of scanning a segment.
 pub(super) struct SegmentScan {
     pub(super) header: FileHeader,
     pub(super) length: u64,
     pub(super) seals: Vec<FoundSeal>,
     pub(super) bad: Vec<BadSpan>,
-    /// Where the first record of each extent lies, sealed or not.
+    /// The offset of the first record of each extent, whether or not the extent is sealed.
     pub(super) seen: BTreeMap<FragmentKey, u64>,
 }
 
-/// Reads `file` from `from` on. Blocks.
+/// Scans `file`, starting at offset `from`. Blocks.
 pub(super) fn scan(
     file: Arc<dyn DiskFile>,
     disk: DiskId,
@@ -92,7 +92,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Takes in what lies at `position` and returns where to go on: always further.
+    /// Processes the record at `position` and returns the next position, which is always greater.
     fn step(&mut self, position: u64, found: &mut SegmentScan) -> u64 {
         let Some(header) = self.header(position) else {
             let end = self.resynchronise(position + 1);
@@ -127,7 +127,7 @@ impl Walk {
         (bytes.len() == length && header.payload.matches(bytes)).then_some(bytes)
     }
 
-    /// The next position with a valid header, or the end of the file.
+    /// Returns the next position that has a valid header, or the end of the file.
     fn resynchronise(&mut self, from: u64) -> u64 {
         let mut position = from;
         while position < self.length {
@@ -155,7 +155,8 @@ fn bad_record(start: u64, end: u64, header: &RecordHeader) -> BadSpan {
     BadSpan { start, end, hidden }
 }
 
-/// A seal's payload: the length of the index row, the row, the record.
+/// Parses a seal's payload, which consists of the index row's length, the index row and the extent
+/// record.
 fn parse_seal(payload: &[u8]) -> Option<(Bytes, Bytes)> {
     let (length, rest) = take_u32(payload)?;
     let (row, record) = rest.split_at_checked(usize::try_from(length).ok()?)?;
@@ -167,7 +168,7 @@ fn parse_seal(payload: &[u8]) -> Option<(Bytes, Bytes)> {
     }
 }
 
-/// A part of the file in memory, moved along as it is looked at.
+/// A sliding, buffered window over the file.
 struct Window {
     file: Arc<dyn DiskFile>,
     file_length: u64,
@@ -180,7 +181,7 @@ impl Window {
         Self { file, file_length, start: 0, bytes: Vec::new() }
     }
 
-    /// Up to `length` bytes from `position` on, fewer only at the end of the file.
+    /// Returns `length` bytes from `position`, or fewer at the end of the file.
     fn view(&mut self, position: u64, length: usize) -> Result<&[u8], StoreError> {
         if !self.holds(position, length) {
             self.load(position, length.max(WINDOW_BYTES))
@@ -192,7 +193,7 @@ impl Window {
         Ok(&self.bytes[from..to])
     }
 
-    /// How many of the loaded bytes from `position` on are not `byte`.
+    /// Returns the number of buffered bytes between `position` and the next occurrence of `byte`.
     fn skip(&self, position: u64, byte: u8) -> usize {
         let from = usize::try_from(position.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let Some(rest) = self.bytes.get(from..) else { return 0 };

@@ -1,4 +1,5 @@
-//! The one writer of a log: turns a group of requests into one write and at most one sync.
+//! The single writer of a segment log. It turns a group of requests into one write and at most one
+//! sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,22 +28,22 @@ use crate::store::meta::{Batch, Durability, Family, MetaStore};
 
 pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, StoreError>>;
 
-/// One thing to do; the room that it takes in the queue is given back once it is written.
+/// A queued request with its queue permit, which is released once the request is written.
 pub(super) struct Request {
     pub(super) work: Work,
     pub(super) room: Option<OwnedSemaphorePermit>,
 }
 
 pub(super) enum Work {
-    /// What writes an extent, and who has its bytes.
+    /// An operation on an extent, with the origin of the write.
     Extent(FragmentKey, Source, Action),
-    /// Writes chunks of a sealed extent once more and answers where; they are dead bytes until
-    /// its row is moved.
+    /// Copies chunks of a sealed extent and returns their new locations. The copies are dead bytes
+    /// until the index row is moved.
     Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<Located>> },
-    /// Makes copies durable and replaces the rows; answers how many.
+    /// Makes copies durable, replaces the index rows and returns the number of moved rows.
     Move { moves: Vec<Move>, reply: Reply<u64> },
-    /// Makes all rows durable, and the position; answers which of the segments no row can point
-    /// to from now on that does not already.
+    /// Makes all rows and the log position durable. Returns the members of `segments` that cannot
+    /// gain new references.
     Settle { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
 }
 
@@ -54,7 +55,7 @@ pub(super) enum Action {
 }
 
 impl Work {
-    /// Answers that it was not done. A caller that has gone away wants no answer.
+    /// Fails the request with `error`. The reply is discarded if the caller was cancelled.
     pub(super) fn refuse(self, error: &StoreError) {
         match self {
             Self::Extent(_, _, Action::Seal { reply, .. } | Action::Whole { reply, .. }) => {
@@ -68,7 +69,7 @@ impl Work {
     }
 }
 
-/// An extent that is appended to.
+/// An extent that has been appended to but not yet sealed.
 #[derive(Default)]
 struct OpenExtent {
     chunks: BTreeMap<u32, Located>,
@@ -78,9 +79,9 @@ struct OpenExtent {
 struct Active {
     number: SegmentNumber,
     file: Arc<dyn DiskFile>,
-    /// Where the next record goes; nothing lies behind it.
+    /// The end of the file, where the next record is written.
     end: u64,
-    /// The segment that was written before, since the node's start.
+    /// The previous active segment, if the writer has rolled over since startup.
     former: Option<SegmentNumber>,
 }
 
@@ -90,7 +91,7 @@ pub(super) struct Writer {
     files: Arc<SegmentFiles>,
     active: Option<Active>,
     next: SegmentNumber,
-    /// Up to where all rows are derived, as the tables know.
+    /// The stored log position, up to which all rows have been derived.
     position: Option<Place>,
     open: BTreeMap<FragmentKey, OpenExtent>,
     stopped: Option<StoreError>,
@@ -102,12 +103,12 @@ pub(super) struct Writer {
 /// Requests that share a sync.
 #[derive(Default)]
 struct Group {
-    /// Not yet handed to the disk.
+    /// Records that have not yet been written to the file.
     records: Vec<([u8; HEADER_BYTES], Bytes)>,
     length: u64,
     keys: Vec<FragmentKey>,
     seals: Vec<Sealing>,
-    /// How many of `seals` the disk has taken.
+    /// Number of entries in `seals` that have been written to the file.
     seals_written: usize,
     copies: Vec<(Vec<Located>, Reply<Vec<Located>>)>,
     room: Vec<OwnedSemaphorePermit>,
@@ -155,12 +156,12 @@ impl Writer {
         })
     }
 
-    /// Why nothing is written any more, if so.
+    /// Returns the error that stopped the writer, if any.
     pub(super) fn stopped(&self) -> Option<&StoreError> {
         self.stopped.as_ref()
     }
 
-    /// Writes a group and answers its seals. Blocks.
+    /// Writes a group of requests and replies to its seals. Blocks.
     pub(super) fn write(&mut self, requests: Vec<Request>) {
         let mut group = Group::default();
         for Request { work, room } in requests {
@@ -170,7 +171,8 @@ impl Writer {
                     self.extent(&mut group, key, source, action);
                 }
                 Work::Copy { key, chunks, reply } => self.copy(&mut group, key, chunks, reply),
-                // These look at rows, so all that came before is derived first.
+                // These requests read index rows, so the rows of all earlier requests are derived
+                // first.
                 Work::Move { moves, reply } => {
                     self.finish(&mut group);
                     drop(reply.send(self.relocate(&mut group, moves)));
@@ -210,11 +212,12 @@ impl Writer {
         self.ledger.closed(extent.chunks.into_values());
     }
 
-    /// Writes and commits what was collected.
+    /// Writes and commits the buffered records.
     fn finish(&mut self, group: &mut Group) {
-        // A failure has been told to the extents that it hit; the others go on.
+        // `flush` has already reported any error to the affected extents. The other extents
+        // continue.
         drop(self.flush(group));
-        // The next requests may queue up while this group is synced.
+        // Release the permits, so that new requests can queue while this group is synced.
         group.room.clear();
         self.commit(group);
     }
@@ -231,8 +234,8 @@ impl Writer {
             return;
         }
         if !self.open.contains_key(&key) && self.open.len() >= self.options.open_extents_max {
-            // It is not opened, so that its seal fails for want of chunks.
-            tracing::warn!(extent = %key.extent, "refused an extent: too many are being written");
+            // The extent is not opened, so its seal fails with missing chunks.
+            tracing::warn!(extent = %key.extent, "rejected an extent because too many extents are being written");
             return;
         }
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
@@ -271,7 +274,7 @@ impl Writer {
             Ok((runs, row)) => group.seals.push(Sealing { key, runs, row, record, reply }),
             Err(error) => {
                 self.ledger.closed(extent.chunks.into_values());
-                // A caller that has gone away wants no answer.
+                // The send fails only if the caller was cancelled.
                 drop(reply.send(Err(error)));
             }
         }
@@ -293,7 +296,7 @@ impl Writer {
         self.push(group, header, payload).map(|_| ())
     }
 
-    /// Writes chunks of a sealed extent once more.
+    /// Appends copies of a sealed extent's chunks.
     fn copy(
         &mut self,
         group: &mut Group,
@@ -317,7 +320,7 @@ impl Writer {
         group.copies.push((places, reply));
     }
 
-    /// Seals copies and replaces the rows of their extents. `group` is empty.
+    /// Seals the copies and replaces the index rows of their extents. `group` must be empty.
     fn relocate(&mut self, group: &mut Group, moves: Vec<Move>) -> Result<u64, StoreError> {
         let mut sealed = Vec::new();
         for of in moves {
@@ -335,20 +338,21 @@ impl Writer {
         let end = self.synced_end()?;
         let mut rows = Batch::new();
         rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
-        probe::crash_point("copies synced, rows not moved");
+        probe::crash_point("compaction copies synced but index rows not yet moved");
         let moved = self.ledger.relocate(&sealed, rows)?;
         self.position = Some(end);
         Ok(moved)
     }
 
-    /// See [`Work::Settle`].
+    /// Implements [`Work::Settle`].
     fn settle(
         &mut self,
         mut segments: BTreeSet<SegmentNumber>,
     ) -> Result<BTreeSet<SegmentNumber>, StoreError> {
         self.stopped.clone().map_or(Ok(()), Err)?;
         if self.active.is_some() {
-            // No seal before this position is replayed, whatever it points to.
+            // Recovery never replays a seal before this position, regardless of the segments that
+            // the seal points to.
             let end = self.synced_end()?;
             let mut rows = Batch::new();
             rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
@@ -367,7 +371,8 @@ impl Writer {
         Ok(segments)
     }
 
-    /// Adds one record to what will be written next, in another segment if this one is full.
+    /// Buffers one record for the next write. Starts a new segment first if the record does not
+    /// fit.
     fn push(
         &mut self,
         group: &mut Group,
@@ -393,19 +398,20 @@ impl Writer {
         Ok(place)
     }
 
-    /// Finishes the segment and begins another. The old one is synced first, so that only the
-    /// last segment can have a torn tail.
+    /// Finishes the active segment and starts a new one. The old segment is synced first, so that
+    /// only the last segment can have a torn tail.
     fn roll(&mut self, group: &mut Group) -> Result<(), StoreError> {
-        // The caller's extent may have chunks in this write, so its failure is the caller's too.
+        // The caller's extent may have chunks in this write, so a failure must also fail the
+        // caller.
         self.flush(group)?;
         if let Some(active) = &self.active {
             active.file.sync().map_err(|error| stop(&mut self.stopped, error))?;
         }
         let number = self.next;
-        // A file that could not be opened holds nothing that may be lost: the next write may do
-        // better.
+        // A failure to create the file loses no data, so the log keeps running and the next write
+        // retries.
         let file = self.files.created(number).inspect_err(|error| {
-            tracing::error!(%error, segment = number.0, "a segment could not be begun");
+            tracing::error!(%error, segment = number.0, "failed to create a segment");
         })?;
         match self.begin(&*file, number) {
             Ok(()) => {}
@@ -422,16 +428,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes a created file a durable segment without records.
+    /// Initializes a new file as a durable, empty segment.
     fn begin(&self, file: &dyn DiskFile, number: SegmentNumber) -> Result<(), StoreError> {
-        // This may have failed half-way before, on a full disk.
+        // An earlier attempt may have failed partway because the disk was full.
         file.truncate(0)?;
         file.write_at(0, &[&encode_file_header(self.options.disk, number)])?;
         file.sync()?;
         self.files.disk().sync_folder()
     }
 
-    /// Hands the collected records to the disk. If it has no room, nothing of them stays.
+    /// Writes the buffered records to the file. If the disk is full, the partial write is
+    /// truncated.
     fn flush(&mut self, group: &mut Group) -> Result<(), StoreError> {
         let records = std::mem::take(&mut group.records);
         let length = std::mem::take(&mut group.length);
@@ -460,13 +467,14 @@ impl Writer {
             answer_copies(copies, &Ok(()));
             return Ok(());
         };
-        // Whole records among the written bytes would be taken for acknowledged after a crash.
+        // Without the truncation, recovery would treat complete records in the partial write as
+        // acknowledged.
         let cut = active.file.truncate(active.end);
         let error = match (error, cut) {
             (error @ StoreError::Full { .. }, Ok(())) => error,
             (StoreError::Full { .. }, Err(error)) | (error, _) => stop(&mut self.stopped, error),
         };
-        tracing::error!(%error, bytes = length, "chunks could not be written");
+        tracing::error!(%error, bytes = length, "failed to write chunks");
         for key in keys {
             if let Some(extent) = self.open.get_mut(&key) {
                 extent.failed = Some(error.clone());
@@ -480,7 +488,7 @@ impl Writer {
         Err(error)
     }
 
-    /// Syncs what was written, derives the rows, answers.
+    /// Syncs the written records, derives their rows and replies to the seals.
     fn commit(&mut self, group: &mut Group) {
         group.seals_written = 0;
         let seals = std::mem::take(&mut group.seals);
@@ -489,7 +497,7 @@ impl Writer {
         }
         let committed = self.sync_and_derive(&seals);
         for seal in seals {
-            // From here on its bytes are live, or dead.
+            // The extent's bytes are now either live or dead.
             self.ledger.closed(seal.runs.iter());
             drop(seal.reply.send(committed.clone()));
         }
@@ -497,7 +505,7 @@ impl Writer {
 
     fn sync_and_derive(&mut self, seals: &[Sealing]) -> Result<(), StoreError> {
         let end = self.synced_end()?;
-        probe::crash_point("segment synced, rows not derived");
+        probe::crash_point("segment synced but rows not yet derived");
         let disk = self.options.disk;
         let mut rows = Batch::new();
         for seal in seals {
@@ -518,7 +526,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Syncs the active segment and answers its end.
+    /// Syncs the active segment and returns its end.
     fn synced_end(&mut self) -> Result<Place, StoreError> {
         self.stopped.clone().map_or(Ok(()), Err)?;
         let Some(active) = &self.active else { return Err(StoreError::Stopping) };
@@ -540,10 +548,10 @@ fn answer_copies(
     }
 }
 
-/// Nothing more is written: what the disk holds is not known.
+/// Stops the writer, because the contents of the disk are now unknown.
 fn stop(stopped: &mut Option<StoreError>, error: StoreError) -> StoreError {
     let error = error.into_stopped();
-    tracing::error!(%error, "the segment log stops");
+    tracing::error!(%error, "segment log stopped");
     stopped.get_or_insert(error).clone()
 }
 
@@ -560,7 +568,7 @@ fn runs_of(
         runs.push(*located);
     }
     if widened(chunks.len()) > u64::from(count) {
-        let reason = format!("{} chunks were appended, {count} are to be sealed", chunks.len());
+        let reason = format!("the number of appended chunks ({}) exceeds the number in the seal ({count})", chunks.len());
         return Err(refused("seal", key, reason));
     }
     Ok(runs)

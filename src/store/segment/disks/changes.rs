@@ -1,4 +1,4 @@
-//! What operators do with disks: retire one, and put a new one in the place of another.
+//! Operator commands for disks: retiring a disk, cancelling a retirement and replacing a disk.
 
 use std::sync::Arc;
 
@@ -11,54 +11,56 @@ use crate::store::meta::{Batch, Durability};
 use crate::store::segment::headroom::Source;
 use crate::types::{ByteCount, DiskId};
 
-/// Why a disk was not retired or replaced. Nothing was changed, unless storage failed; but a disk that is out and has
-/// left its folder may have been closed.
+/// The reason why a disk was not retired or replaced. Nothing was changed unless storage failed,
+/// except that an offline disk that is no longer in its directory may have been closed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskRefusal {
-    /// No disk has that folder or id.
-    #[error("this node has no disk {0} in use")]
+    /// No disk has the given directory or id.
+    #[error("disk {0} is not in use on this node")]
     NoSuchDisk(String),
-    /// A new disk must be in a folder of the configuration.
-    #[error("node.disks does not name the folder {0}")]
+    /// A new disk must be in a configured directory.
+    #[error("directory {0} is not listed in node.disks")]
     NotNamed(String),
-    /// Its bytes would have nowhere to go.
-    #[error("disk {folder} holds {held}, and the other disks have room for {room}")]
+    /// The other disks do not have enough free space for the disk's data.
+    #[error("disk {folder} holds {held}, but the other disks have only {room} of free space")]
     NoRoom {
-        /// The disk.
+        /// The disk's directory.
         folder: String,
-        /// Its living bytes.
+        /// The live bytes on the disk.
         held: ByteCount,
-        /// What the others take.
+        /// The free space on the other disks.
         room: ByteCount,
     },
-    /// It has bytes that can be moved.
+    /// The disk is online, so its data can still be moved.
     #[error("disk {0} is in use")]
     InUse(String),
-    /// There is nothing to take back.
-    #[error("disk {0} is not retiring, or does not work")]
+    /// There is no retirement that can be cancelled.
+    #[error("disk {0} is not retiring, or is offline")]
     NotRetiring(String),
-    /// The folder holds a disk that is out.
-    #[error("the folder {0} holds one of this node's disks, and no new one")]
+    /// The directory still holds an offline disk.
+    #[error("directory {0} still holds one of this node's existing disks, not a new disk")]
     StillThere(String),
-    /// The folder holds something else, or cannot be opened.
-    #[error("the folder {folder} cannot be used: {reason}")]
+    /// The directory holds other data or cannot be opened.
+    #[error("cannot use directory {folder}: {reason}")]
     Unusable {
-        /// The folder.
+        /// The directory.
         folder: String,
-        /// Why not.
+        /// The reason why the directory is unusable.
         reason: String,
     },
-    /// The tables or the new disk failed.
+    /// The metadata store or the new disk failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl Disks {
-    /// Has a disk take no more bytes, and those that it has go to the others; durable when it returns. If it is out,
-    /// this says that it will not come back. `name` is its folder or its id.
+    /// Starts retiring a disk, so that it accepts no new extents and its data is moved to the other
+    /// disks. Retiring an offline disk declares that it will not return. `name` is the disk's
+    /// directory or id. The change is durable when this returns.
     ///
     /// # Errors
-    /// [`DiskRefusal::NoSuchDisk`]; [`DiskRefusal::NoRoom`] if it works and the others cannot take its bytes.
+    /// Returns [`DiskRefusal::NoSuchDisk`], or [`DiskRefusal::NoRoom`] if the disk is online and
+    /// its data does not fit on the other disks.
     pub async fn retire(&self, name: &str) -> Result<(), DiskRefusal> {
         let _changing = self.inner.changing.lock().await;
         let slot = self.named(name)?;
@@ -73,10 +75,11 @@ impl Disks {
         self.set_role(slot, Role::Retiring).await
     }
 
-    /// Has a disk that retires take bytes again. What was moved stays where it is.
+    /// Cancels the retirement of a disk, so that it accepts extents again. Extents that were
+    /// already moved are not moved back.
     ///
     /// # Errors
-    /// [`DiskRefusal::NoSuchDisk`], [`DiskRefusal::NotRetiring`].
+    /// Returns [`DiskRefusal::NoSuchDisk`] or [`DiskRefusal::NotRetiring`].
     pub async fn keep(&self, name: &str) -> Result<(), DiskRefusal> {
         let _changing = self.inner.changing.lock().await;
         let slot = self.named(name)?;
@@ -86,10 +89,12 @@ impl Disks {
         self.set_role(slot, Role::InUse).await
     }
 
-    /// Takes the empty `folder` for a new disk, and retires the one that was there and is out; durable when it returns.
+    /// Initializes the empty directory `folder` as a new disk, and retires the offline disk that
+    /// was there before. The change is durable when this returns.
     ///
     /// # Errors
-    /// [`DiskRefusal`] if the configuration does not name the folder, or it holds anything but a retired disk.
+    /// Returns a [`DiskRefusal`] if the directory is not configured, or if it is neither empty nor
+    /// a retired disk.
     pub async fn replace(&self, folder: &str) -> Result<(), DiskRefusal> {
         let _changing = self.inner.changing.lock().await;
         let (parts, name) = (&self.inner.parts, folder.to_owned());
@@ -105,7 +110,8 @@ impl Disks {
         Ok(())
     }
 
-    /// The disk with that id; else of those in that folder the one that needs an operator most.
+    /// Finds a disk by id or directory. If several disks share the directory, returns the one that
+    /// most needs an operator's attention.
     fn named(&self, name: &str) -> Result<Slot, DiskRefusal> {
         let id = name.parse::<DiskId>().ok();
         let slots = self.inner.slots.read();
@@ -121,7 +127,7 @@ impl Disks {
             let mut batch = Batch::new();
             roster::put(disk, &entry, &mut batch)?;
             disks.meta().write(&[batch], Durability::Synced)?;
-            tracing::info!(folder = entry.folder, %disk, ?role, "an operator changed a disk");
+            tracing::info!(folder = entry.folder, %disk, ?role, "changed a disk's role at an operator's request");
             disks.change(disk, |slot| {
                 slot.entry = entry;
                 slot.empty_looks = 0;
@@ -132,7 +138,8 @@ impl Disks {
         .await
     }
 
-    /// Makes a new disk of the folder `name`, in one write with the end of those that were there. Blocks.
+    /// Initializes the directory `name` as a new disk, and marks its previous disks as retiring in
+    /// the same write. Blocks.
     fn put_in_place(&self, name: &str) -> Result<Surveyed, DiskRefusal> {
         let (parts, mut changes) = (&self.inner.parts, Batch::new());
         let old = self.vacate(name)?;
@@ -165,7 +172,8 @@ impl Disks {
         Ok(new)
     }
 
-    /// Closes the disks that were in the folder `name`, whose lock they hold, and names them. Blocks.
+    /// Closes the previous disks of the directory `name`, which releases its lock, and returns
+    /// their ids. Blocks.
     fn vacate(&self, name: &str) -> Result<Vec<DiskId>, DiskRefusal> {
         let is_there = |slot: &&Slot| slot.entry.folder == name && slot.entry.role != Role::Retired;
         let old: Vec<Slot> = self.inner.slots.read().iter().filter(is_there).cloned().collect();

@@ -1,4 +1,5 @@
-//! Finds out that a disk has failed, moves extents off one that retires, and lets go of one that is empty.
+//! Disk failure detection and draining. This module probes disks, moves extents off a retiring disk
+//! and releases a disk once it is empty.
 
 use std::sync::Arc;
 
@@ -18,35 +19,39 @@ use crate::store::segment::inventory::held_rows;
 use crate::store::segment::{FragmentKey, HeldExtent, SealedExtent, SegmentLog};
 use crate::types::{DiskId, ExtentId};
 
-/// Chunks that a move holds in memory.
+/// Maximum number of chunks that a move holds in memory.
 const MOVED_AT_ONCE: u32 = 4;
 
-/// How often a disk that works is found empty before it is let go: at least, for seals may be on their way to it, and
-/// at most, while writers that began there have not ended.
+/// Number of consecutive checks that must find an online disk empty before it is released. The
+/// minimum allows for seals in flight. The maximum applies while writes that started on the disk
+/// are unfinished.
 const EMPTY_LOOKS_MIN: u32 = 2;
 const EMPTY_LOOKS_MAX: u32 = 300;
 
-/// In `Family::Local` while a disk is out and not all rows say so whose bytes lay there.
+/// A key in `Family::Local` that exists while a disk is offline and some of its extents are not yet
+/// flagged as missing.
 pub(super) const UNFLAGGED_KEY: &[u8] = b"disks|unflagged";
 
-/// Whether bytes may be lacking on this node of which no row says so yet. Any partition may have some.
+/// Returns whether this node may be missing extents that are not yet flagged as missing. They could
+/// belong to any partition.
 ///
 /// # Errors
-/// If the tables cannot be read.
+/// Returns an error if the metadata store cannot be read.
 pub fn lacks_unflagged(meta: &dyn MetaStore) -> Result<bool, StoreError> {
     Ok(meta.get(Family::Local, UNFLAGGED_KEY)?.is_some())
 }
 
-/// A disk whose extents are to go to the others.
+/// A disk whose extents must be transferred to the other disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DiskToEmpty {
-    /// Its id.
+    /// The disk id.
     pub disk: DiskId,
-    /// Whether they are to be fetched; else they can be [moved](Disks::relocate).
+    /// Whether the disk is offline, so that its extents must be fetched. Otherwise they can be
+    /// [moved](Disks::relocate) locally.
     pub is_out: bool,
 }
 
-/// Keeps other writers from an extent that is being moved.
+/// A guard that excludes other writers from an extent while it is being moved.
 struct Moving<'a> {
     disks: &'a Disks,
     key: FragmentKey,
@@ -61,21 +66,23 @@ impl Drop for Moving<'_> {
 }
 
 impl Disks {
-    /// The disks that work and have a label. The data folder's has none: if it is gone, the tables fail.
+    /// Returns the online disks that have a label. The data directory has no label, because its
+    /// loss makes the metadata store fail.
     #[must_use]
     pub fn to_probe(&self) -> Vec<DiskId> {
         let disks = self.working().into_iter().map(|log| log.disk());
         disks.filter(|disk| *disk != self.inner.parts.home_id).collect()
     }
 
-    /// Told when a write failed in a way that a probe may explain.
+    /// Returns a signal that is notified when a write fails in a way that a probe may explain.
     #[must_use]
     pub fn troubled(&self) -> Arc<Notify> {
         Arc::clone(&self.inner.troubled)
     }
 
-    /// Stops a disk unless it is where it was, syncs, and takes a new file. Writes do not tell that: they go on into
-    /// files that are open, even if these were removed or unmounted. It does not return if the disk hangs.
+    /// Probes a disk, and stops it unless it is still mounted, can sync and can create a file.
+    /// Ordinary writes do not detect these failures, because writes to an open file succeed even
+    /// after it is removed or unmounted. This call does not return if the disk hangs.
     pub async fn probe(&self, disk: DiskId) {
         let Ok(log) = self.working_log(disk) else { return };
         match self.blocking(move |_| probe(log.inner.files.disk(), disk)).await {
@@ -88,15 +95,15 @@ impl Disks {
         }
     }
 
-    /// Stops a disk until the node is started again.
+    /// Stops a disk until the node restarts.
     pub fn fail(&self, disk: DiskId, reason: String) {
         let Ok(log) = self.working_log(disk) else { return };
         let folder = self.look(disk, |slot| slot.entry.folder.clone()).unwrap_or_default();
-        tracing::error!(folder, %disk, reason, "a disk is stopped");
+        tracing::error!(folder, %disk, reason, "stopped a disk");
         log.inner.stop(&StoreError::Stopped { path: folder.into(), reason });
     }
 
-    /// The disks that are out or retire, until they were let go.
+    /// Returns the offline and retiring disks that have not yet been released.
     #[must_use]
     pub fn to_empty(&self) -> Vec<DiskToEmpty> {
         let is_due = |slot: &&Slot| match slot.entry.role {
@@ -109,11 +116,12 @@ impl Disks {
         self.inner.slots.read().iter().filter(is_due).map(due).collect()
     }
 
-    /// So many disks are out whose extents are not all flagged: [`lacks_unflagged`] says whether that is any. It
-    /// need not be durable, for a start finds it out anew.
+    /// Records the number of offline disks that still have unflagged extents. [`lacks_unflagged`]
+    /// reports whether that number is nonzero. The write is not synced, because startup recomputes
+    /// it.
     ///
     /// # Errors
-    /// If the tables fail.
+    /// Returns an error if the metadata store fails.
     pub async fn note_unflagged(&self, disks: usize) -> Result<(), StoreError> {
         let are_some = disks > 0;
         if lacks_unflagged(self.meta())? == are_some {
@@ -127,10 +135,10 @@ impl Disks {
         self.blocking(move |disks| disks.meta().write(&[batch], Durability::Derived)).await
     }
 
-    /// As [`Disks::held`], of one disk.
+    /// Behaves like [`Disks::held`] for a single disk.
     ///
     /// # Errors
-    /// If rows cannot be read.
+    /// Returns an error if the index cannot be read.
     pub async fn held_on(
         &self,
         disk: DiskId,
@@ -140,11 +148,12 @@ impl Disks {
         self.blocking(move |disks| held_rows(disks.meta(), Some(disk), after, max)).await
     }
 
-    /// Copies an extent to a disk that takes bytes, and seals it there with `record`. False if it is being written, or
-    /// is not as it was `found` any more.
+    /// Copies an extent to a writable disk and seals it there with `record`. Returns false if the
+    /// extent is being written or no longer matches `found`.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if a chunk is; those of a seal. The extent stays where it is.
+    /// Returns [`StoreError::Damaged`] if a chunk is corrupt, or any error of a seal. The extent
+    /// then stays on its current disk.
     pub async fn relocate(
         &self,
         extent: ExtentId,
@@ -169,7 +178,7 @@ impl Disks {
                 next += 1;
             }
         }
-        // The record says which fragment the bytes are: they must be those that were read.
+        // The record identifies the fragment, so it must still describe the bytes that were read.
         if self.find(extent, fragment)?.as_ref() != Some(found) {
             return Ok(false);
         }
@@ -186,11 +195,11 @@ impl Disks {
         Some(Moving { disks: self, key, to })
     }
 
-    /// Counts what is left on a disk that is being emptied, which reads the whole index. If that is nothing, its
-    /// files are closed, and one that retires is retired.
+    /// Counts the extents left on a draining disk, which scans the whole index. If none are left,
+    /// closes the disk's files and completes its retirement if it is retiring.
     ///
     /// # Errors
-    /// If the tables fail.
+    /// Returns an error if the metadata store fails.
     pub async fn settle(&self, disk: DiskId) -> Result<(), StoreError> {
         let left = self.blocking(move |disks| disks.count(disk)).await?;
         let _changing = self.inner.changing.lock().await;
@@ -209,7 +218,7 @@ impl Disks {
         }
     }
 
-    /// Blocks.
+    /// Counts the extents on `disk`. Blocks.
     fn count(&self, disk: DiskId) -> Result<u64, StoreError> {
         let mut count = 0;
         self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, _| {
@@ -219,10 +228,11 @@ impl Disks {
         Ok(count)
     }
 
-    /// From the return on no row comes to name the disk. Its log can still be read. Blocks.
+    /// Fences a disk. After this returns, no new row can point to the disk, but its log remains
+    /// readable. Blocks.
     pub(super) fn fence(&self, slot: &Slot) {
         if let Some(log) = &slot.log {
-            let (path, reason) = (slot.entry.folder.clone().into(), "it is let go".to_owned());
+            let (path, reason) = (slot.entry.folder.clone().into(), "the disk was released".to_owned());
             log.inner.stop(&StoreError::Stopped { path, reason });
         }
         if let Spread::Several(neighbours) = &self.inner.spread {
@@ -230,23 +240,24 @@ impl Disks {
         }
     }
 
-    /// Closes the files of a disk that was fenced, so that it can be unmounted.
+    /// Closes the files of a fenced disk, so that it can be unmounted.
     pub(super) fn close(&self, disk: DiskId) {
         let log = self.change(disk, |slot| {
             slot.fault = slot.trouble();
             slot.log.take()
         });
-        // Dropped outside the lock: closing may wait for the disk.
+        // The log is dropped outside the lock, because closing its files may block on the disk.
         drop(log);
     }
 
-    /// Blocks.
+    /// Fences and closes an empty disk, and completes its retirement if it is retiring. Blocks.
     fn let_go(&self, disk: DiskId) -> Result<(), StoreError> {
         let Some(slot) = self.look(disk, Slot::clone) else { return Ok(()) };
         let working = slot.working().cloned();
         self.fence(&slot);
         if self.count(disk)? > 0 {
-            // A seal came between. The disk is out now, so that extent is fetched, from here if it can be read.
+            // A seal completed before the fence. The disk is now offline, so repair fetches that
+            // extent, from this disk if it is readable.
             return Ok(());
         }
         self.close(disk);
@@ -258,22 +269,22 @@ impl Disks {
         batch.delete(Family::Local, position_key(disk));
         self.meta().write(&[batch], Durability::Synced)?;
         if let Some(Err(error)) = working.map(|log| clear(log.inner.files.disk())) {
-            tracing::warn!(%error, "the segments of a retired disk were not removed");
+            tracing::warn!(%error, "failed to remove the segments of a retired disk");
         }
         drop(slot.log);
-        tracing::info!(folder = entry.folder, %disk, "a disk is retired");
+        tracing::info!(folder = entry.folder, %disk, "retired a disk");
         self.change(disk, |slot| *slot = Slot::closed(disk, entry));
         Ok(())
     }
 }
 
-/// Blocks.
+/// Checks that `folder` holds `disk`, can sync and can create a file. Blocks.
 fn probe(folder: &dyn Disk, disk: DiskId) -> Result<(), StoreError> {
     if read_label(folder)?.disk != disk {
-        let reason = "another disk is in its place".to_owned();
+        let reason = "the directory now holds a different disk".to_owned();
         return Err(StoreError::Stopped { path: LABEL_FILE.into(), reason });
     }
-    // There is nothing to write, and the device is asked all the same.
+    // The sync reaches the device even though there is nothing to write.
     folder.open(LABEL_FILE, Create::MustExist)?.sync()?;
     drop(folder.open(PROBE_FILE, Create::IfMissing)?);
     folder.remove(PROBE_FILE)

@@ -1,7 +1,8 @@
-//! How much a node may hold, if less than its disks would take.
+//! The capacity limit of a node, for nodes that may store less than their disks can hold.
 //!
-//! Living bytes and tables count; dead bytes do not, so that deleting gives room before a compaction has run. What a
-//! quorum took while this node refused it is brought here later: that may take a sixteenth more.
+//! Live bytes and the metadata store count toward the limit. Dead bytes do not, so a deletion frees
+//! capacity before compaction runs. Repair later fetches the writes that a quorum accepted while
+//! this node rejected them, and may exceed the limit by one sixteenth.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -12,15 +13,15 @@ use super::Disks;
 use crate::store::error::StoreError;
 use crate::store::segment::headroom::Source;
 
-/// The part of the capacity by which bytes of peers may exceed it.
+/// Repair writes may exceed the capacity by the capacity divided by this value.
 const PART_FOR_PEERS: u64 = 16;
 
-/// What a node holds of what it may.
+/// A node's usage and capacity limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CapacityUse {
-    /// Bytes that were measured last, and those that were let in since.
+    /// Bytes in use: the last measurement plus the writes admitted since.
     pub held: u64,
-    /// Bytes from which on clients are refused.
+    /// The capacity in bytes, at which client writes are rejected.
     pub most: u64,
 }
 
@@ -48,24 +49,26 @@ impl Limit {
 }
 
 impl Disks {
-    /// Measures what the node holds, and lets it hold `most` bytes from now on; with `None`, what its disks take. Call
-    /// it again and again: only so does it learn of what was deleted.
+    /// Measures the node's usage and sets its capacity to `most` bytes. `None` removes the limit.
+    /// Call this periodically, because deletions are detected only by measuring.
     pub fn limit_to(&self, most: Option<u64>) {
         let held = || self.figures().live_bytes.saturating_add(self.meta().figures().disk_bytes);
         let used = most.map(|most| CapacityUse { held: held(), most });
         *self.inner.limit.0.lock() = used;
     }
 
-    /// What the node holds of what it may, if that is limited.
+    /// Returns the node's usage and capacity, or `None` if it has no limit.
     #[must_use]
     pub fn capacity_use(&self) -> Option<CapacityUse> {
         *self.inner.limit.0.lock()
     }
 
-    /// Whether some disk has room for extents, beyond what compactions and deletions need. `bytes` are counted as held.
+    /// Checks that a disk has free space for extents beyond the reserve for compaction and
+    /// deletion, and counts `bytes` as used.
     ///
     /// # Errors
-    /// [`StoreError::Full`] if none has, or the node holds what it may; [`StoreError::Stopped`] if none works.
+    /// Returns [`StoreError::Full`] if no disk has free space or the node is at its capacity, and
+    /// [`StoreError::Stopped`] if no disk is online.
     pub fn check_headroom(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.limit.check(self.source)?;
         self.choose(0, None)?.check_headroom(0)?;
@@ -73,10 +76,10 @@ impl Disks {
         Ok(())
     }
 
-    /// The same for `bytes` in rows, which go to the disk of the tables.
+    /// Checks that the metadata store's disk has free space for rows, and counts `bytes` as used.
     ///
     /// # Errors
-    /// [`StoreError::Full`].
+    /// Returns [`StoreError::Full`] if only reserved space is left or the node is at its capacity.
     pub fn check_room_for_rows(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.limit.check(self.source)?;
         self.inner.tables.check(self.source)?;
@@ -85,7 +88,8 @@ impl Disks {
         Ok(())
     }
 
-    /// The directory of a disk that has rejected a client's write for lack of space since the last call.
+    /// Returns the directory of a disk that has rejected a client write for lack of space since the
+    /// last call.
     #[must_use]
     pub fn take_rejection(&self) -> Option<PathBuf> {
         let mut rejections: Vec<PathBuf> =
@@ -98,19 +102,21 @@ impl Disks {
         self.inner.is_reclaim_urgent.store(count > 0, Ordering::Relaxed);
     }
 
-    /// Whether a node is full, so that garbage collection and compaction should free space as early as they safely can.
+    /// Returns whether any node is full. Garbage collection and compaction should then free space
+    /// as early as they safely can.
     #[must_use]
     pub fn is_reclaim_urgent(&self) -> bool {
         self.inner.is_reclaim_urgent.load(Ordering::Relaxed)
     }
 
-    /// Measures the free room now, which others use up too. Blocks for a system call for each disk.
+    /// Measures the free space again, because other writers also use the disks. Blocks for one
+    /// system call per disk.
     ///
     /// # Errors
-    /// If the system does not tell that of the tables' disk.
+    /// Returns an error if the metadata store's disk cannot be measured.
     pub fn measure_headroom(&self) -> Result<(), StoreError> {
         for log in self.working() {
-            // A disk that does not even tell this is stopped by its probe.
+            // If even this call fails, the disk's probe will stop the disk.
             drop(log.measure_headroom());
         }
         self.inner.tables.measure()

@@ -1,21 +1,28 @@
-//! The disks of a node: a segment log on each, and one index for all in the node's tables.
+//! The disk set of a node. Each disk has its own segment log, and all logs share one index in the
+//! metadata store.
 //!
-//! The data folder always has a log, in `segments/`. Further folders are known by an id that is written into them
-//! (`survey.rs`) and into the tables (`roster.rs`), never by their paths.
+//! The data directory always has a log, in `segments/`. Each additional disk is identified by an
+//! id, never by its path. The id is stored in the disk's label file and in the roster in the
+//! metadata store.
 //!
-//! # What can go wrong, and what answers it
-//! - *A write or sync fails, or a disk hangs or is gone.* Its log stops, and the disk is *out*: the others take all new
-//!   bytes. What lay on it answers `Damaged` to who asks whether it is here, so that it is fetched again; what can still
-//!   be read of it is served meanwhile.
-//! - *A disk is not there at a start.* It is out as well. Its rows stay until their extents are sealed on another disk
-//!   or forgotten, so a disk that was only not mounted has lost nothing when it is back, even if it has the last copy.
-//! - *An empty folder stands where a disk was.* It is used only once an operator says that it replaces the disk.
-//! - *A crash while extents are moved.* A move is a seal on another disk, which is replayed as any other.
-//! - *The node has one disk.* It is never out: if it stops, the node takes no writes, and goes on serving what it has.
+//! # Failure handling
+//! - *A write or sync fails, or a disk hangs or disappears.* Its log stops and the disk goes
+//!   *offline*. The other disks take all new writes. Lookups of its extents return `Damaged`, so
+//!   that repair fetches them again. In the meantime, chunks that are still readable are served.
+//! - *A disk is missing at startup.* It is also offline. Its index rows remain until their extents
+//!   are sealed on another disk or deleted. A disk that was merely unmounted therefore loses
+//!   nothing, even if it holds the last replica.
+//! - *An empty directory is found in place of a disk.* It is used only after an operator confirms
+//!   that it replaces the disk.
+//! - *The node crashes while extents are being moved.* A move is a seal on another disk, and is
+//!   replayed like any other seal.
+//! - *The node has only one disk.* That disk never goes offline. If it stops, the node rejects
+//!   writes and continues to serve reads.
 //!
 //! # Invariants
-//! 1. No row is deleted because of what became of its disk.
-//! 2. A disk is retired only when no row names it and none can come to, and its files go only when that is durable.
+//! 1. No index row is deleted because of the state of its disk.
+//! 2. A disk is retired only when no row points to it and no row can do so later. Its files are
+//!    removed only after the retirement is durable.
 
 mod changes;
 mod emptying;
@@ -54,12 +61,13 @@ use slot::{Fault, Slot};
 use survey::{Survey, Surveyed};
 use writing::Route;
 
-/// The folders that a node is told to keep bytes in.
+/// The directories in which a node is configured to store extents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiskFolders {
-    /// The name of its data folder.
+    /// The path of the data directory.
     pub home: String,
-    /// The folders that take new bytes, which the data folder may be one of. Without any the data folder takes them.
+    /// The directories that receive new extents, which may include the data directory. If the list
+    /// is empty, the data directory receives them.
     pub named: Vec<String>,
 }
 
@@ -68,37 +76,37 @@ impl DiskFolders {
         self.named.iter().any(|named| named == name) || (self.named.is_empty() && name == self.home)
     }
 
-    /// Those besides the data folder.
+    /// Returns the configured directories other than the data directory.
     fn others(&self) -> impl Iterator<Item = &String> {
         self.named.iter().filter(|name| **name != self.home)
     }
 }
 
-/// What a node's disks are opened with.
+/// The dependencies and configuration for opening a node's disks.
 pub struct DisksParts {
-    /// Where they are.
+    /// The configured directories.
     pub folders: DiskFolders,
-    /// The segments of the data folder.
+    /// The segment directory inside the data directory.
     pub home: Arc<dyn Disk>,
-    /// The data folder's id.
+    /// The data directory's disk id.
     pub home_id: DiskId,
-    /// The way to the other folders.
+    /// The opener for the other directories.
     pub mounts: Arc<dyn Mounts>,
-    /// The node's tables.
+    /// The node's metadata store.
     pub meta: Arc<dyn MetaStore>,
-    /// Tasks.
+    /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// For the ids of new disks.
+    /// The source of ids for new disks.
     pub entropy: Arc<dyn Entropy>,
-    /// The size of a segment on a disk of so many bytes.
+    /// A function from disk size in bytes to segment size.
     pub segment_size: Box<dyn Fn(u64) -> ByteCount + Send + Sync>,
 }
 
-/// All bytes of one node, whichever disk has them. Cheap to clone.
+/// The extent storage of one node, across all its disks. Cloning is cheap.
 #[derive(Clone)]
 pub struct Disks {
     inner: Arc<Inner>,
-    /// Who has the bytes that are written by this handle.
+    /// The origin of the writes made through this handle.
     source: Source,
 }
 
@@ -107,37 +115,38 @@ struct Inner {
     company: Company,
     spread: Spread,
     slots: RwLock<Vec<Slot>>,
-    /// Folders that are named and not used, and why not.
+    /// Configured directories that are not in use, with the reason for each.
     unused: Mutex<BTreeMap<String, String>>,
-    /// Where the extents go that are being written.
+    /// The target disk of each extent that is being written.
     routes: Mutex<BTreeMap<FragmentKey, Route>>,
-    /// The turns of those who read each disk.
+    /// Per-disk limits on concurrent reads.
     reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
-    /// The room of the disk that has the tables.
+    /// The free space of the disk that holds the metadata store.
     tables: Arc<Headroom>,
     limit: Limit,
-    /// Whether a node of the cluster is full.
+    /// Whether any node in the cluster is full.
     is_reclaim_urgent: AtomicBool,
-    /// Held by the one change of the roster that is under way.
+    /// A lock that serializes roster changes.
     changing: tokio::sync::Mutex<()>,
-    /// Told when a write failed, so that the disks are probed at once.
+    /// Notified when a write fails, so that the disks are probed immediately.
     troubled: Arc<Notify>,
 }
 
-/// How it is found out where an extent lies.
+/// The method for finding the disk that stores an extent.
 enum Spread {
-    /// There is this log only, and none was ever beside it.
+    /// The node has only ever had this one log.
     One(SegmentLog),
-    /// The index tells.
+    /// The shared index records the disk of each extent.
     Several(Arc<Neighbours>),
 }
 
 impl Disks {
-    /// Finds the node's disks, takes new ones in, and recovers their logs. A disk that cannot be used is no error: it is
-    /// told in the log and by [`Disks::facts`].
+    /// Discovers the node's disks, initializes new ones and recovers their logs. An unusable disk
+    /// does not make this call fail. It is logged and reported by [`Disks::facts`].
     ///
     /// # Errors
-    /// If the data folder or the tables fail, or two folders are the same disk.
+    /// Returns an error if the data directory or the metadata store fails, or if two directories
+    /// hold the same disk.
     pub async fn open(parts: DisksParts) -> Result<Self, StoreError> {
         let parts = Arc::new(parts);
         let roster = roster::read(&*parts.meta)?;
@@ -156,7 +165,7 @@ impl Disks {
             slots.push(parts.open_slot(disk, &company).await?);
         }
         for (folder, reason) in &unused {
-            tracing::error!(folder, reason, "a folder of node.disks is not used");
+            tracing::error!(folder, reason, "skipped a directory listed in node.disks");
         }
         let segment = (parts.segment_size)(parts.home.space()?.total).0;
         let reserve = Reserve { segment, tables: parts.meta.working_room() };
@@ -201,19 +210,21 @@ impl Disks {
         Self { inner: Arc::new(inner), source: Source::Client }
     }
 
-    /// The same disks for bytes that other nodes have: these may use a part of the room that is kept from clients.
+    /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
         Self { inner: Arc::clone(&self.inner), source: Source::Peers }
     }
 
-    /// Whether there are disks besides the data folder's, so that one can be out.
+    /// Returns whether the node has disks besides the data directory. Only then can a disk go
+    /// offline.
     #[must_use]
     pub fn are_several(&self) -> bool {
         matches!(self.inner.spread, Spread::Several(_))
     }
 
-    /// The logs that work and are to stay, for compactions. They are not to be kept: a disk is let go with its log.
+    /// Returns the logs of the online disks that are not retiring, for compaction. Do not retain
+    /// them, because a disk is released only when its log is dropped.
     #[must_use]
     pub fn logs(&self) -> Vec<SegmentLog> {
         let slots = self.inner.slots.read();
@@ -221,7 +232,8 @@ impl Disks {
         staying.filter_map(Slot::working).cloned().collect()
     }
 
-    /// Why no disk takes bytes, if none does. Want of room is no reason.
+    /// Returns an error if no disk can accept writes. A disk that is merely full does not count as
+    /// stopped.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
         match &self.inner.spread {
@@ -233,12 +245,12 @@ impl Disks {
     /// Makes the derived rows durable, which shortens the next recovery.
     ///
     /// # Errors
-    /// Those of the tables.
+    /// Returns an error if the metadata store cannot be synced.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
         self.blocking(|disks| disks.meta().sync()).await
     }
 
-    /// Sizes of all disks that work, together.
+    /// Returns the combined size statistics of all online disks.
     #[must_use]
     pub fn figures(&self) -> SegmentFigures {
         let mut all = SegmentFigures::default();
@@ -252,10 +264,11 @@ impl Disks {
         all
     }
 
-    /// Room on all disks that take bytes, together. Short enough for async code.
+    /// Returns the combined size and free space of all disks that accept writes. Async code may
+    /// call this directly.
     ///
     /// # Errors
-    /// If the node has one disk, and the system does not tell.
+    /// Returns an error if the node has one disk and the system call fails.
     pub fn space(&self) -> Result<DiskSpace, StoreError> {
         if let Spread::One(log) = &self.inner.spread {
             return log.inner.files.disk().space();
@@ -268,7 +281,7 @@ impl Disks {
         Ok(all)
     }
 
-    /// The logs whose bytes count.
+    /// Returns the logs of the online disks.
     fn working(&self) -> Vec<SegmentLog> {
         match &self.inner.spread {
             Spread::One(log) => vec![log.clone()],
@@ -278,7 +291,7 @@ impl Disks {
         }
     }
 
-    /// The logs that new bytes may go to.
+    /// Returns the logs that accept new extents.
     fn takers(&self) -> Vec<SegmentLog> {
         let (slots, folders) = (self.inner.slots.read(), &self.inner.parts.folders);
         let takes = |slot: &&Slot| {
@@ -289,7 +302,7 @@ impl Disks {
     }
 
     fn no_disk(&self) -> StoreError {
-        let reason = "no disk of node.disks can be used: see quorate disk list".to_owned();
+        let reason = "no disk in node.disks is usable; run quorate disk list for details".to_owned();
         StoreError::Stopped { path: self.inner.parts.folders.home.clone().into(), reason }
     }
 
@@ -297,17 +310,17 @@ impl Disks {
         &*self.inner.parts.meta
     }
 
-    /// Looks at the slot of a disk, if there is one.
+    /// Calls `look` with the slot of `disk`, if the disk exists.
     fn look<T>(&self, disk: DiskId, look: impl FnOnce(&Slot) -> T) -> Option<T> {
         self.inner.slots.read().iter().find(|slot| slot.id == disk).map(look)
     }
 
-    /// Changes the slot of a disk, if there is one.
+    /// Calls `change` with the mutable slot of `disk`, if the disk exists.
     fn change<T>(&self, disk: DiskId, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
         self.inner.slots.write().iter_mut().find(|slot| slot.id == disk).map(change)
     }
 
-    /// Runs `work` off the async threads.
+    /// Runs `work` on a blocking thread.
     async fn blocking<T: Send + 'static, E: From<StoreError> + Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
@@ -319,7 +332,7 @@ impl Disks {
 }
 
 impl DisksParts {
-    /// Opens the log of a disk that was found. Only that of the data folder must open.
+    /// Opens the log of a discovered disk. A failure is fatal only for the data directory.
     async fn open_slot(&self, disk: Surveyed, company: &Company) -> Result<Slot, StoreError> {
         let Surveyed { id, entry, found } = disk;
         let mut slot = Slot::closed(id, entry);
@@ -336,7 +349,7 @@ impl DisksParts {
         }
         if let Some(Fault::Missing(reason) | Fault::Failed(reason)) = &slot.fault {
             let folder = &slot.entry.folder;
-            tracing::error!(folder, disk = %id, reason, "a disk is out: its bytes are fetched again");
+            tracing::error!(folder, disk = %id, reason, "took a disk offline; its extents will be fetched again");
         }
         Ok(slot)
     }
@@ -352,7 +365,7 @@ impl DisksParts {
         let (meta, tasks) = (Arc::clone(&self.meta), Arc::clone(&self.tasks));
         let (log, report) =
             SegmentLog::open_among(folder, meta, tasks, options, company.clone()).await?;
-        tracing::info!(disk = %id, ?report, "segments recovered");
+        tracing::info!(disk = %id, ?report, "recovered the segment log");
         Ok(log)
     }
 }

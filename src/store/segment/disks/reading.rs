@@ -1,4 +1,4 @@
-//! Finds and reads extents, whichever disk has them.
+//! The read path of the disk set. It finds the disk that stores an extent and reads from it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,17 +18,18 @@ use crate::store::segment::{
 };
 use crate::types::{DiskId, ExtentId};
 
-/// How often one read follows an extent to another disk.
+/// Maximum number of times that a read follows an extent to another disk.
 const MOVES_FOLLOWED_MAX: u32 = 8;
 
-/// Reads that are under way on one disk at most: each holds a thread for as long as its disk hangs.
+/// Maximum number of concurrent reads per disk. Each read occupies a thread for as long as its disk
+/// hangs.
 const READS_AT_ONCE: usize = 32;
 
 impl Disks {
-    /// What is durable of an extent.
+    /// Looks up a sealed extent.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if its seal cannot be read, or its disk is out.
+    /// Returns [`StoreError::Damaged`] if the extent's seal is unreadable or its disk is offline.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
         let key = FragmentKey { extent, fragment };
         match &self.inner.spread {
@@ -39,7 +40,7 @@ impl Disks {
         }
     }
 
-    /// Whether an extent lies on a disk that is out.
+    /// Returns whether an extent is stored on an offline disk.
     #[must_use]
     pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
         let Spread::Several(neighbours) = &self.inner.spread else { return false };
@@ -47,20 +48,21 @@ impl Disks {
         place.ok().flatten().is_some_and(|disk| self.working_log(disk).is_err())
     }
 
-    /// What async code may read of an extent by itself.
+    /// Returns a page cache reader for an extent, which async code may use directly.
     ///
-    /// It returns `None` while many reads wait for the disk, and on a node with several disks.
+    /// Returns `None` while many reads are waiting for the disk, and on a node with several disks.
     #[must_use]
     pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<InMemory> {
         let Spread::One(log) = &self.inner.spread else { return None };
         log.inner.reader.in_memory(FragmentKey { extent, fragment })
     }
 
-    /// The first chunks of a range, as [`SegmentLog::read_many`] gives them; only one, if that is
-    /// [in memory](Disks::in_memory). A disk that has stopped is read, too: it may have the last copy.
+    /// Reads the first chunks of a range, like [`SegmentLog::read_many`]. If the first chunk is [in
+    /// the page cache](Disks::in_memory), returns only that chunk. A stopped disk is still read,
+    /// because it may hold the last replica.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`SegmentLog::read_many`].
     pub async fn read_many(
         &self,
         extent: ExtentId,
@@ -93,7 +95,8 @@ impl Disks {
         .await
     }
 
-    /// Waits until a disk has few enough reads under way; nobody waits for one that is out.
+    /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
+    /// instead of waiting.
     async fn turn_to_read(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
         let all = || Arc::new(Semaphore::new(READS_AT_ONCE));
         let turns = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
@@ -103,10 +106,11 @@ impl Disks {
         }
     }
 
-    /// Reads and checks every chunk of an extent, as [`SegmentLog::verify`] does.
+    /// Reads and verifies every chunk of an extent, like [`SegmentLog::verify`].
     ///
     /// # Errors
-    /// As there; [`StoreError::Damaged`] also if its disk is out.
+    /// Returns the errors of [`SegmentLog::verify`], and [`StoreError::Damaged`] if the extent's
+    /// disk is offline.
     pub async fn verify(
         &self,
         extent: ExtentId,
@@ -127,10 +131,11 @@ impl Disks {
         Err(restless(key))
     }
 
-    /// Extents on all disks, those that are out included, page by page as [`SegmentLog::held`] gives them.
+    /// Lists the extents on all disks, including offline disks, with the paging of
+    /// [`SegmentLog::held`].
     ///
     /// # Errors
-    /// If rows cannot be read.
+    /// Returns an error if the index cannot be read.
     pub async fn held(
         &self,
         after: Option<(ExtentId, u8)>,
@@ -144,10 +149,11 @@ impl Disks {
         }
     }
 
-    /// Extents that were sealed on any disk and wait to be [registered](Self::registered), at most `max`.
+    /// Returns up to `max` sealed extents from all disks that are waiting to be
+    /// [registered](Self::registered).
     ///
     /// # Errors
-    /// If rows cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<FreshExtent>, StoreError> {
         if let Spread::One(log) = &self.inner.spread {
             return log.fresh(max).await;
@@ -164,20 +170,21 @@ impl Disks {
         .await
     }
 
-    /// As [`SegmentLog::incomplete`].
+    /// Behaves like [`SegmentLog::incomplete`] for all disks.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn incomplete(&self) -> Result<Vec<ExtentId>, StoreError> {
         incomplete_rows(self.meta())
     }
 
-    /// Adds to `batch` that an extent is in the replicated table: [`Disks::fresh`] does not name it any more.
+    /// Marks an extent as registered in the replicated extent table. Once `batch` is committed,
+    /// [`Disks::fresh`] no longer returns the extent.
     pub fn registered(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         batch.delete(Family::Fresh, extent_key(FragmentKey { extent, fragment }));
     }
 
-    /// Told whenever extents became fresh, and once at the start.
+    /// Returns a signal that is notified once at startup and whenever extents are sealed.
     #[must_use]
     pub fn freshened(&self) -> Arc<Notify> {
         self.inner.company.fresh.told()
@@ -191,11 +198,12 @@ impl Disks {
     fn out(&self, disk: DiskId) -> StoreError {
         let folder = self.look(disk, |slot| slot.entry.folder.clone());
         let path = folder.unwrap_or_else(|| format!("disk {disk}")).into();
-        StoreError::Damaged { path, reason: "this disk is out of use".to_owned() }
+        StoreError::Damaged { path, reason: "the disk is offline".to_owned() }
     }
 }
 
-/// Asks the disk that has an extent, and the next one if it went there meanwhile.
+/// Calls `ask` with the disk that stores an extent, and retries if the extent has moved to another
+/// disk in the meantime.
 fn follow<T>(
     neighbours: &Neighbours,
     key: FragmentKey,
@@ -212,6 +220,6 @@ fn follow<T>(
 }
 
 fn restless(key: FragmentKey) -> StoreError {
-    let reason = "it moves between disks faster than it can be read".to_owned();
+    let reason = "the extent was moved between disks too many times during the read".to_owned();
     StoreError::Damaged { path: format!("extent {}", key.extent).into(), reason }
 }

@@ -1,4 +1,4 @@
-//! Which disks a node has, as its tables know.
+//! The disk roster: the list of a node's disks, stored in its metadata store.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,16 @@ use crate::store::error::StoreError;
 use crate::store::meta::{Batch, Family, KeyRange, MetaStore, Visit};
 use crate::types::DiskId;
 
-/// In `Family::Local`, before a disk's id.
+/// The key prefix in `Family::Local`. It is followed by the disk id.
 const PREFIX: &[u8] = b"disk|";
 
-/// Every disk by its id. The data folder's is among them only if it was to be retired.
+/// All disks by id. The data directory has an entry only if an operator has started to retire it.
 pub(super) type Roster = BTreeMap<DiskId, Entry>;
 
-/// What is known of one disk.
+/// The roster entry of one disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Where it was found last.
+    /// The directory in which the disk was last found.
     #[serde(rename = "f")]
     pub(super) folder: String,
     #[serde(rename = "r")]
@@ -30,14 +30,15 @@ impl Format for Entry {
     const NUMBER: u16 = 1;
 }
 
-/// What operators want of a disk.
+/// The lifecycle state of a disk, as set by operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Role {
     InUse,
-    /// It takes no new bytes, and those that it has are to go to the others.
+    /// The disk accepts no new extents, and its extents are being moved to the other disks.
     Retiring,
-    /// Nothing lies on it. It is remembered while its folder is named, which is an empty one once it is unmounted.
+    /// The disk is empty. Its entry remains while its directory is configured, because that
+    /// directory looks like a new disk once it is unmounted.
     Retired,
 }
 
@@ -49,7 +50,7 @@ fn damaged(reason: String) -> StoreError {
     StoreError::Damaged { path: Family::Local.name().into(), reason }
 }
 
-/// All entries. There are few, so async code may ask.
+/// Reads all entries. The roster is small, so async code may call this directly.
 pub(super) fn read(meta: &dyn MetaStore) -> Result<Roster, StoreError> {
     let mut rows = Vec::new();
     meta.scan(Family::Local, &KeyRange::prefix(PREFIX), &mut |key, value| {
@@ -60,14 +61,14 @@ pub(super) fn read(meta: &dyn MetaStore) -> Result<Roster, StoreError> {
     rows.into_iter().collect::<Result<_, _>>().map_err(|error| damaged(error.to_string()))
 }
 
-/// Adds to `batch` what sets the entry of a disk.
+/// Adds a write of the disk's entry to `batch`.
 pub(super) fn put(disk: DiskId, entry: &Entry, batch: &mut Batch) -> Result<(), StoreError> {
     let value = encode_format(entry).map_err(|error| damaged(error.to_string()))?;
     batch.put(Family::Local, key(disk), value);
     Ok(())
 }
 
-/// Adds to `batch` what forgets a disk.
+/// Adds the removal of the disk's entry to `batch`.
 pub(super) fn strike(disk: DiskId, batch: &mut Batch) {
     batch.delete(Family::Local, key(disk));
 }

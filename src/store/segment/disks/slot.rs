@@ -1,4 +1,4 @@
-//! One disk of a running node, and what is told of it.
+//! The runtime state of one disk, and the status reported for it.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,30 +10,31 @@ use crate::store::segment::headroom::Source;
 use crate::store::segment::{SegmentFigures, SegmentLog};
 use crate::types::DiskId;
 
-/// How a disk stands.
+/// The reported state of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskCondition {
-    /// It takes bytes.
+    /// The disk accepts writes.
     Ok,
-    /// It has no room for more bytes of clients.
+    /// The disk has no free space for client writes.
     Full,
-    /// It is the data folder's, which `node.disks` does not name: it has the tables, and keeps the bytes that it has.
+    /// The disk is the data directory and is not listed in `node.disks`. It holds the metadata
+    /// store and retains its existing extents.
     Tables,
-    /// Nothing lies on it any more: it may be taken out.
+    /// The disk is empty and can be removed.
     Retired,
-    /// It takes no bytes, and those that it had go to the others.
+    /// The disk accepts no new extents, and its extents are being moved to the other disks.
     Retiring,
-    /// Its folder is named, and is none of the node's disks.
+    /// The directory is configured but does not hold one of the node's disks.
     Unused,
-    /// It was not found when the node was started.
+    /// The disk was not found at startup.
     Missing,
-    /// It was stopped, for it failed.
+    /// The disk was stopped after a failure.
     Failed,
 }
 
 impl DiskCondition {
-    /// All of them, the worst last.
+    /// All conditions, in order of increasing severity.
     pub const ALL: [Self; 8] = [
         Self::Ok,
         Self::Full,
@@ -45,7 +46,7 @@ impl DiskCondition {
         Self::Failed,
     ];
 
-    /// Its name, as in JSON.
+    /// Returns the name used in JSON.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -61,26 +62,26 @@ impl DiskCondition {
     }
 }
 
-/// One disk, or one folder that is named and holds none.
+/// The status of one disk, or of a configured directory that holds no disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFacts {
-    /// Where it is, or was last.
+    /// The disk's current or last known directory.
     pub folder: String,
-    /// Its id; `None` if it is unused.
+    /// The disk id, or `None` for an unused directory.
     pub id: Option<DiskId>,
-    /// How it stands.
+    /// The disk's state.
     pub condition: DiskCondition,
-    /// Why it cannot be used, if so.
+    /// The reason why the disk is unusable, if it is.
     pub reason: Option<String>,
-    /// Its room, if it works.
+    /// The size and free space, if the disk is online.
     pub space: Option<DiskSpace>,
-    /// Its segments, if it works.
+    /// The segment statistics, if the disk is online.
     pub figures: Option<SegmentFigures>,
-    /// Extents that are still to be brought to other disks, as they were counted last.
+    /// Number of extents that must still be transferred to other disks, as of the last count.
     pub extents_left: Option<u64>,
 }
 
-/// Why a disk has no log.
+/// The reason why a disk is offline.
 #[derive(Clone)]
 pub(super) enum Fault {
     Missing(String),
@@ -91,12 +92,13 @@ pub(super) enum Fault {
 pub(super) struct Slot {
     pub(super) id: DiskId,
     pub(super) entry: Entry,
-    /// A log that has stopped is kept while it has extents, for they may still be read.
+    /// The disk's log. A stopped log is retained while it has extents, because they may still be
+    /// readable.
     pub(super) log: Option<SegmentLog>,
     pub(super) fault: Option<Fault>,
-    /// Its extents as they were counted last, if it is being emptied.
+    /// Number of extents at the last count, if the disk is draining.
     pub(super) left: Option<u64>,
-    /// How often in a row there were none.
+    /// Number of consecutive counts that found no extents.
     pub(super) empty_looks: u32,
 }
 
@@ -105,12 +107,12 @@ impl Slot {
         Self { id, entry, log: None, fault: None, left: None, empty_looks: 0 }
     }
 
-    /// Its log, unless the disk is out.
+    /// Returns the disk's log, or `None` if the disk is offline.
     pub(super) fn working(&self) -> Option<&SegmentLog> {
         self.log.as_ref().filter(|log| matches!(log.stopped(), None | Some(StoreError::Stopping)))
     }
 
-    /// Why the disk is out, if it is.
+    /// Returns the reason why the disk is offline, if it is.
     pub(super) fn trouble(&self) -> Option<Fault> {
         match self.log.as_ref().and_then(SegmentLog::stopped) {
             None | Some(StoreError::Stopping) => self.fault.clone(),
@@ -144,7 +146,8 @@ impl Slot {
 }
 
 impl Disks {
-    /// Every disk and every folder that is named, by folder. The data folder is among them.
+    /// Returns the status of every disk and configured directory, including the data directory,
+    /// sorted by path.
     #[must_use]
     pub fn facts(&self) -> Vec<DiskFacts> {
         let (slots, parts) = (self.inner.slots.read().clone(), &self.inner.parts);
@@ -159,7 +162,8 @@ impl Disks {
         let mut all: Vec<DiskFacts> =
             slots.iter().filter(is_of_interest).map(|slot| slot.facts(&parts.folders)).collect();
         for home in all.iter_mut().filter(|facts| facts.id == Some(parts.home_id)) {
-            // The tables lie there, whatever became of its log.
+            // The metadata store is on this disk, so its space is reported even if its log has
+            // stopped.
             home.space = parts.home.space().ok();
         }
         all.extend(self.inner.unused.lock().iter().map(|(folder, reason)| DiskFacts {

@@ -1,8 +1,8 @@
-//! Which folder holds which disk.
+//! Disk discovery. It determines which disk each configured directory holds.
 //!
-//! A disk is known by the *label* in its folder, so it is found again wherever it is mounted. An empty folder is what
-//! a disk that is not mounted leaves behind. So it is taken for a new disk only if no disk was ever there, and none
-//! is missing.
+//! A disk is identified by the *label* file in its directory, so it is recognized at any mount
+//! point. An unmounted disk leaves an empty directory behind. An empty directory is therefore
+//! initialized as a new disk only if it has never held a disk and no disk is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,51 +20,52 @@ use crate::types::DiskId;
 
 pub(super) const LABEL_FILE: &str = "disk.json";
 const LABEL_BEING_WRITTEN: &str = "disk.json.new";
-/// Made and removed again, to see that the folder takes files.
+/// A file that is created and removed to check that the directory is writable.
 pub(super) const PROBE_FILE: &str = "probe";
 
 const FORMAT: u16 = 1;
-/// Far more than a label takes.
+/// Maximum bytes read from a label file. A valid label is much smaller.
 const LABEL_BYTES_MAX: usize = 4096;
 
-/// What a disk says of itself. It is JSON, so that an operator can read it.
+/// The label that identifies a disk. It is stored as JSON so that operators can read it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Label {
     format: u16,
     pub(super) disk: DiskId,
-    /// The id of the data folder whose tables have its index.
+    /// The id of the data directory whose metadata store holds this disk's index.
     data_folder: DiskId,
 }
 
-/// What a folder holds.
+/// The contents of a configured directory.
 pub(super) enum Found {
-    /// A disk of the roster.
+    /// A disk that is in the roster.
     Known(DiskId, Arc<dyn Disk>),
-    /// Nothing.
+    /// The directory is empty.
     Blank(Arc<dyn Disk>),
-    /// Why it cannot be used.
+    /// The directory is unusable for the given reason.
     Unusable(String),
 }
 
-/// A disk of the roster.
+/// A disk in the roster, with the result of looking for it.
 pub(super) struct Surveyed {
     pub(super) id: DiskId,
     pub(super) entry: Entry,
-    /// Its folder, or why it was not found.
+    /// The disk's open directory, or the reason why the disk was not found.
     pub(super) found: Result<Arc<dyn Disk>, String>,
 }
 
-/// What a start finds.
+/// The result of disk discovery at startup.
 pub(super) struct Survey {
     pub(super) disks: Vec<Surveyed>,
-    /// Folders that hold none of them and stand for none, and why they are not used.
+    /// Directories that neither hold a disk nor belong to a missing one, with the reason why each
+    /// is unused.
     pub(super) unused: BTreeMap<String, String>,
 }
 
-/// Looks into every folder, takes new disks in, and brings the roster up to date. Blocks.
+/// Examines every configured directory, initializes new disks and updates the roster. Blocks.
 pub(super) fn survey(parts: &DisksParts, mut roster: Roster) -> Result<Survey, StoreError> {
     let mut changes = Batch::new();
-    // The roster may be empty after this start, and then nobody would take it back.
+    // If the roster is empty after this start, no later step would clear this flag.
     changes.delete(Family::Local, UNFLAGGED_KEY);
     let home = home(parts, roster.remove(&parts.home_id), &mut changes)?;
     let (mut disks, mut others) = (vec![home], BTreeMap::new());
@@ -94,7 +95,7 @@ pub(super) fn survey(parts: &DisksParts, mut roster: Roster) -> Result<Survey, S
             }
             (Found::Unusable(reason), _) => Err(reason),
             (_, missed) => Err(format!(
-                "it is empty, and may be the place of the missing disk {}",
+                "the directory is empty and may be the mount point of the missing disk {}",
                 missed.as_deref().unwrap_or_default()
             )),
         };
@@ -107,7 +108,7 @@ pub(super) fn survey(parts: &DisksParts, mut roster: Roster) -> Result<Survey, S
     Ok(Survey { disks, unused })
 }
 
-/// The data folder's disk, which is never missing.
+/// Returns the disk of the data directory, which is never missing.
 fn home(
     parts: &DisksParts,
     known: Option<Entry>,
@@ -116,7 +117,7 @@ fn home(
     let (id, folders) = (parts.home_id, &parts.folders);
     let mut role = known.map_or(Role::InUse, |entry| entry.role);
     if role == Role::Retired {
-        // A crash may have come between.
+        // A crash may have interrupted the retirement before the segments were removed.
         clear(&*parts.home)?;
     }
     let is_all_there_is = folders.others().next().is_none();
@@ -128,7 +129,8 @@ fn home(
     Ok(Surveyed { id, entry, found: Ok(Arc::clone(&parts.home)) })
 }
 
-/// Disks that no folder holds. What is in the place of one is taken out of `others`.
+/// Returns the disks that were not found in any directory, and removes their last known directories
+/// from `others`.
 fn not_found(
     parts: &DisksParts,
     roster: Roster,
@@ -136,21 +138,21 @@ fn not_found(
     changes: &mut Batch,
 ) -> Vec<Surveyed> {
     let mut entries: Vec<(DiskId, Entry)> = roster.into_iter().collect();
-    // Of two that were in one place, the one in use came last.
+    // If two disks shared a directory, the one in use is the more recent, so it is matched first.
     entries.sort_by_key(|(_, entry)| entry.role);
     let mut disks = Vec::new();
     for (id, entry) in entries {
         let reason = match others.remove(&entry.folder) {
             Some(Found::Unusable(reason)) => reason,
-            Some(_) => "its folder is empty: is it mounted?".to_owned(),
+            Some(_) => "the disk's directory is empty; check that the disk is mounted".to_owned(),
             None if entry.role == Role::Retired => {
                 roster::strike(id, changes);
                 continue;
             }
             None if parts.folders.takes_bytes(&entry.folder) => {
-                "another disk is in its place".to_owned()
+                "the directory now holds a different disk".to_owned()
             }
-            None => "no folder of node.disks holds it".to_owned(),
+            None => "the disk was not found in any directory of node.disks".to_owned(),
         };
         disks.push(Surveyed { id, entry, found: Err(reason) });
     }
@@ -158,11 +160,12 @@ fn not_found(
 }
 
 fn twins(one: &str, other: &str) -> StoreError {
-    let reason = format!("it holds the same disk as {one}, or a copy: name only one in node.disks");
+    let reason = format!("it holds the same disk as {one}, or a copy of that disk; list only one of them in \
+         node.disks");
     StoreError::Io { action: "use", path: other.into(), reason }
 }
 
-/// What the folder `name` holds. Nothing is written. Blocks.
+/// Determines the contents of the directory `name` without writing to it. Blocks.
 pub(super) fn examine(parts: &DisksParts, name: &str, roster: &Roster) -> Found {
     let examined = parts.mounts.open(name).and_then(|folder| {
         let files = folder.list()?;
@@ -172,15 +175,16 @@ pub(super) fn examine(parts: &DisksParts, name: &str, roster: &Roster) -> Found 
             |file: &&String| [LABEL_FILE, LABEL_BEING_WRITTEN, PROBE_FILE].contains(&file.as_str());
         Ok(match (label, files.iter().find(|file| !is_trifle(file))) {
             (Some(label), _) if label.data_folder != parts.home_id => Found::Unusable(
-                "it holds a disk of another node, or of a data folder that was emptied since"
+                "the directory holds a disk of another node, or of a data directory that has \
+                 since been emptied"
                     .into(),
             ),
             (Some(label), _) if roster.contains_key(&label.disk) => {
                 Found::Known(label.disk, folder)
             }
-            (Some(_), Some(_)) => Found::Unusable("it holds a disk that was given up".into()),
+            (Some(_), Some(_)) => Found::Unusable("the directory holds a disk that this node no longer uses".into()),
             (None, Some(file)) => {
-                Found::Unusable(format!("it has no {LABEL_FILE}, and holds other files, as {file}"))
+                Found::Unusable(format!("the directory has no {LABEL_FILE} but contains other files, such as {file}"))
             }
             (_, None) => Found::Blank(folder),
         })
@@ -188,13 +192,13 @@ pub(super) fn examine(parts: &DisksParts, name: &str, roster: &Roster) -> Found 
     examined.unwrap_or_else(|error| Found::Unusable(error.to_string()))
 }
 
-/// The label in a folder. Blocks.
+/// Reads the label file of a directory. Blocks.
 pub(super) fn read_label(folder: &dyn Disk) -> Result<Label, StoreError> {
     let bytes = folder.open(LABEL_FILE, Create::MustExist)?.read_new(0, LABEL_BYTES_MAX)?;
     let label: Label = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
     match label.format {
         FORMAT => Ok(label),
-        other => Err(damaged(&format!("format {other} is of a newer release: upgrade this node"))),
+        other => Err(damaged(&format!("label format {other} was written by a newer release; upgrade this node"))),
     }
 }
 
@@ -202,8 +206,8 @@ fn damaged(reason: &dyn std::fmt::Display) -> StoreError {
     StoreError::Damaged { path: LABEL_FILE.into(), reason: reason.to_string() }
 }
 
-/// Makes a new disk of a folder without segments. It is the node's once `changes` are written; until then the folder
-/// passes for a blank one. Blocks.
+/// Initializes a directory without segments as a new disk. The disk joins the roster when `changes`
+/// is written, and until then the directory still counts as empty. Blocks.
 pub(super) fn take_in(
     parts: &DisksParts,
     name: &str,
@@ -221,11 +225,11 @@ pub(super) fn take_in(
     folder.sync_folder()?;
     let entry = Entry { folder: name.to_owned(), role: Role::InUse };
     roster::put(id, &entry, changes)?;
-    tracing::info!(folder = name, disk = %id, "an empty folder is taken for a new disk");
+    tracing::info!(folder = name, disk = %id, "initialized an empty directory as a new disk");
     Ok(Surveyed { id, entry, found: Ok(folder) })
 }
 
-/// Removes the segments of a disk that is retired. Blocks.
+/// Removes the segments of a retired disk. Blocks.
 pub(super) fn clear(folder: &dyn Disk) -> Result<(), StoreError> {
     for file in folder.list()?.iter().filter(|file| SegmentNumber::parse(file).is_some()) {
         folder.remove(file)?;

@@ -1,7 +1,7 @@
-//! Which disk an extent goes to.
+//! The write path of the disk set. It selects the disk for each new extent.
 //!
-//! Each gets a part of the extents that is its part of the free room. So all disks work at once, and are full at the
-//! same time however large they are and whenever they came.
+//! Each disk receives extents in proportion to its free space. All disks therefore share the load
+//! and fill up at the same time, regardless of their size or when they were added.
 
 use bytes::Bytes;
 
@@ -13,25 +13,28 @@ use crate::store::meta::Batch;
 use crate::store::segment::{FragmentKey, SegmentLog, refused, widened};
 use crate::types::{DiskId, ExtentId};
 
-/// Extents that may be written at once.
+/// Maximum number of extents that are being written concurrently.
 const ROUTES_MAX: usize = 16_384;
 
-/// Where the chunks of an extent go, from the first until its seal.
+/// The destination of an extent's chunks, from its first chunk until its seal.
 #[derive(Clone)]
 pub(super) enum Route {
     To(DiskId),
-    /// Nowhere; its seal says why, as that of a full log does.
+    /// The chunks are discarded and the seal returns this error, which is also how a full log
+    /// behaves.
     Refused(StoreError),
-    /// It is being moved, and chunks of another writer would be mixed into it.
+    /// The extent is being moved. Other writers are rejected, because their chunks would be mixed
+    /// into the copy.
     Moving,
 }
 
-/// A number that is the same for an extent, and evenly spread over all.
+/// Returns a stable, uniformly distributed hash of an extent id.
 pub(super) fn lot_of(extent: ExtentId) -> u32 {
     Crc32c::of(extent.as_bytes()).0
 }
 
-/// The place in `rooms` that `lot` falls on, if each takes as many lots as it has room.
+/// Maps the hash `lot` to an index of `rooms`, with a probability proportional to each entry's free
+/// space.
 fn drawn(rooms: &[u64], lot: u32) -> usize {
     let all: u128 = rooms.iter().map(|room| u128::from(*room)).sum();
     let (point, mut passed) = ((all * u128::from(lot)) >> u32::BITS, 0);
@@ -43,10 +46,10 @@ fn drawn(rooms: &[u64], lot: u32) -> usize {
 }
 
 impl Disks {
-    /// Queues one chunk of an extent, as [`SegmentLog::append`] does.
+    /// Queues one chunk of an extent, like [`SegmentLog::append`].
     ///
     /// # Errors
-    /// As there, and if the extent is just being moved.
+    /// Returns the errors of [`SegmentLog::append`], or an error if the extent is being moved.
     pub async fn append(
         &self,
         extent: ExtentId,
@@ -65,10 +68,12 @@ impl Disks {
         }
     }
 
-    /// Makes an extent durable, as [`SegmentLog::seal`] does. What another disk had of it is dead.
+    /// Makes an extent durable, like [`SegmentLog::seal`]. Any copy of the extent on another disk
+    /// becomes dead.
     ///
     /// # Errors
-    /// As there; [`StoreError::Full`] also if the node holds what it may.
+    /// Returns the errors of [`SegmentLog::seal`], and [`StoreError::Full`] if the node is at its
+    /// capacity.
     pub async fn seal(
         &self,
         extent: ExtentId,
@@ -82,10 +87,10 @@ impl Disks {
         sealed.inspect_err(|error| self.note_failure(error))
     }
 
-    /// Writes a small extent at once; to another disk if the first fails.
+    /// Writes a small extent with one request, and retries on another disk if the first disk fails.
     ///
     /// # Errors
-    /// As for [`Disks::append`] and [`Disks::seal`].
+    /// Returns the errors of [`Disks::append`] and [`Disks::seal`].
     pub async fn put_whole(
         &self,
         extent: ExtentId,
@@ -104,7 +109,7 @@ impl Disks {
         }
         let first = self.choose(lot_of(extent), None)?;
         match first.put_whole(extent, fragment, chunks.clone(), record.clone()).await {
-            // The fault is with the bytes, or with no disk.
+            // These errors are not caused by the disk, so another disk would not help.
             done @ (Ok(()) | Err(StoreError::Damaged { .. } | StoreError::Stopping)) => done,
             Err(error) => {
                 self.note_failure(&error);
@@ -114,7 +119,7 @@ impl Disks {
         }
     }
 
-    /// Forgets an extent that was appended to and not sealed: its writer went away.
+    /// Discards an unsealed extent whose writer was cancelled.
     pub fn abandon(&self, extent: ExtentId, fragment: u8) {
         let key = FragmentKey { extent, fragment };
         if let Some(Ok(log)) = self.end_route(key).map(|route| self.log_of(key, route)) {
@@ -122,23 +127,23 @@ impl Disks {
         }
     }
 
-    /// Adds to `batch` what forgets a sealed extent, as [`SegmentLog::forget`] does.
+    /// Adds the local deletion of a sealed extent to `batch`, like [`SegmentLog::forget`].
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         let neighbours = match &self.inner.spread {
             Spread::One(log) => return log.forget(extent, fragment, batch),
             Spread::Several(neighbours) => neighbours,
         };
-        // On every disk: it may lie on another one by the time that the batch is written.
+        // Delete the extent from every disk, because it may move before the batch is written.
         let slots = self.inner.slots.read();
         for slot in slots.iter().filter(|slot| slot.entry.role != Role::Retired) {
             neighbours.evict(FragmentKey { extent, fragment }, slot.id, batch);
         }
     }
 
-    /// As [`SegmentLog::forget_unsealed`].
+    /// Behaves like [`SegmentLog::forget_unsealed`] for all disks.
     ///
     /// # Errors
-    /// If rows cannot be read or written.
+    /// Returns an error if the metadata store cannot be read or written.
     pub async fn forget_unsealed(
         &self,
         extent: ExtentId,
@@ -151,7 +156,8 @@ impl Disks {
         self.blocking(move |_| neighbours.forget_unsealed(FragmentKey { extent, fragment })).await
     }
 
-    /// The log that `lot` falls on, but not that of the disk `besides`. If none has room it is one that says so.
+    /// Selects a log for the hash `lot`, excluding the disk `besides`. If all disks are full,
+    /// returns a log that will report that error.
     pub(super) fn choose(
         &self,
         lot: u32,
@@ -166,7 +172,7 @@ impl Disks {
         logs.into_iter().nth(drawn(&rooms, lot)).ok_or_else(|| self.no_disk())
     }
 
-    /// The route of an extent; a new one for its first chunk.
+    /// Returns the route of an extent, and creates it for the first chunk.
     fn route(&self, key: FragmentKey) -> Result<Route, StoreError> {
         if let Some(route) = self.inner.routes.lock().get(&key) {
             return Ok(route.clone());
@@ -186,7 +192,7 @@ impl Disks {
         })
     }
 
-    /// Takes the route of an extent away, unless it is a move's.
+    /// Removes and returns the route of an extent. The route of a move is left in place.
     fn end_route(&self, key: FragmentKey) -> Option<Route> {
         let mut routes = self.inner.routes.lock();
         match routes.get(&key) {
@@ -199,14 +205,15 @@ impl Disks {
         match route {
             Route::To(disk) => {
                 let log = self.look(disk, |slot| Some(slot.log.as_ref()?.writing_for(self.source)));
-                log.flatten().ok_or_else(|| refused("write", key, "its disk is out of use"))
+                log.flatten().ok_or_else(|| refused("write", key, "the extent's disk is offline"))
             }
             Route::Refused(error) => Err(error),
             Route::Moving => Err(being_moved(key)),
         }
     }
 
-    /// A folder that takes no new file stops no log by itself.
+    /// Triggers a probe after an I/O error, because a failure to create a file does not stop the
+    /// log by itself.
     fn note_failure(&self, error: &StoreError) {
         if matches!(error, StoreError::Io { .. }) {
             self.inner.troubled.notify_one();
@@ -215,7 +222,7 @@ impl Disks {
 }
 
 fn being_moved(key: FragmentKey) -> StoreError {
-    refused("write", key, "it is here, and is being moved to another disk")
+    refused("write", key, "the extent is already stored here and is being moved to another disk")
 }
 
 #[cfg(test)]
@@ -232,7 +239,7 @@ mod tests {
 
         assert_eq!(got[1], 0);
         for (got, due) in got.into_iter().zip([1_000, 0, 3_000, 4_000]) {
-            assert!(got.abs_diff(due) <= 150, "{got} for {due}");
+            assert!(got.abs_diff(due) <= 150, "got {got} extents, expected about {due}");
         }
     }
 
