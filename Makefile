@@ -25,11 +25,11 @@ ARCHITECTURES ?=
 # ROCKSDB=compile, and with our own crates optimised little. What ships has a folder of its own.
 export ROCKSDB ?=
 QUICK := $(CARGO) --config config/quick.toml
-BUILD := eval "$$(config/prebuilt-rocksdb.sh)" && $(QUICK)
+BUILD := eval "$$(scripts/prebuilt-rocksdb.sh)" && $(QUICK)
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
-CLUSTER := config/local-cluster.sh
+CLUSTER := scripts/local-cluster.sh
 
 .PHONY: help deps build programs release test check fmt-check lint clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
@@ -42,7 +42,7 @@ help: ## List every target
 		$(MAKEFILE_LIST)
 
 deps: ## Install what a build needs from Debian's packages
-	@config/install-deps.sh
+	@scripts/install-deps.sh
 
 # Of the whole workspace, so that dependencies have the features that tests need.
 build: deps ## Build the binary, to run it here
@@ -52,7 +52,7 @@ programs: deps ## Build the binary and the programs that test it
 	@$(BUILD) build --release --locked --workspace --bins $(FEATURES)
 
 release: deps ## Build the binary that ships: optimised in full, by a run of it (TRAINING=none: without), RocksDB compiled
-	host=$$(rustc --print host-tuple) && trained=$$(config/training.sh) && \
+	host=$$(rustc --print host-tuple) && trained=$$(scripts/training.sh) && \
 		ROCKSDB_COMPILE=1 $(CARGO) build --release --locked --target "$$host" --target-dir $(RELEASE) --config "$$trained" && \
 		install -D "$(RELEASE)/$$host/release/quorate" $(RELEASE)/release/quorate
 	@echo "$(RELEASE)/release/quorate"
@@ -66,11 +66,11 @@ fmt-check: ## Check the formatting
 	$(CARGO) fmt --all --check
 
 lint: ## Lint the Python, shell and JavaScript files, and type-check those that are not tests
-	@config/lint/run.sh
+	@scripts/lint/run.sh
 
 clippy: deps ## Check the lints
 	@# Clippy hands on only the options that come behind its name.
-	@eval "$$(config/prebuilt-rocksdb.sh)" && \
+	@eval "$$(scripts/prebuilt-rocksdb.sh)" && \
 		$(CARGO) clippy --config config/quick.toml --release --locked --workspace --all-targets -- -D warnings
 
 doc: deps ## Check the documentation
@@ -112,31 +112,31 @@ bench: ## Measure the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --du
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
 benchmarks: release fault-deps ## Measure Quorate side by side with those of minio, weed and garage that are on the path
-	config/benchmarks.py
+	benchmarks/benchmarks.py
 
 benchmark-ageing: release fault-deps ## Measure a store of ten million objects after an hour of overwrites, beside a fresh one
-	config/ageing-benchmark.py
+	benchmarks/ageing-benchmark.py
 
 benchmark-kept: release ## Measure copies against an erasure code and encryption, on a local cluster of six
-	config/kept-benchmark.sh
+	benchmarks/kept-benchmark.sh
 
 benchmark-outage: release ## Measure what an outage costs, on a local cluster of five (FOR=10s)
-	config/outage-benchmark.sh
+	benchmarks/outage-benchmark.sh
 
 benchmark-repair: release ## Measure what repair costs, on a local cluster of three (RECORDS=100000)
-	config/repair-benchmark.sh
+	benchmarks/repair-benchmark.sh
 
 benchmark-scale: release ## Measure whether requests stay as cheap as a bucket grows (KEYS=1000000, VERSIONS=10000)
-	config/scale-benchmark.sh
+	benchmarks/scale-benchmark.sh
 
 benchmark-strain: release ## Measure deleted keys, slow clients, many buckets, a herd, bulk beside small, a far site, and a move
-	config/strain-benchmark.py
+	benchmarks/strain-benchmark.py
 
 e2e: build ## Run the clients' tests against clusters of their own (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
 
 upgrade-test: build ## Upgrade clusters of the commits 7b597d4 and e5f7cb7 to this one, node by node and under load
-	@eval "$$(config/prebuilt-rocksdb.sh)" && export CARGO="$(QUICK)" && \
+	@eval "$$(scripts/prebuilt-rocksdb.sh)" && export CARGO="$(QUICK)" && \
 		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former 7b597d4 && \
 		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former-e5f7cb7 e5f7cb7
 	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
@@ -145,7 +145,7 @@ upgrade-test: build ## Upgrade clusters of the commits 7b597d4 and e5f7cb7 to th
 		test_secret_rotation.py::test_a_node_with_two_secrets_works_with_nodes_of_an_older_release
 
 install-test: deps ## Install the committed state with cargo, and have it store an object (PROGRAM=FILE: that program)
-	@eval "$$(config/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)
+	@eval "$$(scripts/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)
 
 simulation: programs ## Run the simulation over seeds (SEEDS=20)
 	$(CARGO_TARGET_DIR)/release/quorate-simulation --seeds $(SEEDS) $(SIMULATION_ARGS)
@@ -153,7 +153,7 @@ simulation: programs ## Run the simulation over seeds (SEEDS=20)
 mutations: deps ## Plant each bug and see that it is found (MUTATIONS_ARGS="--within 180")
 	@$(BUILD) test --no-run --release --locked --workspace --features quorate-simulation/mutations
 	@# It has cargo run tests: with other options all would be compiled once more.
-	@eval "$$(config/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" \
+	@eval "$$(scripts/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" \
 		$(CARGO_TARGET_DIR)/release/quorate-simulation mutations $(MUTATIONS_ARGS)
 	@# A node with sleeping bugs is none to be installed by mistake.
 	$(if $(FEATURES),,rm -f "$(QUORATE_BIN)")
@@ -162,10 +162,10 @@ fuzz: deps ## Read bytes that were tampered with, each kind FOR=30 seconds
 	@export FUZZ_SECONDS=$(FOR) && $(BUILD) test --release --locked --lib fuzz:: -- --nocapture
 
 fuzz-guided: deps ## The same, led by the code that each input reaches (FOR=30, ONLY=part of a name)
-	@eval "$$(config/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/fuzz/guided.sh $(FOR) $(ONLY)
+	@eval "$$(scripts/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/fuzz/guided.sh $(FOR) $(ONLY)
 
 fault-deps:
-	@config/install-deps.sh faults
+	@scripts/install-deps.sh faults
 
 jepsen: programs fault-deps ## Run workloads under mixes of faults (WORKLOADS, MIXES, FOR=30 seconds each: 130 minutes)
 	$(CARGO_TARGET_DIR)/release/quorate-jepsen matrix --workloads "$(WORKLOADS)" \
@@ -176,7 +176,7 @@ jepsen-slice: programs fault-deps ## Run a few minutes of that (SEED=1)
 	@jepsen/slice.sh "$(CARGO_TARGET_DIR)/release/quorate-jepsen" "$(QUORATE_BIN)" $(SEED)
 
 package: deps ## Build what people install into dist/ (ARCHITECTURES="x86_64 aarch64")
-	config/package/build.sh $(ARCHITECTURES)
+	scripts/package/build.sh $(ARCHITECTURES)
 
 image-test: ## Run the packaged image's containers, as root, with bubblewrap in place of an engine
 	QUORATE_IMAGE="$(CURDIR)/dist/quorate-image-$$(uname -m).tar" \

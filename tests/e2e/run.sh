@@ -135,7 +135,7 @@ install_vault() {
     command -v vault >/dev/null && return 0
     echo "e2e: installing Vault into $folder"
     mkdir -p "$E2E_SDKS"
-    "$ROOT/config/conda-install.sh" "$folder" vault=2 >"$folder.log" 2>&1 ||
+    "$ROOT/scripts/conda-install.sh" "$folder" vault=2 >"$folder.log" 2>&1 ||
         echo "e2e: Vault cannot be installed (see $folder.log); its tests are skipped"
 }
 
@@ -180,7 +180,7 @@ install_browser() {
 install_helm() {
     [[ -x "$E2E_SDKS/helm/bin/helm" ]] && return 0
     echo "e2e: installing helm into $E2E_SDKS/helm"
-    "$ROOT/config/conda-install.sh" "$E2E_SDKS/helm" kubernetes-helm=4.2.0 || fail "cannot install helm from conda-forge"
+    "$ROOT/scripts/conda-install.sh" "$E2E_SDKS/helm" kubernetes-helm=4.2.0 || fail "cannot install helm from conda-forge"
 }
 
 ARGUMENTS=("$@")

@@ -1,4 +1,4 @@
-"""The servers that config/benchmarks.py compares: each as a cluster on this machine, with redundancy.
+"""The servers that benchmarks/benchmarks.py compares: each as a cluster on this machine, with redundancy.
 
 Each is a context manager that gives a `Running`, and ends its processes and removes their data afterwards.
 """
@@ -17,7 +17,7 @@ import urllib.request
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-CLUSTER = ROOT / "config" / "local-cluster.sh"
+CLUSTER = ROOT / "scripts" / "local-cluster.sh"
 BUILT = os.environ.get("QUORATE_BIN", ROOT / "target" / "release" / "quorate")
 # Of the form that Garage demands.
 KEY_ID, SECRET = "GK" + "0123456789ab" * 2, "0123456789abcdef" * 4

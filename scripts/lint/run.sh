@@ -2,7 +2,7 @@
 # Lints the Python, shell and JavaScript files that exempt.txt does not list, and type-checks those that are not tests.
 # Runs every check even if one fails. Installs its pinned tools into a cache directory.
 #
-#     config/lint/run.sh [FILE...]      # paths relative to the repository root; the default is all files
+#     scripts/lint/run.sh [FILE...]      # paths relative to the repository root; the default is all files
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -21,10 +21,10 @@ install_tools() {
     if [[ ! -e $TOOLS/installed ]]; then
         echo "lint: installing ${PYPI[*]} ${CONDA[*]} ${NPM[*]} into $TOOLS"
         rm -rf "$TOOLS"
-        config/install-deps.sh venv
+        scripts/install-deps.sh venv
         python3 -m venv "$TOOLS/python"
         "$TOOLS/python/bin/pip" install --quiet --disable-pip-version-check "${PYPI[@]}"
-        config/conda-install.sh "$TOOLS/conda" "${CONDA[@]}"
+        scripts/conda-install.sh "$TOOLS/conda" "${CONDA[@]}"
         npm install --prefix "$TOOLS" --loglevel error --no-audit --no-fund --ignore-scripts "${NPM[@]}"
         touch "$TOOLS/installed"
     fi
@@ -61,14 +61,14 @@ check_javascript_types() (
         --module esnext --moduleResolution bundler --types node "$@") && exit
     # A report starts with a file name, or with "error" if it concerns the whole run. Indented lines continue it.
     report=$(awk -F'(' 'NR == FNR { exempt[$0]; next } /^[^ ]/ { keep = !($1 in exempt) } keep' \
-        "$OLDPWD/config/lint/exempt.txt" - <<<"${report:-error: tsc failed without a message}")
+        "$OLDPWD/scripts/lint/exempt.txt" - <<<"${report:-error: tsc failed without a message}")
     [[ -z $report ]] || { echo "$report" && exit 1; }
 )
 
 lint_javascript() (
     config=$(mktemp --suffix .mjs "$TOOLS/eslint.XXXXXX")
     trap 'rm -f "$config"' EXIT
-    cp config/lint/eslint.config.mjs "$config"
+    cp scripts/lint/eslint.config.mjs "$config"
     eslint --config "$config" --max-warnings 0 "$@"
 )
 
@@ -84,7 +84,7 @@ check_python_types() {
 }
 
 lint_python() {
-    ruff check --quiet --no-cache --config config/lint/ruff.toml "$@"
+    ruff check --quiet --no-cache --config scripts/lint/ruff.toml "$@"
 }
 
 lint_shell() {
@@ -99,11 +99,13 @@ check() {
 
 listing=$(git -c core.quotePath=false ls-files --cached --others --exclude-standard)
 mapfile -t ALL <<<"$listing"
-if (($#)); then files=("$@"); else mapfile -t files < <(grep -vxFf config/lint/exempt.txt <<<"$listing"); fi
+if (($#)); then files=("$@"); else mapfile -t files < <(grep -vxFf scripts/lint/exempt.txt <<<"$listing"); fi
 python=() typed_python=() shell=() javascript=() typed_javascript=() failed=()
 for file in "${files[@]}"; do
     # The index still lists a file that was deleted from the working tree.
     [[ -f $file || $# -gt 0 ]] || continue
+    # A symbolic link is checked under the name of its target.
+    [[ ! -L $file ]] || continue
     case $(language_of "$file") in
         python)
             python+=("$file")

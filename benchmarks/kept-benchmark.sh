@@ -4,7 +4,7 @@
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-CLUSTER=config/local-cluster.sh
+CLUSTER=scripts/local-cluster.sh
 QUORATE_BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/release/quorate}
 FOR=${FOR:-4s}
 TURNS=${TURNS:-3}

@@ -8,7 +8,7 @@
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-CLUSTER=config/local-cluster.sh
+CLUSTER=scripts/local-cluster.sh
 export QUORATE_BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/release/quorate}
 KEYS=${KEYS:-1000000}
 VERSIONS=${VERSIONS:-10000}

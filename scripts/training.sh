@@ -2,7 +2,7 @@
 # Lets the compiler see which code is hot (profile-guided optimisation; "The rustc book", the chapter of that name).
 # It builds a program that counts, puts a local cluster of it to work, and prints the path of a file for cargo:
 #
-#     cargo build --release --target "$(rustc --print host-tuple)" --config "$(config/training.sh)"
+#     cargo build --release --target "$(rustc --print host-tuple)" --config "$(scripts/training.sh)"
 #
 # The counts go by the names of functions, which depend on the target and on every setting of the profile: both builds
 # must have the same. With TRAINING=none, or a Rust that cannot count, the file asks for nothing.
@@ -12,7 +12,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 HOST=$(rustc --print host-tuple)
 WORK=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/training")
 MERGE=$(rustc --print sysroot)/lib/rustlib/$HOST/bin/llvm-profdata
-CLUSTER=config/local-cluster.sh
+CLUSTER=scripts/local-cluster.sh
 export QUORATE_BIN=$WORK/$HOST/release/quorate CLUSTER_TRAINS_IN=$WORK
 CLUSTER_FOLDER=$WORK/training-cluster
 LOAD_SECONDS=2
@@ -98,14 +98,14 @@ train() {
     "$CLUSTER" clean
     trap - EXIT
     "$MERGE" merge --output "$WORK/profile" "$WORK"/counts/*
-    sha256sum "$QUORATE_BIN" config/training.sh >"$WORK/trained"
+    sha256sum "$QUORATE_BIN" scripts/training.sh >"$WORK/trained"
 }
 
 mkdir -p "$WORK"
 [[ "${TRAINING:-}" != none ]] || untrained "TRAINING is none"
 [[ ! -v RUSTFLAGS && ! -v CARGO_ENCODED_RUSTFLAGS ]] || untrained "RUSTFLAGS is set, and takes the place of these flags"
 [[ -x "$MERGE" ]] || { rustup component add llvm-tools >&2 && [[ -x "$MERGE" ]]; } || untrained "this Rust has no llvm-tools"
-eval "$(config/prebuilt-rocksdb.sh)"
+eval "$(scripts/prebuilt-rocksdb.sh)"
 ${CARGO:-cargo} build --release --locked --bin quorate --target "$HOST" --target-dir "$WORK" \
     --config "$(configuration counting -Cprofile-generate)" >&2
 sha256sum --check --status "$WORK/trained" 2>/dev/null || train >&2

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Installs packages from conda-forge into a directory: with micromamba if it is on the path, otherwise with py-rattler,
-# conda's library for Python, at the version in config/rocksdb.lock. CONDA_CHANNEL selects a mirror.
+# conda's library for Python, at the version in scripts/rocksdb.lock. CONDA_CHANNEL selects a mirror.
 #
-#     config/conda-install.sh DIRECTORY PACKAGE...
+#     scripts/conda-install.sh DIRECTORY PACKAGE...
 set -euo pipefail
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds what people install, into dist/:
 #
-#     config/package/build.sh [ARCHITECTURE...]     # x86_64, aarch64; this machine's comes first. Without any: that
+#     scripts/package/build.sh [ARCHITECTURE...]     # x86_64, aarch64; this machine's comes first. Without any: that
 #                                                   # one, and the other if this Rust can get its standard library
 #
 # Zig compiles and links, so that programs run with the C library of systems since 2019, whatever is installed here.
@@ -25,7 +25,7 @@ fail() {
 
 install_tools() {
     [[ -x "$TOOLS/bin/cargo-zigbuild" ]] ||
-        { config/install-deps.sh venv && python3 -m venv "$TOOLS" &&
+        { scripts/install-deps.sh venv && python3 -m venv "$TOOLS" &&
             "$TOOLS/bin/pip" install --quiet ziglang==0.17.1 cargo-zigbuild==0.24.1; } ||
         fail "Zig cannot be installed; needed are Python 3 with venv, and PyPI"
     [[ -x "$TOOLS/bin/nfpm" ]] ||
@@ -42,7 +42,7 @@ has_library() {
 # With what cargo-zigbuild sets when it builds for this machine: else functions would have other names there.
 training() {
     __CARGO_TEST_CHANNEL_OVERRIDE_DO_NOT_USE_THIS=nightly CARGO_UNSTABLE_TARGET_APPLIES_TO_HOST=true \
-        CARGO_TARGET_APPLIES_TO_HOST=false CARGO_TARGET_DIR=$CARGO_TARGET_DIR/package config/training.sh
+        CARGO_TARGET_APPLIES_TO_HOST=false CARGO_TARGET_DIR=$CARGO_TARGET_DIR/package scripts/training.sh
 }
 
 compile() {
@@ -77,8 +77,8 @@ write_manual() {
     # The secret is drawn when the package is installed.
     sed -e 's/^# secret_file = /secret_file = /' -e 's/^# required: secret = /# secret = /' \
         config/quorate.toml >"$share/quorate.toml"
-    config/package/licences.py >"$share/copyright"
-    cp config/quorate.service config/package/{*.sh,needrestart.conf} "$share"
+    scripts/package/licences.py >"$share/copyright"
+    cp config/quorate.service scripts/package/{*.sh,needrestart.conf} "$share"
 }
 
 pack() {
@@ -89,9 +89,9 @@ pack() {
     install -m 755 "$program" "$WORK/share/quorate"
     for format in deb rpm; do
         (cd "$WORK/share" &&
-            nfpm package --config "$OLDPWD/config/package/nfpm.yaml" --packager "$format" --target "$OLDPWD/dist/")
+            nfpm package --config "$OLDPWD/scripts/package/nfpm.yaml" --packager "$format" --target "$OLDPWD/dist/")
     done
-    config/package/image.py --program "$program" --licences "$WORK/share/copyright" --version "$VERSION" \
+    scripts/package/image.py --program "$program" --licences "$WORK/share/copyright" --version "$VERSION" \
         --architecture "$ARCHITECTURE" --to "dist/quorate-image-$ARCHITECTURE.tar"
 }
 
