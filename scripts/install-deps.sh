@@ -28,7 +28,7 @@ faults() {
     ((${#packages[@]} == 0)) && return
     ((EUID == 0)) && try_install "${packages[@]}" && return
     echo "deps: not installed: ${packages[*]} (Debian's names). Faults that need them are" \
-        "skipped. Type as root: apt-get install ${packages[*]}" >&2
+        "skipped. Run as root: apt-get install ${packages[*]}" >&2
 }
 
 case "${1:-}" in
@@ -68,7 +68,7 @@ if ! command -v apt-get >/dev/null; then
     exit 1
 fi
 if ((EUID != 0)) && ! command -v sudo >/dev/null; then
-    echo "deps: missing: ${missing[*]}. Type as root:" \
+    echo "deps: missing: ${missing[*]}. Run as root:" \
         "apt-get update && apt-get install -y g++ make libclang-14-dev" >&2
     exit 1
 fi

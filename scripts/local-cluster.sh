@@ -50,9 +50,9 @@ running() {
 }
 
 require_node() {
-    [[ "${1:-}" =~ ^[1-9][0-9]*$ ]] || fail "which node? give I, for instance: make $2 I=2"
+    [[ "${1:-}" =~ ^[1-9][0-9]*$ ]] || fail "specify the node with I, for example: make $2 I=2"
     [[ -e "$(folder "$1")/quorate.toml" ]] ||
-        fail "there is no node $1 here; nodes: $(known_nodes | tr '\n' ' ')(make cluster makes them)"
+        fail "node $1 does not exist; local nodes: $(known_nodes | tr '\n' ' ')(make cluster creates them)"
 }
 
 random_hex() { od -An -N"$1" -tx1 /dev/urandom | tr -d ' \n'; }
@@ -108,7 +108,7 @@ start_node() {
     local i=$1 dir pid
     dir=$(folder "$i")
     if pid=$(running "$i"); then
-        say "node $i runs already (pid $pid)"
+        say "node $i is already running (pid $pid)"
         return 0
     fi
     rm -f "$dir/pid"
@@ -128,11 +128,11 @@ wait_live() {
         healthy "$i" live && return 0
         if [[ -s "$(folder "$i")/pid" ]] && ! running "$i" >/dev/null; then
             tail -n 5 "$(folder "$i")/log" >&2
-            fail "node $i ended; its log: $(folder "$i")/log"
+            fail "node $i exited; see $(folder "$i")/log"
         fi
         sleep 0.1
     done
-    fail "node $i did not come up; its log: $(folder "$i")/log"
+    fail "node $i did not start; see $(folder "$i")/log"
 }
 
 # Whether node $1 is up and no member of the cluster.
@@ -148,7 +148,7 @@ wait_healthy() {
         is_beside "$i" && return 0
         sleep 0.1
     done
-    fail "node $i is not healthy ($what): quorate status, or $(folder "$i")/log"
+    fail "node $i is not healthy ($what); run quorate status, or see $(folder "$i")/log"
 }
 
 # Ends node $1 with signal $2 and waits until it is gone.
@@ -156,19 +156,19 @@ end_node() {
     local i=$1 signal=$2 pid k
     if ! pid=$(running "$i"); then
         rm -f "$(folder "$i")/pid"
-        say "node $i does not run"
+        say "node $i is not running"
         return 0
     fi
     kill "-$signal" "$pid" 2>/dev/null || true
     for ((k = 0; k < 400; k++)); do
         if ! running "$i" >/dev/null; then
             rm -f "$(folder "$i")/pid"
-            say "node $i ended (pid $pid, SIG$signal)"
+            say "node $i stopped (pid $pid, SIG$signal)"
             return 0
         fi
         sleep 0.1
     done
-    fail "node $i (pid $pid) does not end after 40 s; make node-kill I=$i"
+    fail "node $i (pid $pid) did not stop within 40 s; run make node-kill I=$i"
 }
 
 write_env() {
@@ -214,9 +214,9 @@ explain() {
     say ""
     say "Console: http://127.0.0.1:$(port 1 1)/console/ (sign in with the token in .local/admin-token)"
     say ""
-    say "Paste:"
+    say "To use the cluster from this shell, run:"
     say "  source .local/cluster.env"
-    say "or all in one line:"
+    say "or pass the credentials directly:"
     say "  AWS_ACCESS_KEY_ID=$AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY=$AWS_SECRET_ACCESS_KEY" \
         "AWS_DEFAULT_REGION=$AWS_DEFAULT_REGION aws --endpoint-url $AWS_ENDPOINT_URL s3 mb s3://first"
     say ""
@@ -232,17 +232,17 @@ new_node() {
         if ! running "$j" >/dev/null && grep -qw "n$j" <<<"$members"; then down=$j; fi
     done
     i=$(($(known_nodes | tail -n 1) + 1))
-    ((i <= NODES_MAX)) || fail "there are $NODES_MAX nodes already"
+    ((i <= NODES_MAX)) || fail "a local cluster cannot have more than $NODES_MAX nodes"
     configure "$i" "$i" "$down"
     start_node "$i"
     wait_live "$i"
     wait_healthy "$i" ready
-    say "node $i runs (S3 at http://127.0.0.1:$(port "$i" 0)), and waits to be added"
+    say "node $i is running (S3 at http://127.0.0.1:$(port "$i" 0)) but is not a cluster member yet"
     say ""
-    say "Paste:"
+    say "To add it, run:"
     say "  source .local/cluster.env"
     say "  ${BIN#"$ROOT"/} node add n$i"
-    [[ -z "$down" ]] || say "or, in place of the node that is down:" "${BIN#"$ROOT"/} node replace n$down n$i"
+    [[ -z "$down" ]] || say "or, to replace the node that is down:" "${BIN#"$ROOT"/} node replace n$down n$i"
 }
 
 start() {
@@ -250,10 +250,10 @@ start() {
     there=$(known_nodes | wc -l)
     n=${1:-$((there > 0 ? there : 3))}
     [[ "$n" =~ ^[1-9][0-9]*$ ]] && ((n <= NODES_MAX)) || fail "NODES must be 1 to $NODES_MAX"
-    [[ -x "$BIN" ]] || fail "there is no $BIN: make build"
-    command -v curl >/dev/null || fail "curl is needed: apt-get install curl"
+    [[ -x "$BIN" ]] || fail "$BIN does not exist; run make build"
+    command -v curl >/dev/null || fail "curl is required; run apt-get install curl"
     if ((there > 0 && there != n)); then
-        fail "there is a cluster of $there nodes here: make cluster NODES=$there," \
+        fail "a local cluster of $there nodes already exists; run make cluster NODES=$there," \
             "or make cluster-clean first"
     fi
     mkdir -p "$LOCAL"
@@ -265,7 +265,7 @@ start() {
         if running "$i" >/dev/null; then up=$((up + 1)); fi
     done
     if ((up == n)) && [[ -s "$LOCAL/cluster.env" ]]; then
-        say "all $n nodes are up already"
+        say "all $n nodes are already running"
         explain
         return 0
     fi
@@ -283,7 +283,7 @@ start() {
 
 stop() {
     local i
-    [[ -n "$(known_nodes)" ]] || { say "there is no cluster here"; return 0; }
+    [[ -n "$(known_nodes)" ]] || { say "no local cluster exists"; return 0; }
     for i in $(known_nodes); do end_node "$i" TERM; done
 }
 
@@ -294,7 +294,7 @@ clean() {
 }
 
 with_env() {
-    [[ -s "$LOCAL/cluster.env" ]] || fail "there is no cluster here: make cluster"
+    [[ -s "$LOCAL/cluster.env" ]] || fail "no local cluster exists; run make cluster"
     # shellcheck disable=SC1091
     source "$LOCAL/cluster.env"
 }
