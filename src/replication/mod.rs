@@ -1,29 +1,42 @@
-//! Replicated tables, and requests over the owners of their rows (Dynamo §4.5, §4.6).
+//! Replicated tables, and the coordination of requests across the replicas of a row (Dynamo §4.5,
+//! §4.6).
 //!
-//! In layers, each of which knows only those before it: one node's copy (`copy`), a request over the owners by stamps
-//! (`stamps`) and by rounds of ballots (`ballots`), and what brings owners together that have parted (`repair`).
+//! The module has four layers, and each layer depends only on those listed before it:
+//! - `replica` stores this node's local replica.
+//! - `quorum` coordinates last-write-wins reads and writes.
+//! - `paxos` coordinates linearizable operations with CASPaxos.
+//! - `repair` makes diverged replicas converge.
 //!
 //! # Invariants
-//! 1. An acknowledged write is on stable storage on the owners that its level asks for (I1).
-//! 2. Absence is answered by a quorum only; "cannot read" is never "not there" (I9).
-//! 3. Replicas that have merged the same writes, in whatever order, hold the same record (I3).
+//! 1. An acknowledged write is on stable storage on as many replicas as its consistency level
+//!    requires (I1).
+//! 2. Only a quorum can report a row as absent. A failed read is never reported as "not found"
+//!    (I9).
+//! 3. Replicas that have merged the same writes hold the same record, regardless of the merge order
+//!    (I3).
 //!
-//! # What can go wrong, and what answers it
-//! - *An owner dies after it took a write, before it answered.* Its answer counts as uncertain;
-//!   the write is acknowledged only if others make the quorum, else it is `unknown`.
-//! - *Two gateways write one key at once.* Owners mint, each under its own lock, so both writes
-//!   have dots and stamps; every replica keeps the greater stamp, whatever the order of arrival.
-//! - *A gateway's clock is behind.* The minting owner stamps above the record that it holds.
-//! - *An owner was down and comes back stale.* A read quorum meets the write quorum in an owner
-//!   that has the newer record; the merge wins and repairs the stale one.
-//! - *A replica's row is damaged.* It answers `Damaged`, which counts as no answer, and mends it
-//!   with another owner's copy.
-//! - *A late message of an older layout arrives.* Requests carry the layout's version.
-//! - *An owner is of an older release, and does not know all fields of a record.* It keeps the bytes that came,
-//!   and copies that differ by such a field agree on the fuller one: see `merging`.
+//! # Failure handling
+//! - *A replica crashes after it stores a write but before it responds.* The coordinator counts
+//!   that replica as uncertain. The write is acknowledged only if the other replicas form a quorum.
+//!   Otherwise its outcome is `unknown`.
+//! - *Two gateways write the same key concurrently.* A replica assigns each write its version under
+//!   the row lock, so both writes have a dot and an HLC timestamp. Every replica keeps the write
+//!   with the greater timestamp, regardless of arrival order.
+//! - *A gateway's clock is behind.* The replica that assigns the version picks a timestamp above
+//!   that of its stored record.
+//! - *A replica returns from an outage with stale data.* The read quorum overlaps the write quorum
+//!   in a replica that has the newer record. That record wins the merge, and read repair updates
+//!   the stale replica.
+//! - *A row is corrupt on one replica.* The replica responds with `Damaged`, which does not count
+//!   toward the quorum, and repairs the row from another replica.
+//! - *A delayed message from an older layout arrives.* Every request carries its layout version, so
+//!   the receiver can detect this.
+//! - *A replica runs an older release that does not know every field of a record.* The replica
+//!   stores the bytes as received. If two copies differ only in such a field, they converge on the
+//!   more complete copy (see `merging`).
 //!
-//! An owner that missed a write is brought up by its hint, by reads of that key, and by anti-entropy. At
-//! level `strong` rounds of ballots decide what stands.
+//! A replica that missed a write catches up through hinted handoff, read repair and anti-entropy.
+//! At consistency level `strong`, Paxos rounds decide the current value.
 
 mod ballots;
 mod copy;

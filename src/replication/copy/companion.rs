@@ -1,4 +1,5 @@
-//! What other floors add to the change of a row, and what may refuse one.
+//! Extension points for higher layers. A guard can reject a write, and a write hook can add to its
+//! batch.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,37 +13,38 @@ use super::error::ReplicationError;
 use super::regime::Regime;
 use super::table::{RowKey, TableId};
 
-/// Why a record comes to a replica.
+/// The reason that a record is sent to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// A client writes it now.
+    /// A client write on the quorum path.
     Client {
-        /// When its request began, by its gateway's hybrid clock.
+        /// The start time of the request, on the gateway's HLC.
         begun: HybridTime,
     },
-    /// A client writes it now, and a round of ballots decides it.
+    /// A client write on the Paxos path.
     Round {
-        /// When its request began.
+        /// The start time of the request.
         begun: HybridTime,
     },
-    /// A client writes it now, and this node keeps it for an owner that is away (Dynamo §4.6).
+    /// A client write that this node stores on behalf of an unreachable replica (Dynamo §4.6).
     Hinted {
-        /// Whom it is kept for.
+        /// The replica that the write is intended for.
         owner: NodeId,
-        /// When its request began.
+        /// The start time of the request.
         begun: HybridTime,
     },
-    /// It was written before: read repair, a delivered hint.
+    /// An earlier write that arrives through read repair or hinted handoff.
     Repair,
-    /// It was written before, and another owner holds it.
+    /// An earlier write that arrives from another replica through anti-entropy.
     Exchange {
-        /// The purge floor of that owner's copy: what it holds below was not purged there.
+        /// The sender's purge watermark. Any older record that the sender still holds has survived
+        /// its purge.
         floor: HybridTime,
     },
 }
 
 impl Purpose {
-    /// When the client's request began, if this is one.
+    /// Returns the start time of the request if this is a client write.
     #[must_use]
     pub const fn begun(self) -> Option<HybridTime> {
         match self {
@@ -54,112 +56,115 @@ impl Purpose {
     }
 }
 
-/// A record on its way into a replica.
+/// A record to be written to a replica.
 #[derive(Clone, Copy, Debug)]
 pub struct RowWrite<'a> {
-    /// Its row.
+    /// The key of the row.
     pub row: &'a RowKey,
     /// The partition of the row.
     pub partition: Partition,
-    /// Copies of it that there should be.
+    /// The replication factor.
     pub n: u8,
-    /// Why it comes.
+    /// The reason for the write.
     pub purpose: Purpose,
-    /// The record.
+    /// The encoded record.
     pub record: &'a Bytes,
-    /// The bytes beside it.
+    /// The inline bytes stored with the record.
     pub inline: &'a Bytes,
-    /// The epoch of the owners to whom it is sent, if only these may take it.
+    /// The partition epoch that the sender used, if the write is valid only for that replica set.
     pub epoch: Option<Epoch>,
 }
 
-/// A change of a row, as it is decided under the row's lock. Records are encoded.
+/// A change to a row, computed under the row lock. All records are encoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
-    /// The row.
+    /// The key of the row.
     pub row: &'a RowKey,
-    /// Its partition.
+    /// The partition of the row.
     pub partition: Partition,
-    /// Copies of it that there should be.
+    /// The replication factor.
     pub n: u8,
-    /// What was held.
+    /// The record stored before the change.
     pub before: Option<&'a [u8]>,
-    /// What came.
+    /// The incoming record.
     pub incoming: &'a [u8],
-    /// What is held from now on.
+    /// The record stored after the change.
     pub after: &'a [u8],
 }
 
-/// Whether the bytes that belong to a row are on this node.
+/// Whether the data that a row refers to is stored on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BytesHere {
-    /// All of them, or it has none of its own.
+    /// All of the data is present, or the row has none.
     All,
-    /// Some are not.
+    /// Some of the data is missing.
     Missing,
 }
 
-/// Adds to the batch of every change of a table's rows.
+/// A write hook, which adds to the batch of every change to a table's rows.
 pub trait Companion: Send + Sync {
-    /// Adds what belongs to `change`; it becomes durable with it or not at all.
+    /// Adds the writes that belong to `change` to `batch`. They become durable atomically with the
+    /// change.
     ///
     /// # Errors
-    /// The change is then refused, and nothing was done.
+    /// An error rejects the change, and nothing is written.
     fn accompany(
         &self,
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<BytesHere, ReplicationError>;
 
-    /// Adds what belongs to the removal of a row that held `record`: a guest that was delivered,
-    /// a tombstone that was purged.
+    /// Adds the writes that belong to the removal of a row that held `record`, such as a delivered
+    /// hinted row or a purged tombstone.
     fn discard(&self, _row: &RowKey, _record: &[u8], _batch: &mut Batch) {}
 }
 
-/// What a guard is asked about.
+/// The description of an incoming write that a [`Guard`] checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Incoming<'a> {
-    /// The row.
+    /// The key of the row.
     pub row: &'a RowKey,
-    /// Its partition.
+    /// The partition of the row.
     pub partition: Partition,
-    /// Why the record comes.
+    /// The reason for the write.
     pub purpose: Purpose,
-    /// Its stamp; `None` if it is minted here, above everything that is held.
+    /// The HLC timestamp of the write. It is `None` if this node is about to assign a version above
+    /// the stored one.
     pub stamp: Option<Stamp>,
-    /// The epoch of its bucket when it was written, if it belongs to one.
+    /// The bucket epoch at the time of the write, if the row belongs to a bucket.
     pub bucket_epoch: Option<u64>,
-    /// Bytes of the record and beside it.
+    /// The size of the record and its inline bytes, in bytes.
     pub bytes: u64,
-    /// Whether this node holds a record of the row, a tombstone included.
+    /// Whether this node already stores a record or tombstone for the row.
     pub held: bool,
-    /// Whether a round writes once more what was written before.
+    /// Whether a Paxos round is rewriting an existing value.
     pub is_rewritten: bool,
-    /// Whether something that a client sent comes with it, and not only what became of a key.
+    /// Whether the write carries client data, as opposed to only changing the state of a key.
     pub brings_bytes: bool,
 }
 
-/// What becomes of a record.
+/// A guard's decision on an incoming record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is merged.
+    /// Merge the record.
     Take,
-    /// It is merged without those of its concurrent values that are stamped not above this and
-    /// that the row here does not hold: they were superseded, and purged since.
+    /// Merge the record, but drop siblings that are timestamped at or below this time and are
+    /// absent from the local row. Those siblings were superseded and have since been purged.
     TakeAbove(HybridTime),
-    /// It is acknowledged and not stored: what it says was superseded, and purged since.
+    /// Acknowledge the record without storing it, because it was superseded and has since been
+    /// purged.
     Outlived,
 }
 
-/// May refuse records before they are merged. Asked under the row's lock.
+/// A check that can reject a record before it is merged. It runs under the row lock.
 pub trait Guard: Send + Sync {
-    /// Judges one record.
+    /// Checks one incoming record.
     ///
     /// # Errors
-    /// It is refused, and nothing was done.
+    /// An error rejects the record, and nothing is written.
     fn judge(&self, incoming: &Incoming<'_>) -> Result<Verdict, ReplicationError>;
 
-    /// Who decides the rows of that routing key, as far as this guard knows.
+    /// Returns the replication mode of the rows under a routing key, as far as this guard knows.
     fn regime(&self, _table: TableId, _routing: &[u8]) -> Regime {
         Regime::Unknown
     }

@@ -1,19 +1,19 @@
-//! Short names of what replicas hold, so that copies are compared without being sent.
+//! Record digests, which let replicas compare records without transferring them.
 
 use bytes::Bytes;
 
 use crate::codec::murmur128;
 
-/// A short name for a record's whole contents; `None` stands for no record.
+/// A 128-bit hash of an encoded record, or `None` if there is no record.
 pub type Digest = Option<[u8; 16]>;
 
-/// The short name of a record's contents.
+/// Returns the digest of an encoded record.
 #[must_use]
 pub(crate) fn digest_of(record: &[u8]) -> [u8; 16] {
     murmur128(record).to_le_bytes()
 }
 
-/// The digest of what a replica holds.
+/// Returns the digest of a record that may be absent.
 #[must_use]
 pub(crate) fn digest_of_held(record: Option<&Bytes>) -> Digest {
     record.map(|record| digest_of(record))

@@ -1,22 +1,23 @@
-//! Why a replicated operation did not succeed.
+//! Errors of replicated operations.
 
 use serde::{Deserialize, Serialize};
 
 use crate::codec::FormatError;
 use crate::store::StoreError;
 
-/// What is known of an operation that did not succeed (I9): the `x-quorate-outcome` header.
+/// Whether a failed operation may have taken effect (I9). Clients receive it in the
+/// `x-quorate-outcome` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// It certainly did not happen and never will.
+    /// The operation did not take effect and never will.
     None,
-    /// It may have happened, or may still happen.
+    /// The operation may have taken effect, or may take effect later.
     Unknown,
 }
 
 impl Outcome {
-    /// The header's value.
+    /// Returns the header value.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -26,64 +27,70 @@ impl Outcome {
     }
 }
 
-/// A failure; each variant asks the caller for another reaction.
+/// A failure of a replicated operation. Each variant requires different handling by the caller.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReplicationError {
     /// This node has no layout yet.
     #[error(
-        "this node is in no cluster yet: run 'quorate cluster init', or on a member 'quorate node add'"
+        "this node is not part of a cluster yet; run 'quorate cluster init', or run 'quorate \
+         node add' on an existing member"
     )]
     NoLayout,
-    /// Too few owners answered.
-    #[error("{answered} of {needed} needed owners answered: {reason}")]
+    /// Too few replicas responded.
+    #[error("quorum not reached ({answered} of {needed} required replicas responded): {reason}")]
     Unavailable {
-        /// How many confirmed.
+        /// The number of replicas that confirmed.
         answered: usize,
-        /// How many must.
+        /// The number of confirmations required.
         needed: usize,
-        /// What may be said of the operation.
+        /// Whether the operation may have taken effect.
         outcome: Outcome,
-        /// What the others said.
+        /// The errors from the other replicas.
         reason: String,
     },
-    /// The bucket was changed or deleted; nothing was done.
-    #[error("the bucket was deleted or changed meanwhile")]
+    /// The bucket was changed or deleted. Nothing was written.
+    #[error("the bucket was deleted or changed during the request")]
     StaleBucket,
-    /// An owner's disk is full; nothing was done.
-    #[error("no room: {0}")]
+    /// A replica's disk is full. Nothing was written.
+    #[error("not enough free space: {0}")]
     Full(String),
-    /// Other nodes own the partition by now; nothing was done.
-    #[error("the partition has other owners since a moment")]
+    /// The partition was reassigned to other nodes. Nothing was written.
+    #[error("the partition was just reassigned; nothing was changed, retry the request")]
     Moved,
-    /// Too much is under way; nothing was done.
-    #[error("too much is under way: {0}")]
+    /// A node is overloaded or temporarily unable to serve the request. Nothing was written.
+    #[error("temporarily unavailable: {0}")]
     Busy(String),
-    /// A clock is wrong by more than is allowed; nothing was done.
+    /// Clock skew exceeds the limit. Nothing was written.
     #[error("CLOCK_SKEW: {0}")]
     ClockSkew(String),
-    /// The record cannot be taken as it is; nothing was done.
+    /// The record is not acceptable. Nothing was written.
     #[error("{0}")]
     Rejected(String),
-    /// The request began too long ago to be taken; nothing was done.
+    /// The request started too long ago to be accepted. Nothing was written.
     #[error("the request took too long: {0}")]
     TooLate(String),
-    /// The copies differ in what rounds of ballots decide, or a round was promised that may replace
-    /// this: another round has to settle it.
-    #[error("a round of ballots has to settle what stands there")]
+    /// A Paxos round must resolve the row, because the replicas disagree on its value or have
+    /// promised a ballot that may replace it.
+    #[error("the replicas disagree on the current value; a Paxos round must resolve it")]
     Contested,
-    /// Rounds of other operations on the row were always ahead; nothing was done.
-    #[error("other writes of the same key were always ahead")]
+    /// Concurrent operations on the row preempted every attempt. Nothing was written.
+    // The Jepsen client recognizes this error by the words "always ahead".
+    #[error(
+        "concurrent writes to the same key were always ahead of this one; nothing was changed, \
+         retry the request"
+    )]
     Overtaken,
     /// This node's storage failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A record or message is damaged, or from a newer release.
+    /// A record or message is corrupt, or was written by a newer release.
     #[error("{0}")]
     Damaged(String),
 }
 
 impl ReplicationError {
-    /// Whether there is something that cannot be read, by its own checksum or by that of the tables.
+    /// Returns whether data is unreadable because a record checksum or a metadata store checksum
+    /// failed.
     pub(crate) const fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged(_) | Self::Store(StoreError::Damaged { .. }))
     }

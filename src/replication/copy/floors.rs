@@ -1,42 +1,50 @@
-//! What is too old to enter a partition: fences against late clients, floors against the return
-//! of what was purged.
+//! Per-partition limits on the age of incoming writes. The *fence* rejects late client writes, and
+//! the *purge watermark* prevents purged data from being resurrected.
 //!
 //! # Invariants
-//! 1. A fence or floor only rises, and is durable before it is relied on. A floor is of one copy: a node that is to
-//!    own a partition anew has none until it has got one from an owner.
-//! 2. When [`Floors::raise_fence`] returns, every write that was admitted below the fence is
-//!    durable: an exchange that begins afterwards sees it.
-//! 3. A replica whose purge floor is F holds, of what is stamped up to F, nothing that a purged
-//!    tombstone had deleted. It raises its floor only when all owners were proven to hold the
-//!    same up to F, or after a complete exchange with an owner that has that floor already.
+//! 1. A fence or watermark only rises, and it is durable before anything relies on it. A watermark
+//!    belongs to one copy of the partition. A node that is assigned the partition again has no
+//!    watermark until it receives one from a replica.
+//! 2. When [`Floors::raise_fence`] returns, every write admitted below the fence is durable, so any
+//!    exchange that starts later sees it.
+//! 3. A replica with purge watermark F holds no value timestamped at or below F that a purged
+//!    tombstone had deleted. A replica raises its watermark only after all replicas were verified
+//!    to be in sync up to F, or after a complete exchange with a replica that already has that
+//!    watermark.
 //!
-//! # What can go wrong, and what answers it
-//! - *A replica that was dead since before the delete comes back.* While it is a member nothing
-//!   is purged: the proof needs it.
-//! - *A hint from before the delete is delivered late.* Its stamp is not above the floor and the
-//!   key has no record: it is acknowledged and not stored. No hint of that age can be new: every
-//!   member refuses clients' writes below the fence, and told of its oldest hint after that.
-//! - *An old disk is put back.* Its floor is lower than the others': what it holds below theirs
-//!   and they have not is erased by the exchange, never spread.
-//! - *A client writes to a key there before that.* The write comes with the old values beside it: owners
-//!   leave out of it what they would leave out of a repair.
-//! - *An old disk is put back between an exchange and the purge that rests on it.* A node takes no
-//!   floor over by what was compared before it was started.
-//! - *A read repair carries what its reader saw before the purge.* As the hint.
-//! - *An old disk holds a value whose delete was purged, and its key was written anew since.* The
-//!   new row's vector does not cover the old value, so a merge would keep both side by side: what
-//!   of a record is not above the floor, and not held here, is left out of the merge.
-//! - *A wiped replica is refilled.* What it gets lies below the floor too; it comes from an owner
-//!   whose floor is at least as high, and so was never purged.
-//! - *The driver dies between two owners' purges.* The second takes the first's floor at their
-//!   next exchange.
-//! - *A node lost its folder, and its fences with it.* It would take in, alone, what all others refuse
-//!   for its age, and hand it on as new: it refuses whatever began before it came back. Bytes that it
-//!   has taken in meanwhile for an owner that is away are brought to that owner.
-//! - *A former owner gets its seat back.* It let its rows go, and its floor is of that copy: others would take for
-//!   deleted what it lacks. So it begins without one.
-//! - *A node's clock is behind the floor.* It would mint writes that nobody takes in: it refuses
-//!   the fence, and new writes.
+//! # Failure handling
+//! - *A replica that has been down since before a delete returns.* Nothing is purged while that
+//!   replica is a member, because verification requires it.
+//! - *A hint from before a delete is delivered late.* Its timestamp is at or below the watermark
+//!   and the key has no record, so the hint is acknowledged but not stored. A hint that old cannot
+//!   hold an undelivered write, because every member first rejects client writes below the fence
+//!   and then reports its oldest hint.
+//! - *An old disk is restored.* Its watermark is lower than those of the other replicas. If a
+//!   row on that disk is below a peer's watermark and the peer lacks it, the exchange erases the
+//!   row instead of spreading it.
+//! - *A client writes to a key on the old disk before that exchange.* The write carries the old
+//!   siblings. The other replicas drop the same siblings that they would drop from a repair.
+//! - *An old disk is restored between an exchange and the purge that relies on it.* A node never
+//!   adopts a watermark based on an exchange from before its last start.
+//! - *A read repair carries a record that was read before the purge.* It is handled like the late
+//!   hint.
+//! - *An old disk holds a value whose tombstone was purged, and the key has been written again.*
+//!   The new version vector does not cover the old value, so a merge would keep both as siblings.
+//!   The merge therefore drops any sibling that is at or below the watermark and absent locally.
+//! - *A wiped replica is rebuilt.* It receives records below the watermark too. They are accepted
+//!   because they come from a replica whose watermark is at least as high, which shows that they
+//!   survived the purge.
+//! - *The node that drives a purge crashes after only one replica has purged.* The second replica
+//!   adopts the first replica's watermark in their next exchange.
+//! - *A node loses its data directory, including its fences.* It could accept a write that all
+//!   other replicas reject as too old, and then spread it. It therefore rejects every request that
+//!   started before it rejoined. Any data that it has already received for an unreachable replica
+//!   is delivered to that replica.
+//! - *A former replica is assigned the partition again.* It has dropped its rows, so with its old
+//!   watermark the other replicas would treat the missing rows as deleted. It therefore starts
+//!   without a watermark.
+//! - *A node's clock is behind the watermark.* No replica would accept the versions that it
+//!   assigns, so it rejects both the fence and new writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,17 +66,18 @@ use super::site::Site;
 
 const PREFIX: &[u8] = b"floor|";
 
-/// When this node came back without its folder.
+/// The key that stores the time at which this node rejoined after losing its data directory.
 const RETURNED_KEY: &[u8] = b"returned";
 
-/// How far a partition's past is closed on this node.
+/// The fence and purge watermark of a partition on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Floor {
-    /// Clients' writes that began, or are stamped, not above this are refused.
+    /// The fence. A client write is rejected if its start time or timestamp is at or below this
+    /// time.
     #[serde(rename = "f")]
     pub fence: HybridTime,
-    /// What is stamped not above this enters only where its key has a record already, or from an
-    /// owner whose floor is as high.
+    /// The purge watermark. A record timestamped at or below this time is accepted only if its key
+    /// already has a record, or if the sender's watermark is at least as high.
     #[serde(rename = "p")]
     pub purged: HybridTime,
 }
@@ -78,15 +87,15 @@ impl Format for Floor {
     const NUMBER: u16 = 1;
 }
 
-/// The floors of every partition on this node.
+/// The fences and purge watermarks of all partitions on this node.
 pub struct Floors {
     rows: Rows,
     site: Arc<Site>,
     known: RwLock<BTreeMap<Partition, Floor>>,
-    /// Clients' writes that began not after this are refused: the fences of before are lost. Zero if
-    /// none ever were.
+    /// The time at which this node rejoined after losing its fences, or zero if it never lost them.
+    /// Client writes that started at or before this time are rejected.
     returned: AtomicU64,
-    /// One raise at a time, so that none is lost between two.
+    /// Serializes updates, so that concurrent updates cannot overwrite each other.
     raising: tokio::sync::Mutex<()>,
 }
 
@@ -95,10 +104,10 @@ fn key_of(partition: Partition) -> Vec<u8> {
 }
 
 impl Floors {
-    /// Reads the floors that were raised before.
+    /// Loads the stored fences and watermarks.
     ///
     /// # Errors
-    /// If storage fails or a floor is damaged.
+    /// Returns an error if storage fails or a stored entry is corrupt.
     pub fn open(rows: Rows, site: Arc<Site>) -> Result<Self, ReplicationError> {
         let mut known = BTreeMap::new();
         let mut damaged = None;
@@ -122,10 +131,11 @@ impl Floors {
         Ok(Self { rows, site, known, returned, raising })
     }
 
-    /// Refuses from now on what clients began before now: this node lost its folder.
+    /// Rejects all client writes that started before now. Call this after the node has lost its
+    /// data directory.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the time cannot be stored.
     pub async fn begin_anew(&self) -> Result<(), ReplicationError> {
         let HybridTime(now) = self.site.now();
         let mut batch = Batch::new();
@@ -135,8 +145,9 @@ impl Floors {
         Ok(())
     }
 
-    /// When this node came back without its folder. If its clock was ahead then, and is right now, that is
-    /// now: nobody can have begun later.
+    /// Returns the time at which this node rejoined after losing its data directory. The result is
+    /// capped at the current time, in case the clock was ahead at the rejoin and has since been
+    /// corrected.
     fn returned(&self) -> HybridTime {
         let returned = self.returned.load(Ordering::Acquire);
         if returned == 0 {
@@ -146,33 +157,33 @@ impl Floors {
         HybridTime(self.returned.fetch_min(now, Ordering::AcqRel).min(now))
     }
 
-    /// The floor of a partition.
+    /// Returns the fence and purge watermark of a partition.
     #[must_use]
     pub fn of(&self, partition: Partition) -> Floor {
         self.known.read().get(&partition).copied().unwrap_or_default()
     }
 
-    /// Refuses clients' writes not above `fence` from now on.
+    /// Raises the fence, so that client writes at or below `fence` are rejected.
     ///
     /// # Errors
-    /// [`ReplicationError::ClockSkew`] if this node's clock is behind the fence; or if storage
-    /// fails.
+    /// Returns [`ReplicationError::ClockSkew`] if this node's clock is behind the fence, or an
+    /// error if storage fails.
     pub async fn raise_fence(
         &self,
         partition: Partition,
         fence: HybridTime,
     ) -> Result<(), ReplicationError> {
         if self.site.now() <= fence {
-            let reason = "this node's clock is behind the fence of a partition";
+            let reason = "this node's clock is behind the partition's write fence";
             return Err(ReplicationError::ClockSkew(reason.to_owned()));
         }
         self.raise(partition, Floor { fence, purged: HybridTime::default() }).await
     }
 
-    /// Lets nothing not above `floor` in from now on where there is no record.
+    /// Raises the purge watermark, so that a record at or below `floor` can no longer create a row.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub async fn raise_purged(
         &self,
         partition: Partition,
@@ -181,17 +192,17 @@ impl Floors {
         self.raise(partition, Floor { fence: floor, purged: floor }).await
     }
 
-    /// Forgets that anything was purged in a partition of which this node has no whole copy: what it lacks may be
-    /// there. Its fence stays.
+    /// Resets the purge watermark of a partition for which this node has no complete replica,
+    /// because a row that is missing here may still exist. The fence is unchanged.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub async fn forget_purged(&self, partition: Partition) -> Result<(), ReplicationError> {
         let _alone = self.raising.lock().await;
         match self.of(partition) {
             Floor { purged: HybridTime(0), .. } => Ok(()),
             Floor { fence, .. } => {
-                probe::sometimes("a node that gets its seat back forgets its floor");
+                probe::sometimes("a reassigned replica resets its purge watermark");
                 self.store(partition, Floor { fence, purged: HybridTime(0) }).await
             }
         }
@@ -205,7 +216,7 @@ impl Floors {
         if raised != now {
             self.store(partition, raised).await?;
         }
-        // What was admitted before the new floor was seen becomes durable before this returns.
+        // Wait until all writes admitted under the previous limits are durable.
         self.rows.barrier().await.map_err(StoreError::into)
     }
 
@@ -215,7 +226,7 @@ impl Floors {
         let mut batch = Batch::new();
         batch.put(Family::Local, key_of(partition), value);
         self.rows.commit(batch).await?;
-        probe::crash_point("floor raised");
+        probe::crash_point("watermark raised");
         self.known.write().insert(partition, floor);
         Ok(())
     }
@@ -229,17 +240,19 @@ impl Guard for Floors {
         let floor = self.of(incoming.partition);
         let is_fenced =
             |begun: HybridTime| begun <= floor.fence && !is_planted(Mutation::IgnoreFence);
-        // What is closed to everybody is told as that: whoever comes again and again may give up then.
+        // If the write is also behind the fence, report that error below instead. It is permanent,
+        // so the caller can stop retrying.
         if incoming
             .purpose
             .begun()
             .is_some_and(|begun| begun <= self.returned() && !is_fenced(begun))
             && !is_planted(Mutation::ForgetFloors)
         {
-            probe::sometimes("an emptied node refuses what began before it came back");
-            let reason = "this node lost its folder after the request began".to_owned();
+            probe::sometimes("a wiped node rejects a request that started before it rejoined");
+            let reason = "this node lost its data directory after the request started".to_owned();
             return Err(match incoming.purpose {
-                // It will never keep this for its owner: bytes that it has are to be brought there.
+                // This node will never store the hint, so any data that it has received must be
+                // delivered to the intended replica.
                 Purpose::Hinted { .. } => ReplicationError::TooLate(reason),
                 _ => ReplicationError::Busy(reason),
             });
@@ -251,12 +264,13 @@ impl Guard for Floors {
             let stamped = incoming.stamp.map_or_else(|| self.site.now(), |stamp| stamp.time);
             let late = begun <= floor.fence || stamped <= floor.fence;
             if late && !is_planted(Mutation::IgnoreFence) {
-                probe::sometimes("a fence keeps a late write out");
-                let reason = "it began before the partition's fence";
+                probe::sometimes("a fence rejects a late write");
+                let reason = "it started before the partition's write fence";
                 return Err(ReplicationError::TooLate(reason.to_owned()));
             }
-            // What another node minted comes with all that it holds, perhaps on an old disk. Whoever only
-            // stands in cannot tell what of that was purged, for it owns no copy.
+            // A record versioned by another node includes all of that node's siblings, which may
+            // come from an old disk, so it must be filtered. A fallback node has no replica and
+            // cannot tell which siblings were purged.
             let is_of_another =
                 incoming.stamp.is_some() && matches!(incoming.purpose, Purpose::Client { .. });
             if late || !is_of_another {
@@ -311,7 +325,8 @@ mod tests {
         Floors::open(rows, site).unwrap()
     }
 
-    /// What becomes of a record stamped at that time, for a key with or without a record.
+    /// Returns the verdict on a record with the given timestamp, for a key with or without a stored
+    /// record.
     fn judge(
         floors: &Floors,
         purpose: Purpose,
@@ -359,7 +374,10 @@ mod tests {
 
         assert!(matches!(before, Ok(Verdict::Outlived)));
         assert!(matches!(judge(&floors, from_an_owner, Some(450), Held::No), Ok(Verdict::Take)));
-        assert!(judge(&floors, client(450), None, Held::No).is_err(), "the past stays closed");
+        assert!(
+            judge(&floors, client(450), None, Held::No).is_err(),
+            "the fence must remain in place"
+        );
     }
 
     #[tokio::test]
@@ -373,7 +391,10 @@ mod tests {
             let refused = judge(&floors, late, Some(500), Held::Yes);
             assert!(matches!(refused, Err(ReplicationError::TooLate(_))), "{late:?}");
         }
-        assert!(judge(&floors, client(101), Some(100), Held::Yes).is_err(), "stamped too early");
+        assert!(
+            judge(&floors, client(101), Some(100), Held::Yes).is_err(),
+            "the timestamp is below the fence"
+        );
         assert_eq!(judge(&floors, client(101), Some(101), Held::No).unwrap(), Verdict::Take);
         assert_eq!(judge(&floors, client(101), None, Held::No).unwrap(), Verdict::Take);
         let exchange = Purpose::Exchange { floor: at(0) };
@@ -412,7 +433,7 @@ mod tests {
             let verdict = judge(&floors, client(101), Some(101), held).unwrap();
             assert_eq!(verdict, Verdict::TakeAbove(at(100)));
         }
-        // Whoever stands in owns no copy, and lacks what nobody has purged.
+        // A fallback node has no replica, so a missing row does not imply a purge.
         assert_eq!(judge(&floors, hinted(101), Some(101), Held::No).unwrap(), Verdict::Take);
         assert_eq!(judge(&floors, client(101), None, Held::Yes).unwrap(), Verdict::Take);
     }
@@ -442,7 +463,8 @@ mod tests {
         let refused = judge(&floors, client(before - 1), None, Held::No);
         assert!(matches!(refused, Err(ReplicationError::Busy(_))), "{refused:?}");
         assert_eq!(judge(&floors, client(after), None, Held::No).unwrap(), Verdict::Take);
-        // Whoever has bytes for another owner must not wait for this to change.
+        // The error must be permanent, so that a sender with data for another replica does not keep
+        // retrying.
         let kept = judge(&floors, hinted(before - 1), None, Held::No);
         assert!(matches!(kept, Err(ReplicationError::TooLate(_))), "{kept:?}");
         assert_eq!(judge(&floors, hinted(after), None, Held::No).unwrap(), Verdict::Take);

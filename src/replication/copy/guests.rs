@@ -1,9 +1,10 @@
-//! Rows that this node keeps and does not own: for an owner that was away, or of a partition that it left.
+//! Removal of non-owned rows. A node stores such rows as hints for an unreachable replica, or as
+//! leftovers from a partition that it no longer replicates.
 //!
-//! # What can go wrong, and what answers it
-//! - *The node becomes an owner while a guest's row is on its way out.* The epoch of the partition is judged under the
-//!   row's lock: the row stays.
-//! - *The row is kept for several.* It goes with the last hint.
+//! # Failure handling
+//! - *The node becomes a replica while the row is being removed.* The partition epoch is checked
+//!   under the row lock, so the row is retained.
+//! - *The row is stored for several replicas.* It is removed together with the last hint.
 
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
@@ -18,17 +19,19 @@ use super::replica::Replica;
 use super::stored::record_in;
 use super::table::RowKey;
 
-/// Under what conditions a node holds a row that it does not own.
+/// The conditions to check before a non-owned row is removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Guest<'a> {
-    /// Nodes for which it may keep the row.
+    /// The nodes for which the row may have a hint.
     pub(crate) of: &'a [NodeId],
-    /// The epoch in which it does not own the row: in another one it may.
+    /// The partition epoch in which this node is not a replica of the row. It may be a replica in
+    /// any other epoch.
     pub(crate) epoch: Epoch,
 }
 
 impl Replica {
-    /// Whether a guest's row is kept for another node. To be asked under the row's lock.
+    /// Returns whether a non-owned row has a hint for another node. The caller must hold the row
+    /// lock.
     fn is_kept_for(
         &self,
         row: &RowKey,
@@ -44,11 +47,11 @@ impl Replica {
         Ok(kept)
     }
 
-    /// Deletes a hint if its row still holds the record of this digest. A guest's row goes too, unless it is kept
-    /// for another node.
+    /// Deletes a hint if its row still holds the record with this digest. Also deletes a non-owned
+    /// row, unless the row has a hint for another node.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub(crate) async fn retire_hint(
         &self,
         name: &HintName,
@@ -66,7 +69,7 @@ impl Replica {
                 let Some(guest) = guest else { return Ok(Decided { batch, outcome: true }) };
                 let is_kept = self.is_kept_for(&name.row, name.partition, guest)?;
                 if is_kept && !is_planted(Mutation::GuestForOneOnly) {
-                    probe::sometimes("a guest's row is kept for another owner");
+                    probe::sometimes("a hinted row is retained for another replica");
                 } else {
                     self.remove(&name.row, name.partition, value, &mut batch)?;
                 }
@@ -75,10 +78,10 @@ impl Replica {
             .await?
     }
 
-    /// Removes a guest's row, if it still holds the record of this digest.
+    /// Removes a non-owned row if it still holds the record with this digest.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub(in crate::replication) async fn let_go(
         &self,
         row: &RowKey,

@@ -1,5 +1,5 @@
-//! What this node holds of a row: read from memory where that is enough, else off the async
-//! threads, and never with bytes that do not match their checksum.
+//! Reads from the local replica. A read is served from memory if possible and on a blocking thread
+//! otherwise. Inline bytes are always verified against their checksum.
 
 use std::sync::Arc;
 
@@ -18,20 +18,20 @@ use super::slice_walk::scan_slice;
 use super::stored::{record_in, record_of};
 use super::table::{InlineFacts, RowKey, TableId};
 
-/// A row as this node holds it.
+/// The contents of a row on one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeldRow {
-    /// The record, if there is one.
+    /// The encoded record, if the row exists.
     pub record: Option<Bytes>,
-    /// The bytes beside it, if they were asked for and it has any.
+    /// The inline bytes, if they were requested and the record has any.
     pub inline: Bytes,
 }
 
 impl Replica {
-    /// As [`Replica::read`], off the async threads if the disk must be asked.
+    /// Reads a row like [`Replica::read`], but moves any disk access to a blocking thread.
     ///
     /// # Errors
-    /// As [`Replica::read`].
+    /// Returns the errors of [`Replica::read`].
     pub async fn fetch(
         self: &Arc<Self>,
         row: &RowKey,
@@ -62,11 +62,12 @@ impl Replica {
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
-    /// As [`Replica::fetch`], for somebody who relies on it: values and versions that cannot be read are no answer,
-    /// and are noted to be mended. Records of other tables are read by those who ask.
+    /// Reads a row like [`Replica::fetch`], and also validates records that embed client data (KV
+    /// values and object versions). A corrupt record returns an error and is queued for repair.
+    /// Records of other tables are validated when the caller decodes them.
     ///
     /// # Errors
-    /// As [`Replica::read`].
+    /// Returns the errors of [`Replica::read`].
     pub(crate) async fn tell(
         self: &Arc<Self>,
         row: &RowKey,
@@ -85,10 +86,11 @@ impl Replica {
         Ok(held)
     }
 
-    /// What this node holds of `row`. Not for what clients wait for: it may ask the disk.
+    /// Reads `row` from the local replica. This may block on the disk, so do not call it on the
+    /// request path.
     ///
     /// # Errors
-    /// [`ReplicationError::Damaged`] if the row or its bytes do not match their checksums.
+    /// Returns [`ReplicationError::Damaged`] if the row or its inline bytes fail their checksum.
     pub fn read(
         &self,
         row: &RowKey,
@@ -97,7 +99,8 @@ impl Replica {
     ) -> Result<HeldRow, ReplicationError> {
         let key = row.stored(partition);
         let family = row.table.family();
-        // An overwrite between the two gets shows as bytes of another record: look again.
+        // An overwrite between the two reads pairs the record with the wrong inline bytes, so retry
+        // on a mismatch.
         for _ in 0..3 {
             let Some(record) = self.rows.get(family, &key)?.map(|value| record_of(&value)) else {
                 return Ok(HeldRow::default());
@@ -119,12 +122,12 @@ impl Replica {
         }
         self.damaged.note(row, partition);
         Err(ReplicationError::Damaged(format!(
-            "the inline bytes of a row of {} do not match their checksum",
+            "the inline bytes of a row in {} do not match their checksum",
             family.name()
         )))
     }
 
-    /// How many bytes a record has, with those that belong beside it.
+    /// Returns the size of a record plus its inline bytes, in bytes.
     pub(in crate::replication) fn weight_of(
         &self,
         table: TableId,
@@ -134,10 +137,11 @@ impl Replica {
         Ok(record.len() + beside as usize)
     }
 
-    /// Puts the bytes beside a row that belong there, if it still holds this record.
+    /// Restores the inline bytes of a row if the row still holds `record`.
     ///
     /// # Errors
-    /// [`ReplicationError::Damaged`] if they are not the record's; or if storage fails.
+    /// Returns [`ReplicationError::Damaged`] if the bytes do not match the record, or an error if
+    /// storage fails.
     pub(crate) async fn restore(
         &self,
         row: &RowKey,
@@ -158,10 +162,10 @@ impl Replica {
             .await?
     }
 
-    /// Scans this node's copies of several ranges.
+    /// Scans several ranges of the local replica.
     ///
     /// # Errors
-    /// If storage fails or a row is damaged.
+    /// Returns an error if storage fails or a row is corrupt.
     pub(crate) async fn scan(
         &self,
         partitions: Vec<Partition>,
@@ -182,10 +186,10 @@ impl Replica {
     }
 }
 
-/// Whether the bytes beside a record are its own.
+/// Verifies inline bytes against the length and checksum in their record.
 ///
 /// # Errors
-/// [`ReplicationError::Damaged`] if they are not.
+/// Returns [`ReplicationError::Damaged`] if they do not match.
 pub(in crate::replication) fn check_inline(
     facts: Option<InlineFacts>,
     inline: &Bytes,
@@ -198,7 +202,7 @@ pub(in crate::replication) fn check_inline(
         return Ok(());
     }
     Err(ReplicationError::Damaged(format!(
-        "{} inline bytes do not match their record's length or checksum",
+        "inline data of length {} does not match the length or checksum in its record",
         inline.len()
     )))
 }

@@ -1,4 +1,5 @@
-//! A hint as it is stored: whom a row is kept for, since when.
+//! The storage format of a hint, which records the replica that a row is intended for and the time
+//! of the first write.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -12,18 +13,18 @@ use crate::ring::Partition;
 use crate::store::{Batch, Family, Rows};
 use crate::types::NodeId;
 
-/// What a hint says besides whom and which row: those are its key. The record itself lies in its
-/// own table, as a guest, so that later writes of the row need no hint more.
+/// The value of a stored hint. The target replica and the row are in the key. The record itself is
+/// stored in its own table as a non-owned row, so later writes to the row need no additional hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HintRow {
-    /// Copies of the row that there should be.
+    /// The replication factor of the row.
     #[serde(rename = "n")]
     pub(crate) n: u8,
-    /// When the first write began that it stands for.
+    /// The start time of the first write that the hint covers.
     #[serde(rename = "s")]
     pub(crate) since: HybridTime,
-    /// Bytes of the record when it was kept last, and of those beside it. Hints of earlier releases do
-    /// not say it.
+    /// The size of the most recent record and its inline bytes, in bytes. Hints from earlier
+    /// releases omit it.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(crate) bytes: Option<u32>,
 }
@@ -33,7 +34,7 @@ impl Format for HintRow {
     const NUMBER: u16 = 1;
 }
 
-/// Whom a hint is for, and which row.
+/// The key of a hint: the target replica and the row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HintName {
     pub(crate) owner: NodeId,
@@ -42,7 +43,7 @@ pub(crate) struct HintName {
 }
 
 impl HintName {
-    /// The key of the stored hint: owner, partition, table, routing key with its length, sort key.
+    /// Encodes the key as replica, partition, table, length-prefixed routing key and sort key.
     pub(crate) fn key(&self) -> Bytes {
         let (routing, sort) = (&self.row.routing, &self.row.sort);
         let mut key = BytesMut::with_capacity(23 + routing.len() + sort.len());
@@ -55,7 +56,7 @@ impl HintName {
         key.freeze()
     }
 
-    /// The name in a stored key; `None` if it is none.
+    /// Decodes a stored key. Returns `None` if it is not a valid hint key.
     pub(crate) fn parse(key: &[u8]) -> Option<Self> {
         let (owner, rest) = key.split_first_chunk::<16>()?;
         let (partition, rest) = rest.split_first_chunk::<4>()?;
@@ -75,19 +76,19 @@ impl HintName {
 }
 
 impl HintRow {
-    /// The hint of a write that began then, and left so many bytes here.
+    /// Creates the hint for a write that started at `begun` and stored `bytes` bytes.
     pub(crate) fn of(write: &RowWrite<'_>, begun: HybridTime, bytes: usize) -> Self {
         let bytes = Some(u32::try_from(bytes).unwrap_or(u32::MAX));
         Self { n: write.n, since: begun, bytes }
     }
 
-    /// The hint in a stored value.
+    /// Decodes a stored hint.
     pub(crate) fn decode(value: &[u8]) -> Result<Self, ReplicationError> {
         Ok(decode_format::<Self>(value)?)
     }
 
-    /// Adds the hint to the batch of its write. One that is there already keeps its time. To be
-    /// called under the row's lock.
+    /// Adds the hint to the batch of its write. An existing hint keeps its earlier start time. The
+    /// caller must hold the row lock.
     pub(crate) fn put(
         mut self,
         batch: &mut Batch,
@@ -97,7 +98,7 @@ impl HintRow {
     ) -> Result<(), ReplicationError> {
         let name = HintName { owner, partition: write.partition, row: write.row.clone() };
         let key = name.key();
-        // The first write may still be on its way to the disk.
+        // Include uncommitted batches, because the first write may not be durable yet.
         if let Some(known) = rows.newest(Family::Hints, &key)? {
             self.since = self.since.min(Self::decode(&known)?.since);
         }
@@ -126,7 +127,7 @@ mod tests {
     use proptest::prelude::*;
     use serde::{Deserialize, Serialize};
 
-    /// As the first release wrote it.
+    /// The hint format of the first release.
     #[derive(Serialize, Deserialize)]
     struct FirstHintRow {
         n: u8,
@@ -146,7 +147,7 @@ mod tests {
         assert_eq!(HintRow::decode(&stored).unwrap(), expected);
     }
 
-    /// What a write that began then adds for the owner of `name`.
+    /// Returns the batch that a write started at `begun` adds for the target replica of `name`.
     fn kept(rows: &Rows, name: &HintName, begun: HybridTime) -> Batch {
         let (owner, empty) = (name.owner, Bytes::new());
         let write = RowWrite {
@@ -174,7 +175,7 @@ mod tests {
         let owner = NodeId::from_bytes([2; 16]);
         let name = HintName { owner, partition: Partition(3), row };
 
-        // Queued, and not written before this test waits for something.
+        // This write is queued, but it is not committed until the test yields.
         let first = rows.commit(kept(&rows, &name, HybridTime(5))).now_or_never();
         assert!(first.is_none(), "{first:?}");
         rows.commit(kept(&rows, &name, HybridTime(9))).await.unwrap();

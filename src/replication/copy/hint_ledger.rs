@@ -1,4 +1,4 @@
-//! How much is kept for whom, and when to keep no more.
+//! Accounting of the hints stored for each replica, and enforcement of the hint limits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,35 +15,44 @@ use crate::replication::copy::site::Site;
 use crate::types::{ByteCount, NodeId};
 
 static ROWS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
-    metrics::gauge("quorate_hints", "Rows that this node keeps for owners that were away.")
+    metrics::gauge(
+        "quorate_hints",
+        "Number of hinted rows that this node stores for replicas that were unreachable.",
+    )
 });
 
 static BYTES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
-    metrics::gauge("quorate_hint_bytes", "Bytes of rows kept for owners that were away.")
+    metrics::gauge(
+        "quorate_hint_bytes",
+        "Size in bytes of the hinted rows that this node stores for replicas that were \
+         unreachable.",
+    )
 });
 
 static DAMAGED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_hints_damaged",
-        "Of the rows kept for owners, those that cannot be read here, and that their owners are not \
-         known to hold.",
+        "Number of hinted rows that are corrupt on this node and are not known to exist on their \
+         target replicas.",
     )
 });
 
 static REFUSED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_hints_refused_total",
-        "Writes that this node did not keep for an owner, because its limit was reached.",
+        "Number of hinted writes that this node rejected because a hint limit was reached.",
     )
 });
 
-/// How much one node keeps for others.
+/// Limits on the hints that one node stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HintLimits {
-    /// Bytes of rows, all owners together; beyond it new ones are refused. Default 1 GiB.
+    /// The maximum total size of hinted rows for all replicas. New hints are rejected above it. The
+    /// default is 1 GiB.
     pub bytes_max: ByteCount,
-    /// The age of an owner's oldest hint from which new ones for it are refused, and from which
-    /// what is kept is brought to the other owners instead. Default 24 h.
+    /// The maximum age of a replica's oldest hint. Beyond it, new hints for that replica are
+    /// rejected, and its existing hints are delivered to the other replicas instead. The default is
+    /// 24 hours.
     pub age_max: Duration,
 }
 
@@ -53,16 +62,16 @@ impl Default for HintLimits {
     }
 }
 
-/// What one node keeps for one owner.
+/// Statistics on the hints that one node stores for one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HintFigures {
-    /// Rows.
+    /// The number of hinted rows.
     pub rows: u64,
-    /// Their bytes, without those of extents.
+    /// The size of the hinted rows in bytes, excluding extents.
     pub bytes: u64,
-    /// When the oldest of their writes began, of those that can be delivered; `None` if there are none.
+    /// The start time of the oldest deliverable write, or `None` if there is none.
     pub oldest: Option<HybridTime>,
-    /// Rows that cannot be read where they are kept.
+    /// The number of hinted rows that are corrupt on the node that stores them.
     #[serde(default)]
     pub damaged: u64,
 }
@@ -79,19 +88,19 @@ impl HintFigures {
     }
 }
 
-/// The sums over this node's hints: counted when hints are looked through, estimated in between.
-/// Near enough for limits, and never nothing while there is a hint.
+/// Totals of this node's hints. They are recounted whenever the hints are scanned and estimated in
+/// between. The totals are accurate enough for limits, and they are never zero while a hint exists.
 pub struct HintLedger {
     site: Arc<Site>,
     limits: HintLimits,
     sums: Mutex<Sums>,
 }
 
-/// What is kept, by owner.
+/// Hint totals by target replica.
 #[derive(Debug, Default)]
 struct Sums {
     owners: BTreeMap<NodeId, HintFigures>,
-    /// What was added since the last count began, which need not have seen it.
+    /// The hints added since the last count started, which that count may have missed.
     recent: BTreeMap<NodeId, HintFigures>,
 }
 
@@ -101,7 +110,8 @@ impl Sums {
         self.recent.entry(owner).or_default().add(more);
     }
 
-    /// Replaces what is known `of` an owner, or of all, by what was counted.
+    /// Replaces the totals of the replica `of` with `counted`. If `of` is `None`, replaces the
+    /// totals of all replicas.
     fn replace(&mut self, of: Option<NodeId>, counted: BTreeMap<NodeId, HintFigures>) {
         self.owners.retain(|owner, _| of.is_some_and(|of| of != *owner));
         self.owners.extend(counted);
@@ -114,25 +124,26 @@ impl Sums {
 }
 
 impl HintLedger {
-    /// A ledger without entries.
+    /// Creates an empty ledger.
     #[must_use]
     pub fn new(site: Arc<Site>, limits: HintLimits) -> Arc<Self> {
         Arc::new(Self { site, limits, sums: Mutex::default() })
     }
 
-    /// What is kept for each owner.
+    /// Returns the hint statistics for each target replica.
     #[must_use]
     pub fn figures(&self) -> BTreeMap<NodeId, HintFigures> {
         self.sums.lock().owners.clone()
     }
 
-    /// A count begins: it is to see all that was added before, and what is added from now on
-    /// comes on top. One at a time.
+    /// Starts a count. The count must include all hints added so far, and hints added from now on
+    /// are added to its result. Only one count may run at a time.
     pub(in crate::replication) fn begin_count(&self) {
         self.sums.lock().recent.clear();
     }
 
-    /// Replaces the estimates `of` an owner, or of all, by what was counted.
+    /// Replaces the estimate for the replica `of` with `counted`. If `of` is `None`, replaces the
+    /// estimates for all replicas.
     pub(in crate::replication) fn end_count(
         &self,
         of: Option<NodeId>,
@@ -143,13 +154,13 @@ impl HintLedger {
         show(&sums.owners);
     }
 
-    /// Whether what is kept for `owner` has been kept for too long.
+    /// Returns whether the oldest hint for `owner` exceeds the age limit.
     pub(in crate::replication) fn is_aged(&self, owner: NodeId) -> bool {
         let oldest = self.sums.lock().owners.get(&owner).and_then(|figures| figures.oldest);
         oldest.is_some_and(|oldest| self.age(oldest) > self.limits.age_max)
     }
 
-    /// Whether more is kept than there should be.
+    /// Returns whether the hints have reached the size limit.
     pub(in crate::replication) fn is_full(&self) -> bool {
         let bytes: u64 = self.sums.lock().owners.values().map(|figures| figures.bytes).sum();
         bytes >= self.limits.bytes_max.0
@@ -163,12 +174,16 @@ impl HintLedger {
     fn keep(&self, owner: NodeId, begun: HybridTime, bytes: u64) -> Result<(), ReplicationError> {
         if self.is_full() {
             REFUSED.inc();
-            let reason = format!("this node keeps {} of hints already", self.limits.bytes_max);
+            let reason =
+                format!("this node has reached its hint limit of {}", self.limits.bytes_max);
             return Err(ReplicationError::Busy(reason));
         }
         if self.is_aged(owner) {
             REFUSED.inc();
-            let reason = format!("{} has been away for longer than hints are kept", owner.short());
+            let reason = format!(
+                "{} has been unreachable for longer than the maximum hint age",
+                owner.short()
+            );
             return Err(ReplicationError::Busy(reason));
         }
         let mut sums = self.sums.lock();
@@ -217,7 +232,7 @@ mod tests {
 
         sums.recent.clear();
         sums.add(one, &figures(1, 9));
-        // The scan was through before that was written.
+        // The scan finished before the last hint was written.
         sums.replace(Some(one), BTreeMap::new());
 
         assert_eq!(sums.owners, BTreeMap::from([(one, figures(1, 9)), (other, figures(1, 6))]));

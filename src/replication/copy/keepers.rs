@@ -1,35 +1,38 @@
-//! Who keeps a partition: the one answer for all who ask. A plan pins it for its request, and requests name
-//! its epoch: a node that knows other owners refuses them.
+//! The replica set of a partition. This is the single source of replica placement for all callers.
+//! A request plan pins one replica set, and each request carries its epoch. A node with a different
+//! replica set rejects the request.
 //!
-//! The owners of a partition change one at a time, by the rules of [`Seats`](crate::seats::Seats).
+//! The replicas of a partition change one at a time, following the rules of
+//! [`Seats`](crate::seats::Seats).
 
 use crate::ring::{Epoch, Layout, Partition, PreferenceList};
 use crate::types::NodeId;
 
 use super::table::TableId;
 
-/// The nodes that keep the rows of a partition, as of one moment.
+/// A snapshot of the nodes that store the rows of a partition.
 #[derive(Clone, Debug)]
 pub struct Keepers {
     epoch: Epoch,
     nodes: PreferenceList,
     kept: Kept,
-    /// Nodes that compare their copies with the owners' and are none, or for fewer rows: those that are to have a
-    /// seat, and those that had one until the last change. Each with the place that it is to have, or had.
+    /// Incoming and outgoing replicas, each with its future or former position in the preference
+    /// list. They exchange data with the current replicas, although they currently replicate fewer
+    /// rows or none. Outgoing replicas are those from before the last reassignment.
     guests: Vec<(NodeId, usize)>,
 }
 
-/// Who of the nodes keeps a row.
+/// The rule that selects the nodes that store a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kept {
-    /// As many of the first as the row has copies.
+    /// The first n nodes of the preference list store the row, where n is its replication factor.
     ByTheFirst,
-    /// Every member of the cluster; the nodes decide what it is.
+    /// Every member stores the row, and the listed nodes vote on its value.
     ByEverybody,
 }
 
 impl Keepers {
-    /// The nodes that keep `partition`.
+    /// Returns the replica set of `partition`.
     #[must_use]
     pub fn of(layout: &Layout, partition: Partition) -> Self {
         let nodes = layout.preference_list(partition);
@@ -37,7 +40,7 @@ impl Keepers {
         Self { epoch, nodes, kept: Kept::ByTheFirst, guests: Vec::new() }
     }
 
-    /// As [`Keepers::of`], with those who learn from the owners or tell them what they have.
+    /// Returns the replica set like [`Keepers::of`], but includes incoming and outgoing replicas.
     #[must_use]
     pub fn with_guests(layout: &Layout, partition: Partition) -> Self {
         let before = layout.shift(partition).map(|shift| &shift.before[..]).unwrap_or_default();
@@ -48,7 +51,7 @@ impl Keepers {
         Self { guests, ..Self::of(layout, partition) }
     }
 
-    /// The nodes that decide the rows of which every member keeps a copy.
+    /// Returns the metadata voters, which decide the rows of fully replicated tables.
     #[must_use]
     pub fn of_everybody(layout: &Layout) -> Self {
         let deciders = layout.deciders();
@@ -57,7 +60,7 @@ impl Keepers {
         Self { epoch, nodes, kept: Kept::ByEverybody, guests: Vec::new() }
     }
 
-    /// The nodes that keep the rows of `table` in `partition`.
+    /// Returns the replica set for the rows of `table` in `partition`.
     #[must_use]
     pub fn of_rows(layout: &Layout, table: TableId, partition: Partition) -> Self {
         match table.is_full_copy() {
@@ -66,7 +69,7 @@ impl Keepers {
         }
     }
 
-    /// The partitions of whose rows with `n` copies `node` is an owner.
+    /// Returns the partitions for which `node` is a replica at replication factor `n`.
     pub fn partitions_of(
         layout: &Layout,
         node: NodeId,
@@ -75,13 +78,13 @@ impl Keepers {
         layout.owned_by(node, n)
     }
 
-    /// The epoch in which these nodes keep the partition.
+    /// Returns the partition epoch of this replica set.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// The owners of a row with `n` copies, in preference order.
+    /// Returns the replicas for replication factor `n`, in preference order.
     #[must_use]
     pub fn owners(&self, n: usize) -> &[NodeId] {
         match self.kept {
@@ -90,7 +93,7 @@ impl Keepers {
         }
     }
 
-    /// Who may stand in for an owner of a row with `n` copies, best first.
+    /// Returns the fallback nodes for replication factor `n`, in preference order.
     #[must_use]
     pub fn fallbacks(&self, n: usize) -> &[NodeId] {
         match self.kept {
@@ -99,32 +102,35 @@ impl Keepers {
         }
     }
 
-    /// Owners and fallbacks together.
+    /// Returns the replicas followed by the fallback nodes.
     #[must_use]
     pub fn all(&self) -> &[NodeId] {
         self.nodes.all()
     }
 
-    /// Whether `node` owns rows with `n` copies.
+    /// Returns whether `node` is a replica at replication factor `n`.
     #[must_use]
     pub fn is_owner(&self, node: NodeId, n: usize) -> bool {
         self.owners(n).contains(&node)
     }
 
-    /// Whether `node` may hold any row of the partition, as an owner or for one.
+    /// Returns whether `node` may store any row of the partition, as a replica or as a fallback
+    /// node.
     #[must_use]
     pub fn may_hold(&self, node: NodeId) -> bool {
         self.kept == Kept::ByEverybody || self.all().contains(&node)
     }
 
-    /// The fewest copies of rows that both nodes own; `None` if one of them owns none.
+    /// Returns the lowest replication factor at which both nodes are replicas, or `None` if either
+    /// node is never a replica.
     #[must_use]
     pub fn shared_from(&self, one: NodeId, other: NodeId) -> Option<usize> {
         Some(self.place(one)?.max(self.place(other)?) + 1)
     }
 
-    /// Whether `other` owns all rows that `node` owns, of which none has fewer than `least` copies: rows with
-    /// few copies are owned by the first nodes only.
+    /// Returns whether `other` replicates every row that `node` replicates, given that no row has a
+    /// replication factor below `least`. Rows with a low replication factor are stored only on the
+    /// first nodes of the list.
     #[must_use]
     pub fn owns_all_of(&self, other: NodeId, node: NodeId, least: usize) -> bool {
         match (self.place(node), self.place(other)) {
@@ -133,7 +139,7 @@ impl Keepers {
         }
     }
 
-    /// How many nodes come before this one, or are to, or did.
+    /// Returns the node's lowest current, future or former position in the preference list.
     fn place(&self, node: NodeId) -> Option<usize> {
         let listed = self.all().iter().position(|listed| *listed == node);
         let guest = self.guests.iter().filter(|(guest, _)| *guest == node);
@@ -179,7 +185,7 @@ mod tests {
         assert_eq!(keepers.shared_from(first, third), Some(3));
         assert_eq!(keepers.shared_from(third, second), Some(3));
         assert_eq!(keepers.shared_from(first, NodeId::from_bytes([99; 16])), None);
-        // Rows with two copies are with the first two alone.
+        // Only the first two nodes store rows with replication factor 2.
         assert!(keepers.owns_all_of(first, third, 2));
         assert!(!keepers.owns_all_of(third, second, 2));
         assert!(keepers.owns_all_of(third, second, 3));

@@ -1,16 +1,18 @@
-//! How copies of a record merge, and the bytes that are stored then.
+//! Merging of encoded records, in a way that preserves unknown fields.
 //!
-//! Nodes of two releases run side by side, and the older one does not know every field that the newer one
-//! writes. If it wrote such a record anew, the field would be lost there, and copies of one write would
-//! differ for ever. So a record stays the bytes that it came as; where a merge or a round changes its
-//! version, only that is replaced in them.
+//! During an upgrade, nodes of two releases run side by side, and the older release does not know
+//! every field that the newer release writes. If an older node re-encoded such a record, it would
+//! drop the field, and the copies of that write would differ permanently. A record is therefore
+//! stored exactly as received. When a merge or a Paxos round changes the version, only the version
+//! field is replaced in the encoded bytes.
 //!
 //! # Invariants
-//! 1. Copies of the same writes end as the same bytes, in whatever order they meet.
-//! 2. Where copies of one write differ, the highest [`Record::revision`] wins, and then the copy that lost nothing:
-//!    the longer, then the greater.
-//! 3. A record is written anew only if it says something else than each copy that it was made of, as a set
-//!    of siblings does. Fields that this release does not know are lost then.
+//! 1. Replicas that merge the same writes end up with identical bytes, regardless of the merge
+//!    order.
+//! 2. If copies of one write differ, the highest [`Record::revision`] wins. Ties go to the most
+//!    complete copy: first the longer one, then the bytewise greater one.
+//! 3. A record is re-encoded only if its contents differ from every input, as with a merged set of
+//!    siblings. Fields that this release does not know are lost in that case.
 
 use bytes::Bytes;
 
@@ -21,16 +23,16 @@ use crate::codec::{
 use super::table::{BytesBeside, Merged, Merging, Presence, Record};
 use super::version::Version;
 
-/// The field in which every record keeps its version.
+/// The name of the field that holds the version in every record.
 const VERSION: &str = "v";
 
-/// A record, and the bytes that it came as.
+/// A decoded record, together with its original encoding.
 pub(in crate::replication) struct AsCame<'a, R> {
     pub(in crate::replication) record: R,
     pub(in crate::replication) bytes: &'a [u8],
 }
 
-/// See [`AsCame::fullness`].
+/// The sort key returned by [`AsCame::fullness`].
 type Fullness<'a> = Option<(usize, [&'a [u8]; 2], usize, &'a [u8])>;
 
 impl<'a, R: Record> AsCame<'a, R> {
@@ -38,12 +40,13 @@ impl<'a, R: Record> AsCame<'a, R> {
         Ok(Self { record: decode_format(bytes)?, bytes })
     }
 
-    /// Its version as it came; `None` if it is in an older format.
+    /// Returns the encoded version field, or `None` if the record is in an older format.
     fn version(&self) -> Option<Field<'a>> {
         Field::of::<R>(self.bytes, VERSION)
     }
 
-    /// What orders copies of one write: their contents first, as merges make versions longer.
+    /// Returns the key that orders copies of the same write by completeness. The contents are
+    /// compared before the version, because merges make versions longer.
     fn fullness(&self) -> Fullness<'a> {
         let Field { before, value, after } = self.version()?;
         Some((before.len() + after.len(), [before, after], value.len(), value))
@@ -85,7 +88,7 @@ pub(in crate::replication) fn merge_copies<R: Record>(
     Ok(Merging { merged: Merged::Changed { record, bytes, presence }, newer })
 }
 
-/// What two copies become, whichever of them is held.
+/// Merges two copies. The result does not depend on which copy is the local one.
 fn joined<R: Record>(
     one: &AsCame<'_, R>,
     other: &AsCame<'_, R>,
@@ -93,29 +96,29 @@ fn joined<R: Record>(
     let order = one.record.version().order().cmp(&other.record.version().order());
     let order = order.then_with(|| one.record.revision().cmp(&other.record.revision()));
     let order = order.then_with(|| one.fullness().cmp(&other.fullness()));
-    // Of equals the first one stands in a merge.
+    // `Record::merge` prefers its receiver on a tie, so the preferred copy goes first.
     let (first, second) = if order.is_ge() { (one, other) } else { (other, one) };
     let merged = first.record.clone().merge(second.record.clone());
     let bytes = written(&merged, &[first, second])?;
     Ok((merged, bytes))
 }
 
-/// The version of a record of which the rest may be damaged.
+/// Decodes only the version of a record, which works even if the other fields are corrupt.
 pub(in crate::replication) fn version_of<R: Record>(record: &[u8]) -> Option<Version> {
     decode_message(Field::of::<R>(record, VERSION)?.value).ok()
 }
 
-/// Whether `held` comes after all writes that a record was made of which cannot be read any more, as
-/// far as the version still tells that this had. Only for records that keep all that they have seen.
+/// Returns whether `held` supersedes every write in a corrupt record, judging by the corrupt
+/// record's version. This is valid only for records whose version vectors are never trimmed.
 pub(in crate::replication) fn has_seen_all<R: Record>(held: &[u8], damaged: &[u8]) -> bool {
     let Ok(held) = decode_format::<R>(held) else { return false };
     let Some(Version { seen, dot, .. }) = version_of::<R>(damaged) else { return false };
-    // A version that has not seen its own write is no version.
+    // A version whose vector lacks its own dot is corrupt.
     let is_sound = dot.counter > 0 && seen.contains(dot);
     is_sound && seen.iter().all(|(actor, counter)| held.version().seen.counter(actor) >= counter)
 }
 
-/// `record` as bytes: those of the first of these copies that says the same but for its version.
+/// Encodes `record`, reusing the bytes of the first copy that differs from it only in the version.
 pub(in crate::replication) fn written<R: Record>(
     record: &R,
     copies: &[&AsCame<'_, R>],
@@ -129,7 +132,7 @@ pub(in crate::replication) fn written<R: Record>(
     let Some(source) = source.and_then(|copy| copy.version()) else {
         return encoded(record);
     };
-    // A version may have fields, too, that this release does not know.
+    // The version may also contain fields that this release does not know.
     let same = copies.iter().filter(|copy| copy.record.version() == record.version());
     let same = same.filter_map(|copy| copy.version()).map(|version| version.value);
     if let Some(version) = same.max_by_key(|version| (version.len(), *version)) {
@@ -139,7 +142,7 @@ pub(in crate::replication) fn written<R: Record>(
     Ok(source.with(&version).into())
 }
 
-/// `record` as this release writes it.
+/// Encodes `record` in this release's format.
 pub(in crate::replication) fn encoded<R: Record>(record: &R) -> Result<Bytes, FormatError> {
     encode_format(record).map(Bytes::from).map_err(|error| unwritable::<R>(&error))
 }
@@ -162,7 +165,7 @@ mod tests {
     use crate::replication::copy::version::Version;
     use crate::types::NodeId;
 
-    /// A record as one release knows it.
+    /// Defines a record type with the fields that one release knows.
     macro_rules! release {
         ($name:ident { $($more:tt)* }) => {
             #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -220,7 +223,7 @@ mod tests {
         encoded(&Newer { version: version(node, time), text, first }).unwrap()
     }
 
-    /// Copies of a few writes. Some went through a release that dropped what it did not know.
+    /// Generates copies of a few writes. Some copies have lost a field to an older release.
     fn copies() -> impl Strategy<Value = Bytes> {
         (0_u8..3, 0_u64..3, any::<bool>())
             .prop_map(|(node, time, is_whole)| newer(node, time, is_whole.then_some(time)))
@@ -265,7 +268,7 @@ mod tests {
         let merging = merge_copies(None, &incoming).unwrap();
 
         assert!(matches!(merging.merged, Merged::Changed { record, .. } if record == first));
-        // The writer of the next one had not seen the first.
+        // The second write is concurrent with the first.
         let both = decode_format::<Newer>(&merged::<Older>(&first, &next)).unwrap();
         assert_eq!(both.first, Some(5));
         assert_eq!(both.version, version(1, 6).merge(version(1, 5)));

@@ -1,4 +1,4 @@
-//! What a replica is asked, and what it answers.
+//! Wire messages of the replica service.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -15,10 +15,10 @@ use super::table::{RowKey, TableId};
 use super::version::Version;
 use super::votes::message::{ElectorateAsk, VoteAnswer, VoteAsk};
 
-/// Requests to a replica.
+/// The service ID for requests to a replica.
 pub const REPLICA_SERVICE: ServiceId = ServiceId(2);
 
-/// A row, as requests name it.
+/// The wire form of a row key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RowName {
     #[serde(rename = "t")]
@@ -30,18 +30,19 @@ pub(crate) struct RowName {
 }
 
 impl RowName {
-    /// The name of `row`.
+    /// Converts `row` to its wire form.
     pub(crate) fn of(row: &RowKey) -> Self {
         Self { table: row.table, routing: row.routing.clone(), sort: row.sort.clone() }
     }
 
-    /// The row that it names.
+    /// Converts the wire form back to a row key.
     pub(crate) fn key(self) -> RowKey {
         RowKey { table: self.table, routing: self.routing, sort: self.sort }
     }
 }
 
-/// A row that is handed over whole; its inline bytes lie in the attachment, one after the other.
+/// A complete row in a handoff batch. The inline bytes of all rows are concatenated in the
+/// attachment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct HandedRow {
     #[serde(rename = "k")]
@@ -54,37 +55,37 @@ pub(crate) struct HandedRow {
     pub(crate) inline_length: u32,
 }
 
-/// How much of a record a read asks for.
+/// The amount of data that a read returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
-    /// Its digest.
+    /// Only the digest of the record.
     Digest,
     /// The record.
     Record,
-    /// The record and the bytes beside it.
+    /// The record and its inline bytes.
     RecordAndBytes,
 }
 
-/// Which rows a scan shows.
+/// The rows that a scan returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shown {
-    /// Those that are there to be seen.
+    /// Only visible rows.
     #[default]
     Ordinary,
-    /// Those too that ordinary scans pass by.
+    /// Visible and hidden rows.
     All,
 }
 
 /// A request to one replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum ReplicaRequest {
-    /// Merge this record; inline bytes ride as the attachment.
+    /// Merges a record. The attachment holds the inline bytes.
     Write { layout: u64, row: RowName, n: u8, purpose: Purpose, record: Bytes },
-    /// Merge these records, which were written before.
+    /// Merges a batch of previously written records.
     Take { layout: u64, rows: Vec<HandedRow> },
-    /// Tell what is held.
+    /// Reads a row.
     Read { layout: u64, row: RowName, want: Want },
-    /// Vote in a round on a row; inline bytes ride as the attachment.
+    /// Requests a Paxos vote on a row. The attachment holds the inline bytes.
     Vote {
         layout: u64,
         electorate: ElectorateNumber,
@@ -93,58 +94,58 @@ pub(crate) enum ReplicaRequest {
         begun: HybridTime,
         ask: VoteAsk,
     },
-    /// Take note of electorates.
+    /// Queries or updates the voter configuration.
     Electorate { ask: ElectorateAsk },
-    /// Tell how much is kept for owners that were away.
+    /// Requests statistics on the hints stored for other replicas.
     Kept,
-    /// Tell what is held of several ranges.
+    /// Scans several ranges.
     Scan { layout: u64, scan: ScanRequest },
-    /// Tell what is held, bytes included, though this replica may count for no quorum: the sender's
-    /// own bytes rotted.
+    /// Reads a row and its inline bytes, even from a replica that does not count toward quorums.
+    /// The sender uses the result to repair its own corrupt copy.
     Rescue { layout: u64, row: RowName },
 }
 
-/// A replica's answer.
+/// A replica's response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum ReplicaReply {
-    /// The record is durable, merged with what was there; if what was there is newer, its
-    /// version.
+    /// The record was merged and is durable. `newer` is the version of the stored record if that
+    /// record is newer.
     Written { newer: Option<Box<Version>>, standing: ReplicaStanding },
-    /// For each of the rows, whether it is durable here; and how long the sender should pause
-    /// before it hands over more.
+    /// Whether each row is now durable, and how long the sender should pause before the next batch.
     Taken { durable: Vec<bool>, pause_millis: u32 },
-    /// The record, if there is one; inline bytes ride as the attachment.
+    /// The record, if it exists. The attachment holds the inline bytes.
     Row { record: Option<Bytes> },
-    /// The record's digest, if there is a record.
+    /// The digest of the record, if it exists.
     Digest { digest: Option<serde_bytes::ByteArray<16>> },
-    /// Rows; their encoded form rides as the attachment.
+    /// Scan results, which are encoded in the attachment.
     Rows,
-    /// The vote; inline bytes ride as the attachment.
+    /// A Paxos vote. The attachment holds the inline bytes.
     Voted { answer: Box<VoteAnswer> },
-    /// The highest number of an electorate that this node knew.
+    /// The highest voter configuration number that this node knew before the request.
     Electorate { known: ElectorateNumber },
-    /// How much is kept for whom.
+    /// Hint statistics for each target replica.
     Kept { owners: Vec<(NodeId, HintFigures)> },
-    /// This replica is being rebuilt: what it holds says nothing yet.
+    /// The replica is being rebuilt, so its data is not authoritative yet.
     Rebuilding,
-    /// Too much is under way here; nothing was done.
+    /// The replica is overloaded. Nothing was changed.
     Busy { reason: String },
-    /// This node's clock, or the sender's, is wrong; nothing was done.
+    /// The clock of the replica or of the sender is wrong. Nothing was changed.
     ClockSkew { reason: String },
-    /// Another layout is in force here.
+    /// The replica uses a different layout.
     StaleLayout { version: u64 },
     /// The bucket is being deleted or was changed.
     StaleBucket,
-    /// No room.
+    /// The replica is out of disk space.
     Full { reason: String },
-    /// The row or its bytes are damaged here: use another copy.
+    /// The row or its inline bytes are corrupt on this replica. The sender should use another
+    /// replica.
     Damaged { reason: String },
-    /// Refused before anything was done.
+    /// The request was rejected before anything was changed.
     Refused { reason: String },
 }
 
 impl ReplicaReply {
-    /// Why this is not what was asked for.
+    /// Describes why this response is not the expected one.
     pub(crate) fn reason(&self) -> String {
         match self {
             Self::Busy { reason }
@@ -152,35 +153,35 @@ impl ReplicaReply {
             | Self::Full { reason }
             | Self::Damaged { reason }
             | Self::Refused { reason } => reason.clone(),
-            Self::Rebuilding => "it is joining or being rebuilt".to_owned(),
+            Self::Rebuilding => "the replica is joining or being rebuilt".to_owned(),
             Self::StaleLayout { version } => {
-                format!("it uses layout v{}", Epoch(*version).version().0)
+                format!("the replica uses layout version {}", Epoch(*version).version().0)
             }
-            other => format!("unexpected answer {other:?}"),
+            other => format!("unexpected response {other:?}"),
         }
     }
 }
 
-/// Whether a replica counts for quorums.
+/// Whether a replica counts toward quorums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaStanding {
-    /// It does.
+    /// The replica counts toward quorums.
     Counted,
-    /// It is being rebuilt: it takes writes and counts for none.
+    /// The replica is being rebuilt. It accepts writes but does not count toward any quorum.
     Rebuilding,
 }
 
-/// Ranges of one table to be scanned on one replica.
+/// A request to scan ranges of one table on one replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ScanRequest {
     pub(crate) table: TableId,
-    /// The ranges, each within one routing key.
+    /// The ranges to scan. Each range is within one routing key.
     pub(crate) slices: Vec<SliceRequest>,
-    /// Only sort keys that begin so.
+    /// The prefix that all returned sort keys must have.
     pub(crate) prefix: Bytes,
-    /// Groups sort keys that share what comes before this after the prefix.
+    /// The delimiter that groups sort keys into common prefixes, as in an S3 listing.
     pub(crate) delimiter: Option<Bytes>,
-    /// Whether rows come whole or as digests.
+    /// Whether to return records or only digests.
     pub(crate) want: Want,
     #[serde(default)]
     pub(crate) shown: Shown,
@@ -190,11 +191,12 @@ pub(crate) struct ScanRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SliceRequest {
     pub(crate) routing: Bytes,
-    /// The first sort key of interest.
+    /// The first sort key of the range.
     pub(crate) from: Bytes,
-    /// At most so many rows and prefixes.
+    /// The maximum number of rows and common prefixes to return.
     pub(crate) limit: u32,
-    /// Whether tombstones are not to count, and those behind `limit` entries are to be told as runs.
+    /// Whether the sender accepts tombstone runs. If so, tombstones do not count toward `limit`,
+    /// and tombstones after the first `limit` items are summarized as runs.
     #[serde(default)]
     pub(crate) takes_runs: bool,
 }

@@ -1,5 +1,5 @@
-//! One node's copy of what is replicated: its rows, how they merge, what may refuse or accompany a change of them,
-//! and this node's votes on them.
+//! The local replica: this node's rows, their merge rules, the guards and write hooks that run on
+//! each change, and this node's Paxos acceptor state.
 
 pub(super) mod companion;
 pub(super) mod digest;

@@ -1,5 +1,5 @@
-//! Rows of this node that somebody has to see to: they or their inline bytes do not match their
-//! checksums, or a round has to settle what stands there.
+//! In-memory queues of local rows that need repair. A row is queued if its record or inline bytes
+//! fail their checksum, or if a Paxos round must resolve its value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,22 @@ use crate::ring::Partition;
 
 use super::table::RowKey;
 
-/// Rows that are remembered; more are found again when they are read or compared.
+/// The maximum number of queued rows. Rows beyond it are found again by later reads or by
+/// anti-entropy.
 const REMEMBERED_MAX: usize = 4096;
 
-/// A row that a round has to settle.
+/// A row that a Paxos round must resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Contested {
     pub(crate) partition: Partition,
-    /// Copies of it that there should be. Who refused the only record that it was sent cannot tell
-    /// otherwise, and would ask other owners than the row has.
+    /// The replication factor of the row. A replica that rejected the only record it received has
+    /// no other source for this number, and would otherwise contact the wrong replicas.
     pub(crate) n: u8,
-    /// What to write if a majority of the owners knows of nothing there.
+    /// The tombstone to write if a majority of the replicas has no value.
     pub(crate) tombstone: Bytes,
 }
 
-/// Noted by whoever finds them, with what is to be known of each; taken by whoever mends them.
+/// A set of rows that await a repair worker, each with details of type `T`.
 pub(crate) struct NotedRows<T> {
     rows: Mutex<BTreeMap<RowKey, T>>,
     noted: Arc<Notify>,
@@ -41,7 +42,7 @@ impl<T> Default for NotedRows<T> {
 }
 
 impl<T: Clone> NotedRows<T> {
-    /// Somebody has to see to a row.
+    /// Queues a row and wakes the worker.
     pub(crate) fn note(&self, row: &RowKey, about: T) {
         let mut rows = self.rows.lock();
         if rows.len() < REMEMBERED_MAX && rows.insert(row.clone(), about).is_none() {
@@ -49,28 +50,29 @@ impl<T: Clone> NotedRows<T> {
         }
     }
 
-    /// All that are noted.
+    /// Returns all queued rows.
     pub(crate) fn all(&self) -> Vec<(RowKey, T)> {
         let rows = self.rows.lock();
         rows.iter().map(|(row, about)| (row.clone(), about.clone())).collect()
     }
 
-    /// That was done.
+    /// Removes a row that has been handled.
     pub(crate) fn forget(&self, row: &RowKey) {
         self.rows.lock().remove(row);
     }
 
-    /// How many are noted.
+    /// Returns the number of queued rows.
     pub(crate) fn count(&self) -> usize {
         self.rows.lock().len()
     }
 
-    /// When these rows are to be seen to: after a pause if some are left, else when one is noted.
+    /// Schedules the worker's next run: after `try_again` if rows remain, and otherwise when a row
+    /// is queued.
     pub(crate) fn next(&self, try_again: Duration) -> Next {
         if self.count() > 0 { Next::after(try_again) } else { self.once_noted() }
     }
 
-    /// When a row is noted.
+    /// Schedules the worker's next run for when a row is queued.
     pub(crate) fn once_noted(&self) -> Next {
         Next::called(&self.noted)
     }

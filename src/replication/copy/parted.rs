@@ -1,4 +1,5 @@
-//! Partitions whose owners are known to have parted: hints came in, an owner missed a write.
+//! Tracking of partitions whose replicas may have diverged, for example because hints arrived or a
+//! replica missed a write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,26 +10,28 @@ use parking_lot::Mutex;
 use crate::env::{Clock, Monotonic};
 use crate::ring::Partition;
 
-/// Noted beside requests, looked at by the repair of this node.
+/// The set of diverged partitions. Request handlers add to it, and this node's anti-entropy drains
+/// it.
 pub(crate) struct Parted {
     clock: Arc<dyn Clock>,
-    /// When something was noted of a partition last. There are no more than partitions.
+    /// The time at which each partition was last marked. The partition count bounds the size of the
+    /// map.
     noted: Mutex<BTreeMap<Partition, Monotonic>>,
 }
 
 impl Parted {
-    /// Nothing is noted.
+    /// Creates an empty set.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { clock, noted: Mutex::default() })
     }
 
-    /// The owners of `partition` may not hold the same.
+    /// Marks the replicas of `partition` as possibly diverged.
     pub(crate) fn note(&self, partition: Partition) {
         self.noted.lock().insert(partition, self.clock.monotonic());
     }
 
-    /// Takes the partitions of which nothing was noted for `quiet`: while a backlog still comes
-    /// in, a comparison would only find what is on its way.
+    /// Removes and returns the partitions that have not been marked for `quiet`. While a backlog is
+    /// still arriving, anti-entropy would find only writes that are already in flight.
     pub(crate) fn take_quiet(&self, quiet: Duration) -> Vec<Partition> {
         let now = self.clock.monotonic();
         let mut noted = self.noted.lock();

@@ -1,7 +1,7 @@
-//! Which partitions a node whose data folder was emptied has got back.
+//! Rebuild progress of a node whose data directory was wiped.
 //!
-//! It takes writes at once, and counts for no quorum of a partition until that partition was exchanged with
-//! enough other owners, bytes included, after it came back.
+//! The node accepts writes immediately. It counts toward a partition's quorums only after it has
+//! rejoined and exchanged that partition, including object data, with enough other replicas.
 
 use std::collections::BTreeSet;
 
@@ -11,22 +11,23 @@ use crate::membership::Folder;
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 
-/// Before the partition's number, big-endian, in the family of this node's own facts.
+/// The key prefix in the node-local column family. The big-endian partition number follows it.
 const KEY_PREFIX: &[u8] = b"rebuilt|";
 
-/// Which partitions this node holds again. Of a node that never lost anything: all.
+/// The partitions that this node has rebuilt. On a node that never lost data, all partitions count
+/// as rebuilt.
 pub struct Rebuilt {
     rows: Rows,
-    /// `None` while nothing is rebuilt.
+    /// The rebuilt partitions, or `None` if no rebuild is in progress.
     partitions: RwLock<Option<BTreeSet<Partition>>>,
 }
 
-/// How far a rebuilding node has come.
+/// The progress of a rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Partitions that it holds again.
+    /// The number of partitions rebuilt so far.
     pub done: usize,
-    /// Partitions that it owns.
+    /// The number of partitions that the node replicates.
     pub total: usize,
 }
 
@@ -35,10 +36,10 @@ fn key(partition: Partition) -> Vec<u8> {
 }
 
 impl Rebuilt {
-    /// Reads how far this node has come.
+    /// Loads the rebuild progress.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub(super) fn open(rows: Rows, folder: Folder) -> Result<Self, StoreError> {
         let mut partitions = None;
         if folder == Folder::Rebuilding {
@@ -54,22 +55,23 @@ impl Rebuilt {
         Ok(Self { rows, partitions: RwLock::new(partitions) })
     }
 
-    /// Whether this node is still on its way back.
+    /// Returns whether a rebuild is in progress.
     #[must_use]
     pub fn is_under_way(&self) -> bool {
         self.partitions.read().is_some()
     }
 
-    /// Whether this node holds `partition`, again or still.
+    /// Returns whether this node has rebuilt `partition` or never lost it.
     #[must_use]
     pub fn has(&self, partition: Partition) -> bool {
         self.partitions.read().as_ref().is_none_or(|rebuilt| rebuilt.contains(&partition))
     }
 
-    /// Notes durably that `partition` was exchanged with enough of its owners: from now on it counts.
+    /// Durably records that `partition` was exchanged with enough replicas. The partition then
+    /// counts toward quorums.
     ///
     /// # Errors
-    /// If it cannot be stored; then it does not count.
+    /// Returns an error if the marker cannot be stored, in which case the partition does not count.
     pub async fn note(&self, partition: Partition) -> Result<(), StoreError> {
         if self.has(partition) {
             return Ok(());
@@ -83,7 +85,8 @@ impl Rebuilt {
         Ok(())
     }
 
-    /// How many of the `owned` partitions are back; `None` if nothing is rebuilt.
+    /// Returns how many of the `owned` partitions are rebuilt, or `None` if no rebuild is in
+    /// progress.
     #[must_use]
     pub fn progress(&self, owned: &[Partition]) -> Option<Progress> {
         let rebuilt = self.partitions.read();
@@ -92,10 +95,11 @@ impl Rebuilt {
         Some(Progress { done, total: owned.len() })
     }
 
-    /// Ends it: everything counts from now on. The identity file must say so already.
+    /// Ends the rebuild, so that all partitions count toward quorums. The identity file must
+    /// already record that the rebuild is complete.
     ///
     /// # Errors
-    /// If the notes cannot be removed; they are of no consequence then.
+    /// Returns an error if the markers cannot be removed. Leftover markers are harmless.
     pub async fn end(&self) -> Result<(), StoreError> {
         let Some(rebuilt) = self.partitions.write().take() else { return Ok(()) };
         let mut batch = Batch::new();

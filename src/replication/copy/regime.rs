@@ -1,18 +1,21 @@
-//! Who decides a row: rounds of ballots, or stamps. A bucket's level can change, and not all members
-//! hear of it at once.
+//! The replication mode of a row, which is either Paxos or last-write-wins. A bucket's consistency
+//! level can change, and members learn of the change at different times.
 //!
-//! # What can go wrong, and what answers it
-//! - *A plain write is under way while its bucket becomes strong.* Owners who promised a round of the new
-//!   era, or hold what one decided, refuse it: that round would not see it.
-//! - *A bucket is strong no more, and clocks differ.* Its plain writes are of a later era than all its
-//!   rounds were (`catalog`), whoever stamps them.
-//! - *A round's decision is brought to an owner after that.* It is merged as any other write: nobody
-//!   settles rows there any more.
-//! - *A member has not heard that a bucket became strong.* What is of a later era than it knows comes in as
-//!   an acceptance, and breaks no promise.
-//! - *A strong bucket was changed, and a write of before is in one owner's copy.* Its next round would find it
-//!   there and write it once more, as what stands: owners who know of the change take part in no round of an
-//!   earlier era. Who only reads begins again in theirs.
+//! # Failure handling
+//! - *A last-write-wins write is in flight when its bucket becomes strong.* Replicas that have
+//!   promised or accepted a ballot in the new bucket epoch reject the write, because that round
+//!   would not see it.
+//! - *A bucket stops being strong while clocks are skewed.* Its last-write-wins writes have a later
+//!   bucket epoch than all of its Paxos rounds (see `catalog`), so they win regardless of their
+//!   timestamps.
+//! - *A value decided by Paxos reaches a replica after that change.* The value is merged like any
+//!   other write, because Paxos no longer resolves rows in that bucket.
+//! - *A member has not learned that a bucket became strong.* The member treats a value from a later
+//!   bucket epoch as a Paxos accept, so it breaks no promise.
+//! - *A strong bucket was changed, and one replica holds a write from before the change.* A later
+//!   round in the old epoch would find that write and rewrite it as the current value. Replicas
+//!   that know of the change therefore reject rounds from earlier epochs, and a read retries in the
+//!   new epoch.
 
 use bytes::Bytes;
 
@@ -27,22 +30,24 @@ use super::stored::record_in;
 use super::table::{RecordFacts, RowKey, TableId};
 use super::votes::acceptor::votes_key;
 
-/// Who decides the rows of a routing key.
+/// The protocol that decides the rows under a routing key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Regime {
-    /// That is not known here; rounds of ballots may.
+    /// This node does not know the mode, so Paxos may apply.
     Unknown,
-    /// Rounds do, in this era or a later one.
+    /// Paxos applies, in this bucket epoch or a later one.
     Rounds(u32),
-    /// Stamps do since that era. A later one may have begun, of which this node has not heard.
+    /// Last-write-wins has applied since this bucket epoch. A later epoch may exist that this node
+    /// has not learned of.
     Stamps(u32),
-    /// Nobody any more: their bucket is gone.
+    /// No protocol applies, because the bucket was deleted.
     Nobody,
 }
 
 impl Regime {
-    /// Whether what a round of that era decided comes in as an acceptance. Elsewhere plain writes know
-    /// nothing of promises, and it is merged as any other write.
+    /// Returns whether a value decided by Paxos in bucket epoch `era` must go through the acceptor.
+    /// If not, the value is merged like any other write, because last-write-wins writes ignore
+    /// promises.
     #[must_use]
     pub const fn heeds_rounds_of(self, era: u32) -> bool {
         match self {
@@ -53,19 +58,19 @@ impl Regime {
     }
 }
 
-/// The era of rounds in a bucket of that epoch.
+/// Converts a bucket epoch to the 32-bit form used in ballots and versions.
 #[must_use]
 pub fn era_of(epoch: u64) -> u32 {
     u32::try_from(epoch).unwrap_or(u32::MAX)
 }
 
-/// Whether stamps decide a client's write to a table that rounds may decide, too.
+/// Returns whether this is a last-write-wins client write to a table that also supports Paxos.
 const fn is_plain(write: &RowWrite<'_>) -> bool {
     write.row.table.has_rounds() && write.purpose.begun().is_some()
 }
 
 impl Replica {
-    /// Who decides the rows of a routing key, as far as this node knows.
+    /// Returns the replication mode of the rows under a routing key, as far as this node knows.
     pub(in crate::replication) fn regime(&self, table: TableId, routing: &[u8]) -> Regime {
         if !table.has_rounds() {
             return Regime::Stamps(u32::MAX);
@@ -74,15 +79,17 @@ impl Replica {
         regimes.find(|regime| *regime != Regime::Unknown).unwrap_or(Regime::Unknown)
     }
 
-    /// Whether the bucket of some rows is gone for good: nobody reads them, or writes to them, ever again.
+    /// Returns whether the bucket of these rows is permanently deleted, so that the rows will never
+    /// be read or written again.
     pub(in crate::replication) fn are_abandoned(&self, table: TableId, routing: &[u8]) -> bool {
         let mut guards = self.guards.iter();
-        // Extents are routed by their own names.
+        // The routing key of an extent does not identify a bucket.
         table != TableId::Extents
             && guards.any(|guard| guard.regime(table, routing) == Regime::Nobody)
     }
 
-    /// The era of a row's bucket, if that was changed since a client's round of the era `asked` began.
+    /// Returns the current bucket epoch if it is later than `asked`, the epoch of a client's Paxos
+    /// round.
     pub(in crate::replication) fn later_era(
         &self,
         row: &RowKey,
@@ -98,7 +105,7 @@ impl Replica {
         }
     }
 
-    /// Brings into memory what [`Replica::check_era`] looks at under the row's lock.
+    /// Loads the acceptor state that [`Replica::check_era`] reads under the row lock into memory.
     pub(in crate::replication) async fn fetch_votes(
         &self,
         write: &RowWrite<'_>,
@@ -110,8 +117,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Refuses a client's plain write if rounds of a later era were promised or decided here: its bucket
-    /// became strong, and a round may be under way that does not see it.
+    /// Rejects a last-write-wins client write if this replica has promised or accepted a ballot in
+    /// a later bucket epoch. The bucket has then become strong, and a round in progress might not
+    /// see the write.
     pub(in crate::replication) fn check_era(
         &self,
         write: &RowWrite<'_>,
@@ -124,7 +132,7 @@ impl Replica {
         if rounds <= Some(era_of(epoch)) || is_planted(Mutation::PlainOnStrong) {
             return Ok(());
         }
-        probe::sometimes("a plain write meets rounds of a later era");
+        probe::sometimes("a last-write-wins write meets a ballot from a later bucket epoch");
         Err(ReplicationError::StaleBucket)
     }
 }

@@ -1,11 +1,12 @@
-//! This node's copies of replicated rows: reads, merges and scans of what it holds itself.
+//! The local replica, which reads, merges and scans the rows stored on this node.
 //!
 //! # Invariants
-//! 1. An answer shows durable state only (I9): a merge is answered after its batch was synced.
-//! 2. Inline bytes are checked against their checksum when they come in and when they leave the
-//!    disk; damage is an error, never absence (I5).
-//! 3. Every change of a row carries, in its own batch, what it changes in the row's tree and what
-//!    the row's companion adds: all of it becomes durable, or nothing.
+//! 1. A response reflects only durable state (I9). A merge is acknowledged after its batch is
+//!    synced.
+//! 2. Inline bytes are verified against their checksum when they are received and when they are
+//!    read from disk. Corruption is reported as an error, never as absence (I5).
+//! 3. Each change to a row is one atomic batch, which includes the Merkle tree update and the
+//!    additions of the table's write hook.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,38 +33,40 @@ use super::table::{BytesBeside, Merged, Minted, RecordFacts, RowKey, Schema, Tab
 use super::version::Version;
 use super::votes::electorates::Electorates;
 
-/// The row of this node's own facts that keeps the highest hybrid time minted here.
+/// The node-local key that stores the highest HLC time assigned by this node.
 pub const HYBRID_TIME_KEY: &[u8] = b"hybrid_time";
 
-/// The longest that somebody who brings rows in the background is asked to wait.
+/// The longest pause that this node requests from a background sender, in milliseconds.
 const PAUSE_MILLIS_MAX: u32 = 1_000;
 
-/// Updates on their way to the disk from which on new writes of clients are refused; the store
-/// itself lets in 8,192.
+/// The number of pending commits at which new client writes are rejected. The store itself admits
+/// 8,192.
 const CLIENT_COMMITS_MAX: usize = 6_144;
 
-/// Called with the row key's sort part and a record that is durable here and known to be decided.
+/// A callback that receives a row's sort key and a record that is locally durable and known to be
+/// decided.
 pub type Watcher = Box<dyn Fn(&[u8], &Bytes) + Send + Sync>;
 
-/// What a replica is made of.
+/// The dependencies of a [`Replica`].
 pub struct ReplicaParts {
-    /// Where its rows lie.
+    /// The row store.
     pub rows: Rows,
-    /// The tables that it knows.
+    /// The schemas of the replicated tables.
     pub tables: Tables,
-    /// This node.
+    /// The node context.
     pub site: Arc<Site>,
-    /// Asked before every write, in this order.
+    /// The guards, which run in this order before every write.
     pub guards: Vec<Arc<dyn Guard>>,
-    /// Each adds to every change of its table.
+    /// The write hook of each table.
     pub companions: BTreeMap<TableId, Arc<dyn Companion>>,
-    /// Each is told of every decided change of its table, once that is durable here.
+    /// The watcher of each table, which is called for every decided change once it is locally
+    /// durable.
     pub watchers: BTreeMap<TableId, Watcher>,
-    /// What its copies are worth.
+    /// The quorum and voting status of this node's partitions.
     pub standings: Arc<OwnStandings>,
 }
 
-/// This node's copies.
+/// The local replica of all partitions stored on this node.
 pub struct Replica {
     pub(in crate::replication) rows: Rows,
     tables: Tables,
@@ -73,18 +76,19 @@ pub struct Replica {
     watchers: BTreeMap<TableId, Watcher>,
     standings: Arc<OwnStandings>,
     pub(in crate::replication) damaged: NotedRows<Partition>,
-    /// Rows that a promise or a fence keeps from becoming what other owners hold.
+    /// Rows for which a promise or a fence blocks the value that other replicas hold.
     pub(in crate::replication) contested: NotedRows<Contested>,
 }
 
-/// The hash by which this node's stints know a row.
+/// Returns the hash that identifies a row in this node's actor table.
 fn slot_of(key: &[u8]) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = digest_of(key);
     u64::from_le_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// A write that is minted and not durable yet. Dropped so, by an error or by a caller that does
-/// not wait any longer, it ends all stints, if anybody may have been shown its dot.
+/// A drop guard for a write that has a version but is not durable yet. If the write fails or is
+/// cancelled after its dot was exposed, the guard retires all actors so that the dot is never
+/// reused.
 struct Unsettled<'a> {
     site: &'a Site,
     is_shown: AtomicBool,
@@ -98,33 +102,34 @@ impl Drop for Unsettled<'_> {
     }
 }
 
-/// What a decision under a row's lock comes to.
+/// The result of applying a merge under the row lock.
 pub(in crate::replication) struct Settled {
     pub(in crate::replication) batch: Batch,
-    /// The record, if it changed.
+    /// The new record, if it changed.
     pub(in crate::replication) changed: Option<Bytes>,
 }
 
-/// Whether somebody waits for a write that was minted.
+/// Whether the caller is still waiting for a write that was just assigned a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watched {
-    /// It goes on.
+    /// The write proceeds.
     Yes,
-    /// It is not made.
+    /// The write is abandoned.
     No,
 }
 
-/// What a write met.
+/// The result of merging a write into the local replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The write that was held before, if that is greater: the record then lost the merge here.
+    /// The version of the stored record if it is newer, which means that the write lost the merge.
     pub newer: Option<Version>,
-    /// Whether this copy holds more now than was written, so that others may hold less.
+    /// Whether the stored record now contains more than the write did, so that other replicas may
+    /// be behind.
     pub knew_more: bool,
 }
 
 impl Replica {
-    /// The replica of these parts.
+    /// Creates the local replica.
     #[must_use]
     pub fn new(parts: ReplicaParts) -> Arc<Self> {
         let ReplicaParts { rows, tables, site, guards, companions, watchers, standings } = parts;
@@ -142,24 +147,24 @@ impl Replica {
         })
     }
 
-    /// In which electorate this node votes.
+    /// Returns this node's voter configuration state.
     #[must_use]
     pub fn electorates(&self) -> &Electorates {
         &self.standings.electorates
     }
 
-    /// What its copies are worth.
+    /// Returns the quorum and voting status of this node's partitions.
     #[must_use]
     pub const fn standings(&self) -> &Arc<OwnStandings> {
         &self.standings
     }
 
-    /// Rows of this node whose bytes were found not to match their checksums.
+    /// Returns the queue of local rows that failed their checksum.
     pub(crate) fn damaged(&self) -> &NotedRows<Partition> {
         &self.damaged
     }
 
-    /// The rows below.
+    /// Returns the underlying row store.
     #[must_use]
     pub fn rows(&self) -> &Rows {
         &self.rows
@@ -169,9 +174,9 @@ impl Replica {
         &self,
         table: TableId,
     ) -> Result<&Arc<dyn Schema>, ReplicationError> {
-        self.tables
-            .schema(table)
-            .ok_or_else(|| ReplicationError::Damaged(format!("table {table:?} is not served here")))
+        self.tables.schema(table).ok_or_else(|| {
+            ReplicationError::Damaged(format!("this node does not serve table {table:?}"))
+        })
     }
 
     pub(in crate::replication) fn judge(
@@ -204,8 +209,8 @@ impl Replica {
         Ok(verdict)
     }
 
-    /// Refuses new writes while too many are on their way to the disk: waiting would only make
-    /// the queue longer, and repairs need room too.
+    /// Rejects new client writes while too many commits are pending. Waiting would only lengthen
+    /// the queue, and repairs need capacity too.
     pub(in crate::replication) fn check_room(
         &self,
         purpose: Purpose,
@@ -215,13 +220,14 @@ impl Replica {
             return Ok(());
         }
         Err(ReplicationError::Busy(format!(
-            "{waiting} writes wait for the disk of node {}",
+            "{waiting} writes are queued for the disk of node {}",
             self.site.node.short()
         )))
     }
 
-    /// Refuses new writes from the future, but those that had to be stamped so because the row
-    /// is: a clock that was wrong once must not lock its keys until that time has come.
+    /// Rejects a client write that is timestamped in the future, unless the stored record forced
+    /// that timestamp. Without the exception, a clock that was once ahead would block its keys
+    /// until real time caught up.
     fn check_clock(
         &self,
         write: &RowWrite<'_>,
@@ -239,10 +245,10 @@ impl Replica {
         if u128::from(step) <= CLOCK_DRIFT_MAX.as_millis() { Ok(()) } else { Err(refusal) }
     }
 
-    /// Merges a record into this node's copy; durable when it returns.
+    /// Merges a record into the local replica. The record is durable when this returns.
     ///
     /// # Errors
-    /// [`ReplicationError`] if a guard refuses it, the bytes beside it do not match, or storage
+    /// Returns an error if a guard rejects the record, the inline bytes do not match it, or storage
     /// fails.
     pub async fn write(&self, write: RowWrite<'_>) -> Result<Written, ReplicationError> {
         let schema = Arc::clone(self.schema(write.row.table)?);
@@ -273,7 +279,7 @@ impl Replica {
                         .unwrap_or_else(|| write.record.clone()),
                     Verdict::Take | Verdict::TakeAbove(_) => write.record.clone(),
                     Verdict::Outlived => {
-                        probe::sometimes("a row that was outlived is kept out");
+                        probe::sometimes("a purged row is not resurrected");
                         let written = Written { newer: None, knew_more: false };
                         return Ok(Decided { batch: Batch::new(), outcome: (None, written) });
                     }
@@ -292,11 +298,12 @@ impl Replica {
         Ok(written)
     }
 
-    /// Gives a record a version that supersedes this node's copy and `above`, shows the minted
-    /// record to `minted` at once, and merges it; durable when it returns.
+    /// Assigns a record a version that supersedes both the local record and `above`, and merges it.
+    /// The versioned record is passed to `minted` before the commit, and it is durable when this
+    /// returns.
     ///
     /// # Errors
-    /// As [`Replica::write`]; if `minted` was not called, nothing was done.
+    /// Returns the errors of [`Replica::write`]. If `minted` was not called, nothing was changed.
     pub async fn mint(
         &self,
         write: RowWrite<'_>,
@@ -311,7 +318,7 @@ impl Replica {
         self.fetch_votes(&write, &key).await?;
         let site = Arc::clone(&self.site);
         let slot = (write.row.table, slot_of(&key));
-        // If it breaks off, others may have the minted dot, and this node has forgotten it.
+        // If the write aborts, other replicas may hold a dot that this node has not stored.
         let unsettled = Unsettled { site: &self.site, is_shown: AtomicBool::new(false) };
         let updated = self
             .rows
@@ -331,22 +338,22 @@ impl Replica {
                 settled.batch.put(Family::Local, HYBRID_TIME_KEY, time);
                 unsettled.is_shown.store(true, Ordering::Release);
                 if minted(record) == Watched::No {
-                    let reason = "nobody waits for the write any more";
+                    let reason = "the caller stopped waiting for the write";
                     return Err(ReplicationError::Busy(reason.to_owned()));
                 }
                 let outcome = settled.changed;
                 Ok::<_, ReplicationError>(Decided { batch: settled.batch, outcome })
             })
             .await;
-        probe::crash_point("minted row durable");
+        probe::crash_point("versioned row durable");
         if updated.is_ok() {
             std::mem::forget(unsettled);
         }
         self.notify(write.row, updated??).await
     }
 
-    /// What a merge leaves on this node: the row, the bytes beside it, its tree, its hint, and
-    /// what its companion adds.
+    /// Builds the batch for a merge result. The batch covers the row, its inline bytes, its Merkle
+    /// leaf, its hint and the additions of the write hook.
     pub(in crate::replication) fn decide(
         &self,
         write: &RowWrite<'_>,
@@ -364,7 +371,8 @@ impl Replica {
                 Merged::Unchanged => value.map(record_in).unwrap_or_default(),
             };
             let bytes = self.weight_of(write.row.table, kept)?;
-            // Also if the record is here already: it may be here for another owner.
+            // Write the hint even if the record is unchanged, because the record may have been
+            // stored for a different replica.
             HintRow::of(write, begun, bytes).put(&mut batch, owner, write, &self.rows)?;
         }
         let Merged::Changed { record, bytes, presence } = merged else {
@@ -405,10 +413,10 @@ impl Replica {
         }
     }
 
-    /// Looks again whether the bytes of a row are here, and notes it with the row.
+    /// Checks again whether a row's data is present on this node, and updates the row's flags.
     ///
     /// # Errors
-    /// As [`Replica::write`].
+    /// Returns the errors of [`Replica::write`].
     pub async fn refresh(
         &self,
         row: &RowKey,
@@ -441,10 +449,10 @@ impl Replica {
             .await?
     }
 
-    /// Removes a row with all that belongs to it, if it still holds the record of this digest.
+    /// Removes a row and its associated state if the row still holds the record with this digest.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub async fn erase(
         &self,
         row: &RowKey,
@@ -454,8 +462,8 @@ impl Replica {
         self.erase_with(row, partition, digest, |_| Ok(Batch::new())).await
     }
 
-    /// As [`Replica::erase`]; `more` is called under the row's lock if the row holds that record
-    /// still, and its batch becomes durable together with the removal.
+    /// Removes a row like [`Replica::erase`]. If the digest matches, `more` is called under the row
+    /// lock, and its batch is committed atomically with the removal.
     pub(crate) async fn erase_with(
         &self,
         row: &RowKey,
@@ -506,10 +514,10 @@ impl Replica {
         Ok(())
     }
 
-    /// When and where a record of `table` was minted.
+    /// Returns the HLC timestamp of a record of `table`.
     ///
     /// # Errors
-    /// [`ReplicationError::Damaged`] if it cannot be read.
+    /// Returns [`ReplicationError::Damaged`] if the record cannot be decoded.
     pub(crate) fn stamp_of(
         &self,
         table: TableId,
@@ -518,16 +526,17 @@ impl Replica {
         Ok(self.schema(table)?.facts(record)?.stamp)
     }
 
-    /// How long somebody who brings rows in the background should wait before the next, so that
-    /// clients do not feel it: longer, the more writes wait for the disk.
+    /// Returns how many milliseconds a background sender should pause before its next batch, to
+    /// protect client latency. The pause grows with the number of pending commits.
     #[must_use]
     pub fn pause_millis(&self) -> u32 {
         let waiting = u32::try_from(self.rows.waiting()).unwrap_or(u32::MAX);
         waiting.saturating_mul(2).min(PAUSE_MILLIS_MAX)
     }
 
-    /// Tells a full-copy table's watcher of a decided change, and lets everything that was
-    /// decided before it heard of it become durable: a bucket's fence is up when this returns.
+    /// Notifies the watcher of a fully replicated table of a decided change, then waits until all
+    /// writes admitted before the notification are durable. A bucket's fence is therefore in effect
+    /// when this returns.
     pub(in crate::replication) async fn notify(
         &self,
         row: &RowKey,
@@ -540,10 +549,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Completes when writes queued before it are durable; for an orderly stop.
+    /// Waits until all previously queued writes are durable. This is used for a graceful shutdown.
     ///
     /// # Errors
-    /// If storage failed.
+    /// Returns an error if storage failed.
     pub async fn flush(&self) -> Result<(), StoreError> {
         self.rows.barrier().await
     }

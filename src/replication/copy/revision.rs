@@ -19,9 +19,9 @@ use super::replica::Replica;
 use super::stored::{RowFlags, record_in};
 use super::table::{Presence, RowKey, TableId};
 
-/// The most rows that one page visits, tombstones included.
+/// The maximum number of rows that one page visits, including tombstones.
 const PAGE_ROWS: usize = 1_024;
-/// The record bytes after which a page ends.
+/// The total record size at which a page ends, in bytes.
 const PAGE_BYTES: usize = 4 << 20;
 
 /// A row on this node. It may be current, stale, or held as a hint for another node.
@@ -45,7 +45,7 @@ impl LocalRow {
         })
     }
 
-    /// The revision that replaces this row's record with `record`.
+    /// Returns the revision that replaces this row's record with `record`.
     pub(crate) fn revision(&self, record: Bytes) -> Revision {
         let (row, partition) = (RowName::of(&self.row), self.partition.as_u32());
         Revision { row, partition, replaces: digest_of(&self.record), record }
@@ -71,7 +71,8 @@ pub(crate) struct Revision {
     pub(crate) record: Bytes,
 }
 
-/// How to skip a stored key whose routing key lacks the prefix `routing`; `None` if it has that prefix.
+/// Returns the step that skips a stored key whose routing key lacks the prefix `routing`, or `None`
+/// if the key has that prefix.
 fn skip_to(routing: &[u8], key: &[u8]) -> Option<Visit> {
     let (partition, rest) = key.split_first_chunk::<4>()?;
     if rest.starts_with(routing) {
@@ -84,11 +85,11 @@ fn skip_to(routing: &[u8], key: &[u8]) -> Option<Visit> {
 }
 
 impl Replica {
-    /// Reads a page of this node's rows of `table`, in all partitions, from the stored key `from`. Only rows whose
-    /// routing key starts with `routing` are returned.
+    /// Reads a page of this node's rows of `table` across all partitions, starting at the stored
+    /// key `from`. Only rows whose routing key starts with `routing` are returned.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub(crate) async fn local_page(
         &self,
         table: TableId,
@@ -118,10 +119,12 @@ impl Replica {
         Ok(page.await?)
     }
 
-    /// Stores a revision durably if the row still holds the record that it replaces. Returns whether it was stored.
+    /// Stores a revision durably if the row still holds the record that it replaces. Returns
+    /// whether it was stored.
     ///
     /// # Errors
-    /// If storage fails, a record is corrupt, or the table's companion rejects the change.
+    /// Returns an error if storage fails, a record is corrupt, or the table's write hook rejects
+    /// the change.
     pub(crate) async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
         let (row, partition) = (revision.row.clone().key(), Partition(revision.partition));
         let (schema, key) = (self.schema(row.table)?, row.stored(partition));

@@ -1,36 +1,37 @@
-//! Rows of a scan on their way from a replica to a coordinator.
+//! The wire encoding of the scan results that a replica sends to a coordinator.
 //!
-//! The encoding is flat and binary, because a listing page carries a thousand of them and a
-//! general codec would cost more than the scan itself.
+//! The encoding is a flat binary format, because a listing page holds a thousand rows and a
+//! general-purpose codec would cost more than the scan itself.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Rows that one slice may pass before it answers short.
+/// The maximum number of rows that a scan visits in one slice before it returns a partial result.
 pub(crate) const ROWS_PASSED_MAX: usize = 10_000;
 
-/// One thing that a slice holds.
+/// One item in the result for a slice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ScanItem {
-    /// A row.
+    /// A single row.
     Row { sort: Bytes, digest: [u8; 16], tombstone: Tombstone, record: Option<Bytes> },
-    /// At least one live row begins with `prefix`; `witness` is the first of them.
+    /// A common prefix. At least one live row starts with `prefix`, and `witness` is the first such
+    /// row.
     Prefix { prefix: Bytes, witness: Bytes, digest: [u8; 16] },
-    /// From `first` on, rows that say that their keys are gone follow each other; `digest` is of all their keys and
-    /// records. Owners that tell the same of them need tell no more.
+    /// A run of consecutive tombstones that starts at `first`. `digest` covers all their keys and
+    /// records, so replicas that report the same run need not send the individual rows.
     Run { first: Bytes, digest: [u8; 16] },
 }
 
-/// Whether a row says that its key is gone.
+/// Whether a row is a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tombstone {
-    /// The key is there.
+    /// The key exists.
     Live,
-    /// The key is gone.
+    /// The key is deleted.
     Gone,
 }
 
 impl ScanItem {
-    /// Where it stands in the order of the listing.
+    /// Returns the item's position in listing order.
     pub(crate) fn position(&self) -> &Bytes {
         match self {
             Self::Row { sort, .. } => sort,
@@ -39,7 +40,7 @@ impl ScanItem {
         }
     }
 
-    /// Whether both say the same, with or without the record.
+    /// Returns whether both items are equal, ignoring whether the record is included.
     fn agrees_with(&self, other: &Self) -> bool {
         match (self, other) {
             (
@@ -56,28 +57,28 @@ impl ScanItem {
     }
 }
 
-/// One slice's answer.
+/// A replica's result for one slice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SliceRows {
     pub(crate) items: Vec<ScanItem>,
-    /// Everything before this was looked at; `None`: everything.
+    /// The sort key at which the scan stopped, or `None` if it reached the end of the slice.
     pub(crate) next: Option<Bytes>,
 }
 
 impl SliceRows {
-    /// Whether both say the same of the same range.
+    /// Returns whether both results cover the same range and contain the same items.
     pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         self.next == other.next
             && self.items.len() == other.items.len()
             && self.items.iter().zip(&other.items).all(|(one, other)| one.agrees_with(other))
     }
 
-    /// Its runs of tombstones, in order.
+    /// Returns the tombstone runs in order.
     pub(crate) fn runs(&self) -> impl Iterator<Item = &ScanItem> {
         self.items.iter().filter(|item| matches!(item, ScanItem::Run { .. }))
     }
 
-    /// Whether each live row comes with its record.
+    /// Returns whether every live row includes its record.
     pub(crate) fn is_whole(&self) -> bool {
         let lacks = |item: &ScanItem| {
             matches!(item, ScanItem::Row { tombstone: Tombstone::Live, record: None, .. })
@@ -92,7 +93,7 @@ const RUN: u8 = 2;
 const GONE: u8 = 1;
 
 fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
-    // Sort keys and records are bounded far below 4 GiB where they are made.
+    // Sort keys and records are limited to far less than 4 GiB when they are created.
     buffer.put_u32_le(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     buffer.put_slice(bytes);
 }
@@ -114,7 +115,7 @@ fn take_digest(input: &mut Bytes) -> Option<[u8; 16]> {
     Some(digest)
 }
 
-/// Encodes the answers to a scan's slices, in their order.
+/// Encodes the results for the slices of a scan, in order.
 pub(crate) fn encode_slices(slices: &[SliceRows]) -> Bytes {
     let mut buffer = BytesMut::new();
     for slice in slices {
@@ -162,7 +163,8 @@ fn encode_item(buffer: &mut BytesMut, item: &ScanItem) {
     }
 }
 
-/// Decodes the answers to `count` slices; `None` if the bytes are not exactly that.
+/// Decodes the results for `count` slices. Returns `None` if the input is malformed or has trailing
+/// bytes.
 pub(crate) fn decode_slices(mut input: Bytes, count: usize) -> Option<Vec<SliceRows>> {
     let mut slices = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
@@ -170,7 +172,8 @@ pub(crate) fn decode_slices(mut input: Bytes, count: usize) -> Option<Vec<SliceR
             return None;
         }
         let length = usize::try_from(input.get_u32_le()).ok()?;
-        // An item takes at least 18 bytes, so a hostile count cannot reserve much.
+        // Cap the capacity by the input size at 18 bytes per item, so that a malicious count cannot
+        // cause a large allocation.
         let mut items = Vec::with_capacity(length.min(input.remaining() / 18));
         for _ in 0..length {
             items.push(decode_item(&mut input)?);

@@ -1,4 +1,5 @@
-//! This node as a minter of writes: its hybrid clock and its actors.
+//! The node context, which holds this node's identity, hybrid logical clock (HLC) and actors, and
+//! assigns versions to writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,38 +18,39 @@ use super::error::ReplicationError;
 use super::table::TableId;
 use super::version::Version;
 
-/// How far a peer's clock may lead before its time is not followed.
+/// The maximum amount by which a peer's clock may be ahead for this node's HLC to follow it.
 pub const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(5);
 
-/// This node's identity and seams, shared by everything that coordinates.
+/// This node's identity and injected dependencies, shared by all coordinating components.
 pub struct Site {
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// How often it has been started, this time included.
+    /// The number of times that this node has started, including the current start.
     pub boot: u32,
-    /// Its clocks.
+    /// The wall and monotonic clocks.
     pub clock: Arc<dyn Clock>,
-    /// Its randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// Its tasks.
+    /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// How its peers' wall clocks stand to its own.
+    /// The offsets of the peers' wall clocks from this node's.
     pub clocks: Arc<Clocks>,
     hybrid: Mutex<HybridClock>,
-    /// The actors that write rows of [`TableId::Kv`]. Vectors there are never trimmed, so a stint that
-    /// ends makes them longer for good: rows of other tables, which come and go all the time, end none.
+    /// The actors for rows of [`TableId::Kv`]. KV version vectors are never trimmed, so each
+    /// retired actor lengthens them permanently. These actors are separate so that the frequent row
+    /// removals in other tables do not retire them.
     kv_stints: Stints,
-    /// The actors that write all other rows.
+    /// The actors for the rows of all other tables.
     stints: Stints,
     layout_version: AtomicU64,
-    /// How many commits had failed when all stints were ended for that last.
+    /// The number of failed commits at the time when a failure last retired all actors.
     failures: AtomicU64,
-    /// The hybrid time that a peer told last.
+    /// The HLC time most recently received from a peer.
     heard: AtomicU64,
 }
 
 impl Site {
-    /// A site whose stamps continue above `floor`.
+    /// Creates a context whose HLC timestamps start above `floor`.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -73,10 +75,12 @@ impl Site {
         })
     }
 
-    /// The version of a write of the row of `table` with the hash `row` that replaces `current`,
-    /// which is what this replica holds, and `above`, which another owner is known to hold; of the
-    /// era `least` at least.
-    /// Also tells this node's own clock, which a record from the future does not drag along.
+    /// Assigns the version for a write to the row of `table` with the hash `row`. The version
+    /// supersedes `current`, the local version, and `above`, a version known to exist on another
+    /// replica. Its bucket epoch is at least `least`.
+    ///
+    /// Also returns this node's HLC time, which a record timestamped in the future does not
+    /// advance.
     pub(crate) fn mint(
         &self,
         (table, row): (TableId, u64),
@@ -99,7 +103,8 @@ impl Site {
         let stamp = Stamp { time, node: self.node };
         let era_of = |version: Option<&Version>| version.map_or(0, |version| version.era);
         let era = era_of(current).max(era_of(above)).max(least);
-        // What another owner holds was acknowledged before this write: it is no rival.
+        // The other replica's version was acknowledged before this write, so the two are not
+        // concurrent.
         let base = match (current.cloned(), above) {
             (Some(mut current), Some(above)) => {
                 current.absorb(above);
@@ -112,7 +117,8 @@ impl Site {
             false => self.stints_of(table).actor(row, current.map(|version| &version.seen)),
         };
         let mut version = Version::succeed(base.as_ref(), actor, stamp, era);
-        // A write that met a newer one is minted again: what stands here is its first attempt.
+        // A write that lost to a newer version is versioned again. The local record is then its
+        // first attempt.
         let attempt = current.filter(|current| current.stamp.node == self.node);
         version.repeats = attempt
             .filter(|current| above.is_some_and(|above| above.order() > current.order()))
@@ -120,25 +126,27 @@ impl Site {
         (version, clock)
     }
 
-    /// Whether this node may stamp writes that nobody else need agree to.
+    /// Checks that this node's clock is reliable enough to timestamp writes without agreement from
+    /// other nodes.
     ///
     /// # Errors
-    /// [`ReplicationError::ClockSkew`] if most peers say that its clock is wrong.
+    /// Returns [`ReplicationError::ClockSkew`] if the clock disagrees with most peers.
     pub(crate) fn check_clock(&self) -> Result<(), ReplicationError> {
         let checked = self.clocks.check(self.clock.monotonic());
         checked.map_err(|fault| ReplicationError::ClockSkew(fault.to_string()))
     }
 
-    /// The time of day for dates that no other node judges. What ends by them ends too late rather than too
-    /// early: of a clock that is ahead of the peers' nothing is believed.
+    /// Returns the wall-clock time for dates that no other node validates. If this node's clock is
+    /// ahead of its peers, the lead is ignored, so that expirations happen late rather than early.
     pub(crate) fn time_of_day(&self) -> UnixMillis {
         self.clocks.time_of_day(self.clock.wall(), self.clock.monotonic())
     }
 
-    /// Whether others can go by the times at which things begin here.
+    /// Checks that other nodes can rely on the start times that this node records.
     ///
     /// # Errors
-    /// [`ReplicationError::ClockSkew`] if most peers say that its clock is further ahead than `most`.
+    /// Returns [`ReplicationError::ClockSkew`] if the clock is more than `most` ahead of most
+    /// peers.
     pub(crate) fn check_lead(&self, most: Duration) -> Result<(), ReplicationError> {
         let is_too_far =
             |lead| u64::try_from(lead).is_ok_and(|lead| Duration::from_millis(lead) > most);
@@ -150,21 +158,22 @@ impl Site {
         }
     }
 
-    /// How far a peer's clock is ahead of this node's, in milliseconds, if it was heard lately.
+    /// Returns how many milliseconds a peer's clock is ahead of this node's, if there is a recent
+    /// measurement.
     pub(crate) fn ahead_here(&self, peer: NodeId) -> Option<i64> {
         self.clocks.ahead(peer, self.clock.monotonic())
     }
 
-    /// Whether this node's clock is known to agree with most peers'.
+    /// Returns whether this node's clock is known to agree with most peers.
     pub(crate) fn has_right_time(&self) -> bool {
         self.clocks.median(self.clock.monotonic()).is_some() && self.check_clock().is_ok()
     }
 
-    /// Whether others would take what this node stamps: not for a while if its clock was ahead of
-    /// theirs and was set right. Its stamps never go back, and nobody else's are so late.
+    /// Checks that other nodes would accept this node's timestamps. The HLC never goes back, so it
+    /// stays ahead of all peers for a while after a fast wall clock is corrected.
     ///
     /// # Errors
-    /// [`ReplicationError::ClockSkew`] if its stamps are too far ahead of its peers' clocks.
+    /// Returns [`ReplicationError::ClockSkew`] if the HLC is too far ahead of the peers' clocks.
     pub(crate) fn check_stamps(&self) -> Result<(), ReplicationError> {
         let last = self.hybrid.lock().last().millis();
         let theirs = HybridTime(self.heard.load(Ordering::Relaxed)).millis();
@@ -172,18 +181,19 @@ impl Site {
         if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() {
             return Ok(());
         }
-        // Whoever has no peers to be outvoted by goes on.
+        // A node without peer clocks to compare against proceeds.
         if self.clocks.median(self.clock.monotonic()).is_none() {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
-            "the clock of node {} was ahead: its stamps are, for another {ahead} ms",
+            "the clock of node {} was ahead, and its timestamps remain ahead for \
+             another {ahead} ms",
             self.node.short()
         )))
     }
 
-    /// Whether a new write stamped at `time` may be taken here: not if it is far ahead of this
-    /// node's clock and of its own stamps, unless that clock is itself known to be wrong.
+    /// Checks the timestamp of a new write. The write is rejected if `time` is far ahead of both
+    /// the wall clock and the HLC, unless this node's clock is known to be wrong.
     pub(crate) fn check_stamp(&self, time: HybridTime) -> Result<(), ReplicationError> {
         let own = self.hybrid.lock().last().millis().max(self.clock.wall().0);
         let ahead = time.millis().saturating_sub(own);
@@ -191,13 +201,14 @@ impl Site {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
-            "the write is stamped {ahead} ms ahead of the clock of node {}",
+            "the write's timestamp is {ahead} ms ahead of the clock of node {}",
             self.node.short()
         )))
     }
 
-    /// How long ago a peer said that it was `told`, by this node's clock, in milliseconds. A clock
-    /// that is known to be so slow that its node's stamps do not follow this node's is put right.
+    /// Returns the milliseconds elapsed on this node's clock since the peer's timestamp `told`. The
+    /// result is corrected for a peer whose clock is so far behind that its HLC does not follow
+    /// this node's.
     pub(crate) fn millis_since(&self, peer: NodeId, told: HybridTime) -> u64 {
         let ahead = self.clocks.ahead(peer, self.clock.monotonic()).unwrap_or(0);
         let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
@@ -206,24 +217,27 @@ impl Site {
         self.now().millis().saturating_sub(told.millis().saturating_add(put_right))
     }
 
-    /// Makes every later write count from a new actor: a dot was minted that is not stored here.
+    /// Retires all actors, so that later writes use new ones. Call this when a dot was assigned but
+    /// not stored locally.
     pub(crate) fn forget_actors(&self) {
         self.kv_stints.forget_all();
         self.stints.forget_all();
     }
 
-    /// As [`Site::forget_actors`], if more commits have failed than when this was asked last. To be called when a
-    /// row was read that is to be succeeded: it may be older than what a failed commit had minted.
+    /// Calls [`Site::forget_actors`] if more commits have failed since the last call. Call this
+    /// after reading a row that is about to be overwritten, because the row may be older than a
+    /// version assigned in a failed commit.
     pub(crate) fn heed_failures(&self, failures: u64) {
         if self.failures.load(Ordering::Acquire) < failures {
-            // First, for somebody else may mint as soon as the number is there.
+            // Retire the actors first, because another task may assign a version as soon as it sees
+            // the new count.
             self.forget_actors();
             self.failures.fetch_max(failures, Ordering::AcqRel);
         }
     }
 
-    /// Makes the next write of the row of `table` with the hash `row` count from a new actor: this
-    /// node's record of it is being removed.
+    /// Retires the actor for the row of `table` with the hash `row`. Call this when the local
+    /// record is removed.
     pub(crate) fn forget_row(&self, (table, row): (TableId, u64)) {
         self.stints_of(table).forget(row);
     }
@@ -232,24 +246,25 @@ impl Site {
         if table == TableId::Kv { &self.kv_stints } else { &self.stints }
     }
 
-    /// A time that no earlier write of this node has.
+    /// Returns an HLC time that is later than that of every earlier write on this node.
     pub fn now(&self) -> HybridTime {
         let wall = self.clock.wall().0;
         self.hybrid.lock().tick(wall)
     }
 
-    /// Now, for whoever else dates things by the time of day: stamps stay as far ahead as this node's clock
-    /// once was.
+    /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
+    /// unless the HLC is still far ahead because the wall clock once was.
     pub(crate) fn date(&self) -> HybridTime {
         let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
         let ahead = now.millis().saturating_sub(wall.millis());
-        // A clock that is known to be wrong may as well have fallen behind.
+        // Do not use a wall clock that is known to be wrong, because it may be behind.
         let is_left = u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.check_clock().is_ok();
         if is_left && !is_planted(Mutation::DateByStamps) { wall } else { now }
     }
 
-    /// When something begins whose bytes others may name: as [`Site::date`], but not before what peers stamp.
-    /// If their clocks were ahead too, or there are none, so are the fences that were raised meanwhile.
+    /// Returns the start time for an operation whose data other nodes may reference. This is
+    /// [`Site::date`], but no earlier than the peers' timestamps. If the peers' clocks were also
+    /// ahead, or there are no peers, the fences raised in the meantime are ahead as well.
     pub(crate) fn beginning(&self) -> HybridTime {
         match HybridTime(self.heard.load(Ordering::Relaxed)) {
             HybridTime(0) => self.now(),
@@ -257,7 +272,7 @@ impl Site {
         }
     }
 
-    /// Notes which layout is in force, for the headers of frames.
+    /// Sets the layout version that is sent in frame headers.
     pub fn set_layout_version(&self, version: u64) {
         self.layout_version.store(version, Ordering::Release);
     }
@@ -275,7 +290,7 @@ impl LinkFacts for Site {
         };
         self.heard.store(hybrid_time, Ordering::Relaxed);
         if let Err(error) = self.hybrid.lock().observe(wall, HybridTime(hybrid_time)) {
-            tracing::debug!(%peer, %error, "a peer's clock is not followed");
+            tracing::debug!(%peer, %error, "ignored a peer's clock");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Walks over one slice of this node's rows for a scan.
+//! The local scan of one slice, which is a range of rows under one routing key.
 
 use std::sync::LazyLock;
 
@@ -16,29 +16,33 @@ use super::stored::{RowFlags, record_in};
 use super::stretches::{Stretch, Stretches};
 use super::table::{Presence, Schema, TableId, stored_key};
 
-/// What one answer to a scan may hold, all slices together: well below what a message may.
+/// The maximum size of a scan response across all slices, in bytes. It is well below the message
+/// size limit.
 const SCAN_BYTES_MAX: usize = 2 << 20;
 
-/// What an item takes besides its keys and record.
+/// The size of an item excluding its keys and record, in bytes.
 const ITEM_BYTES: usize = 32;
 
-/// Keys and records of items are kept in allocations of this size at least.
+/// The minimum size of the buffers that hold the keys and records of items, in bytes.
 const COPIES_BYTES: usize = 4 << 10;
 
-/// Tombstones in one run. Those of a run that owners differ in are asked for again, one by one.
+/// The maximum number of tombstones in one run. If replicas disagree on a run, its tombstones are
+/// requested individually.
 const RUN_ROWS_MAX: usize = 256;
 
-/// Bytes of their keys and records. All owners must end a run at the same row, whatever else they are asked.
+/// The maximum size of the keys and records in one run, in bytes. All replicas must end a run at
+/// the same row, regardless of the other request parameters.
 const RUN_BYTES_MAX: usize = 256 << 10;
 
 static SKIPPED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_scan_tombstones_skipped_total",
-        "Rows of deleted keys that listings did not read, as they had passed them before.",
+        "Number of tombstones that listings skipped without reading because an earlier scan had \
+         already visited them.",
     )
 });
 
-/// Scans one slice. Blocks.
+/// Scans one slice. This function blocks.
 pub(in crate::replication) fn scan_slice(
     rows: &Rows,
     schema: &dyn Schema,
@@ -60,11 +64,11 @@ pub(in crate::replication) fn scan_slice(
 }
 
 impl Replica {
-    /// Shows `visit` the records of this node's own copy that are routed so, but for those that say that their key is
-    /// gone. They are those of one moment.
+    /// Calls `visit` for each local record under a routing key, excluding tombstones. The records
+    /// come from one consistent snapshot.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// Returns an error if the rows cannot be read.
     pub async fn fold_slice<T: Default + Send + 'static>(
         &self,
         table: TableId,
@@ -74,10 +78,11 @@ impl Replica {
         self.fold_slice_rows(table, slice, move |all, _, record| visit(all, record)).await
     }
 
-    /// As [`Replica::fold_slice`], but `visit` gets each row's sort key before its record, in the order of the keys.
+    /// Works like [`Replica::fold_slice`], but also passes each row's sort key to `visit`. Rows are
+    /// visited in key order.
     ///
     /// # Errors
-    /// If the rows cannot be read.
+    /// Returns an error if the rows cannot be read.
     pub async fn fold_slice_rows<T: Default + Send + 'static>(
         &self,
         table: TableId,
@@ -100,7 +105,7 @@ impl Replica {
     }
 }
 
-/// The state of one slice's scan.
+/// The state of the scan of one slice.
 struct SliceWalk<'a> {
     scan: &'a ScanRequest,
     schema: &'a dyn Schema,
@@ -110,23 +115,24 @@ struct SliceWalk<'a> {
     bytes: usize,
     bytes_max: usize,
     items: Vec<ScanItem>,
-    /// Room for the keys and records of the next items.
+    /// Buffer space for the keys and records of upcoming items.
     copies: BytesMut,
-    /// Items that count towards the limit.
+    /// The number of items that count toward the limit.
     counted: usize,
     run: Run,
     stretches: Stretches<'a>,
-    /// The stretch that is being passed: the stored key of its first row, and how many rows were passed before.
+    /// The tombstone span in progress: the stored key of its first row, and the number of rows
+    /// visited before it.
     stretch: Option<(Bytes, usize)>,
     next: Option<Bytes>,
 }
 
-/// Tombstones that were passed since the last item.
+/// The tombstones visited since the last item.
 #[derive(Default)]
 struct Run {
     first: Bytes,
     rows: usize,
-    /// Their keys and records, each behind its length.
+    /// Their keys and records, each prefixed with its length.
     text: Vec<u8>,
 }
 
@@ -163,8 +169,8 @@ impl<'a> SliceWalk<'a> {
         SliceRows { items: self.items, next: self.next }
     }
 
-    /// Passes a row that is gone and tells no item of its own, or the whole stretch that begins with it. `record` is
-    /// `None` if it is within a common prefix.
+    /// Handles a tombstone that produces no item of its own. If a cached span starts at this row,
+    /// skips the entire span. `record` is `None` if the row is within a common prefix.
     fn pass(&mut self, base: &[u8], sort: &[u8], record: Option<&[u8]>) -> Visit {
         let key = || Bytes::from([base, sort].concat());
         if self.stretch.is_none() && self.run.rows == 0 {
@@ -191,7 +197,8 @@ impl<'a> SliceWalk<'a> {
         Visit::Next
     }
 
-    /// Whether this walk, which is at its first row, would pass all of `stretch` as the one did that noted it.
+    /// Returns whether skipping `stretch` from its first row gives the same result as visiting all
+    /// of its rows.
     fn may_skip(&self, stretch: &Stretch) -> bool {
         let tells_alike = stretch.run.is_none() || self.items.len() >= self.limit;
         tells_alike && self.passed + stretch.rows - 1 <= ROWS_PASSED_MAX
@@ -258,10 +265,11 @@ impl<'a> SliceWalk<'a> {
             });
             return crate::store::next_prefix(&seek).map_or(Visit::Stop, Visit::Seek);
         }
-        // What a row said that is gone is of no use to anybody. Without it, an answer with records ends no
-        // earlier among tombstones than one with digests.
+        // Omit the records of tombstones, which no caller needs. A response with records then ends
+        // no earlier among tombstones than a response with digests.
         let is_shown = self.scan.want != Want::Digest && !gone;
-        // Whoever gets no record of what is there reads it by itself, and so from another owner.
+        // If a live row comes without its record, the coordinator reads the row separately and gets
+        // it from another replica.
         let shown = if is_shown { self.schema.listed(record) } else { None };
         let shown = shown.map(|shown| self.copy(&shown));
         self.bytes += sort.len() + ITEM_BYTES + shown.as_ref().map_or(0, Bytes::len);
@@ -275,7 +283,7 @@ impl<'a> SliceWalk<'a> {
         Visit::Next
     }
 
-    /// A copy that shares its allocation with those before and behind it.
+    /// Copies `bytes` into a buffer that is shared with neighboring items.
     fn copy(&mut self, bytes: &[u8]) -> Bytes {
         if self.copies.capacity() < bytes.len() {
             self.copies = BytesMut::with_capacity(bytes.len().max(COPIES_BYTES));
@@ -289,7 +297,7 @@ impl<'a> SliceWalk<'a> {
     }
 }
 
-/// What `sort` is grouped under: itself up to and with the first delimiter after `prefix`.
+/// Returns the common prefix of `sort`, which extends through the first delimiter after `prefix`.
 #[must_use]
 pub(crate) fn common_prefix(sort: &[u8], prefix: &[u8], delimiter: Option<&[u8]>) -> Option<Bytes> {
     let delimiter = delimiter.filter(|delimiter| !delimiter.is_empty())?;
@@ -315,7 +323,7 @@ mod tests {
     use crate::replication::copy::version::Version;
     use crate::store::{Note, NoteKeeper};
 
-    /// Notes about rows that do not change.
+    /// A span cache for rows that never change.
     #[derive(Default)]
     struct Kept(RefCell<BTreeMap<Bytes, Note>>);
 
@@ -329,7 +337,7 @@ mod tests {
         }
     }
 
-    /// A record that says that its key is gone.
+    /// A tombstone record.
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     struct Gone {
         version: Version,
@@ -385,14 +393,14 @@ mod tests {
             let (scan, notes) = (ScanRequest { want, ..digests() }, Kept::default());
             let mut walk = SliceWalk::new(&scan, &schema, &entries(100), 1_000, &notes);
             let is_whole = (0..100).all(|key| walk.visit(b"", &[key], &row) == Visit::Next);
-            assert!(!is_whole, "the bound of bytes ends it");
+            assert!(!is_whole, "the size limit must end the scan");
             (walk.items, walk.next)
         });
 
         assert_eq!(with_records, with_digests);
     }
 
-    /// What an owner tells of rows that are tombstones where their letter is `-` or `=`.
+    /// Returns a replica's scan result for `rows`, in which `-` and `=` denote tombstones.
     fn told(rows: &str, slice: &SliceRequest) -> SliceRows {
         let (scan, schema, notes) = (digests(), SchemaOf::<Gone>::new(), Kept::default());
         let mut walk = SliceWalk::new(&scan, &schema, slice, 1 << 20, &notes);
@@ -420,7 +428,8 @@ mod tests {
         assert_eq!(alike, [true, false, true, true]);
     }
 
-    /// Rows in groups, each of so many, all gone, hidden or live, and each in a folder of its own or in none.
+    /// Builds rows from groups. Each group has a row count, a kind (deleted, hidden or live) and a
+    /// flag that puts it under its own common prefix.
     fn rows_of(groups: &[(usize, usize, bool)]) -> BTreeMap<Vec<u8>, Bytes> {
         let group = |(number, &(count, kind, is_folder)): (u8, &(usize, usize, bool))| {
             let presence = [Presence::Gone, Presence::Gone, Presence::Hidden, Presence::Live][kind];
@@ -432,7 +441,7 @@ mod tests {
         (0..).zip(groups).flat_map(group).collect()
     }
 
-    /// What a walk tells of `rows`, and how many of them it looked at.
+    /// Returns the scan result for `rows` and the number of rows visited.
     fn walked(
         rows: &BTreeMap<Vec<u8>, Bytes>,
         scan: &ScanRequest,

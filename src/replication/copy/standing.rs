@@ -1,7 +1,8 @@
-//! What this node's copies are worth, partition by partition: whether they count for quorums, whether this node
-//! votes on them, and how far their past is closed. Whoever relies on a copy or changes one asks here.
+//! The status of each local partition: whether it counts toward quorums, whether this node may vote
+//! on it, and its fence and purge watermark. Code that reads or changes the local replica checks
+//! the status here.
 //!
-//! Each part is stored by itself and changed through itself: [`Rebuilt`], [`Electorates`], [`Floors`].
+//! Each part is stored and updated by its own type: [`Rebuilt`], [`Electorates`] and [`Floors`].
 
 use std::sync::Arc;
 
@@ -22,33 +23,34 @@ use super::table::TableId;
 use super::tenures::{EVERYBODY, Tenures};
 use super::votes::electorates::Electorates;
 
-/// What this node's copy of a partition is worth.
+/// The status of this node's replica of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnStanding {
-    /// Whether it counts for quorums and proofs.
+    /// Whether the replica counts toward quorums and verification.
     pub counts: ReplicaStanding,
-    /// What this node's votes on it rest on, and what is too old to enter it.
+    /// The context for Paxos votes: the voter configuration, whether past votes are intact, the
+    /// fence and the purge watermark.
     pub ground: Ground,
 }
 
-/// The standing of all of this node's copies.
+/// The status of all local partitions.
 pub struct OwnStandings {
-    /// What is too old to enter.
+    /// The fences and purge watermarks.
     pub floors: Floors,
-    /// In which electorate this node votes.
+    /// The voter configuration in which this node votes.
     pub electorates: Electorates,
-    /// What it has got back, if it lost its folder.
+    /// The rebuild progress after a loss of the data directory.
     pub rebuilt: Rebuilt,
-    /// For which seats its copies are whole.
+    /// The replica assignments for which this node has caught up.
     pub tenures: Tenures,
 }
 
 impl OwnStandings {
-    /// Reads what was stored. A node that begins on an emptied folder counts for nothing, has no vote, and takes
-    /// in nothing that began before.
+    /// Loads the stored status. A node that starts on a wiped data directory counts toward no
+    /// quorum, cannot vote, and rejects requests that started before it rejoined.
     ///
     /// # Errors
-    /// If it cannot be read or stored.
+    /// Returns an error if the status cannot be read or stored.
     pub async fn open(
         rows: &Rows,
         site: &Arc<Site>,
@@ -66,14 +68,15 @@ impl OwnStandings {
             }
         };
         let electorates = Electorates::open(rows.clone(), memory).await?;
-        // A first start has nothing to have forgotten, and who lost its votes has none to give.
+        // The check for a rolled-back data directory is unnecessary on a first start, which has no
+        // votes to forget, and on a wiped node, which cannot vote.
         if site.boot > 1 && folder == Folder::Whole {
             electorates.doubt();
         }
         Ok(Arc::new(Self { floors, electorates, rebuilt, tenures }))
     }
 
-    /// What the copy of a partition is worth.
+    /// Returns the status of the local replica of a partition.
     #[must_use]
     pub fn of(&self, partition: Partition) -> OwnStanding {
         let is_joining =
@@ -90,12 +93,12 @@ impl OwnStandings {
         OwnStanding { counts, ground }
     }
 
-    /// What this node's votes on rows of `table` in a partition rest on.
+    /// Returns the context for Paxos votes on rows of `table` in a partition.
     pub(super) fn ground(&self, table: TableId, partition: Partition) -> Ground {
         let home = if table.is_full_copy() { EVERYBODY } else { partition };
         let ground = self.of(home).ground;
         match table.is_full_copy() {
-            // Tables that every member keeps whole are never purged: no floor is about them.
+            // Fully replicated tables are never purged, so no fence or watermark applies.
             true => Ground { fence: HybridTime(0), purged: HybridTime(0), ..ground },
             false => ground,
         }
@@ -103,8 +106,8 @@ impl OwnStandings {
 }
 
 impl OwnStandings {
-    /// Refuses what was sent to the owners of another epoch than this node's. To be called under the lock of the
-    /// row: who takes a seat is told all that was taken in before.
+    /// Rejects a request that was sent in a different partition epoch. The caller must hold the row
+    /// lock, so that a joining replica receives every write admitted in the previous epoch.
     pub(super) fn check_epoch(
         &self,
         table: TableId,
@@ -184,7 +187,7 @@ mod tests {
         assert_eq!((back.ground.memory, missing.ground.memory), (Memory::Lost, Memory::Lost));
     }
 
-    /// The rows as release 0.1 writes them.
+    /// Uses rows in the format of release 0.1.
     #[tokio::test]
     async fn what_earlier_releases_stored_is_read_as_it_is() {
         let folder = tempfile::tempdir().unwrap();

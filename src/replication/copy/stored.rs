@@ -1,4 +1,5 @@
-//! Rows as a node stores them: a byte of flags before the record, and their place in the tree.
+//! The on-disk format of a row, which is one flag byte followed by the record, and the row's
+//! contribution to the Merkle tree.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +17,20 @@ const MISSING: u8 = 1 << 1;
 const HIDDEN: u8 = 1 << 2;
 const COPIES_SHIFT: u32 = 3;
 
-/// What is known of a stored row without decoding its record.
+/// The properties of a stored row that are available without decoding its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowFlags {
-    /// What it says of its key.
+    /// Whether the row is live, hidden or a tombstone.
     pub(crate) presence: Presence,
-    /// Bytes that belong to it are not here.
+    /// Whether data that the row refers to is missing on this node.
     pub(crate) missing: bool,
-    /// Copies of it that there should be.
+    /// The replication factor.
     pub(crate) n: u8,
 }
 
 impl RowFlags {
-    /// Copies of rows that were stored before the number was, and of most others.
+    /// The replication factor of rows written before the flags included it. Most other rows use it
+    /// too.
     pub(crate) const COPIES_DEFAULT: u8 = 3;
 
     fn byte(self) -> u8 {
@@ -41,7 +43,7 @@ impl RowFlags {
         presence | missing | (self.n << COPIES_SHIFT)
     }
 
-    /// The flags of a stored value.
+    /// Decodes the flags of a stored value.
     pub(crate) fn of(value: &[u8]) -> Self {
         let byte = value.first().copied().unwrap_or_default();
         let n = match byte >> COPIES_SHIFT {
@@ -56,13 +58,13 @@ impl RowFlags {
         Self { presence, missing: byte & MISSING != 0, n }
     }
 
-    /// What tells rows with equal records apart in a tree.
+    /// Returns the state byte that distinguishes rows with equal records in the Merkle tree.
     fn state(self) -> u8 {
         u8::from(self.missing)
     }
 }
 
-/// The stored form of `record`.
+/// Encodes `record` and its flags as a stored value.
 pub(crate) fn stored_value(flags: RowFlags, record: &[u8]) -> Bytes {
     let mut value = BytesMut::with_capacity(record.len() + 1);
     value.extend_from_slice(&[flags.byte()]);
@@ -70,22 +72,22 @@ pub(crate) fn stored_value(flags: RowFlags, record: &[u8]) -> Bytes {
     value.freeze()
 }
 
-/// The record in a stored value.
+/// Returns the record in a stored value without copying it.
 pub(crate) fn record_of(value: &Bytes) -> Bytes {
     if value.is_empty() { Bytes::new() } else { value.slice(1..) }
 }
 
-/// The record in a stored value.
+/// Returns the record in a stored value as a slice.
 pub(crate) fn record_in(value: &[u8]) -> &[u8] {
     value.get(1..).unwrap_or_default()
 }
 
-/// What is counted beside a tree, in rows of its own behind the leaves.
+/// A row counter of a Merkle tree. Counters are stored after the leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Count {
-    /// Rows whose bytes are not here.
+    /// The number of rows whose data is missing on this node.
     Missing,
-    /// Rows that say that their key is gone.
+    /// The number of tombstones.
     Gone,
 }
 
@@ -93,14 +95,14 @@ impl Count {
     const FIRST: usize = Leaf::COUNT;
 
     const fn number(self) -> u16 {
-        // Leaves end at 1,023.
+        // The last leaf number is 1,023.
         match self {
             Self::Missing => Self::FIRST as u16,
             Self::Gone => Self::FIRST as u16 + 1,
         }
     }
 
-    /// Whether a stored row counts.
+    /// Returns whether this counter includes a stored row.
     fn counts(self, value: &[u8]) -> bool {
         let flags = RowFlags::of(value);
         match self {
@@ -109,16 +111,16 @@ impl Count {
         }
     }
 
-    /// Both.
+    /// All counters.
     pub(crate) const ALL: [Self; 2] = [Self::Missing, Self::Gone];
 }
 
-/// A row of [`Family::Leaves`] behind its table, copies and partition.
+/// An entry in [`Family::Leaves`] for a given table, replication factor and partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sum {
-    /// A leaf.
+    /// The hash sum of a leaf.
     Leaf(Leaf),
-    /// A count.
+    /// A row counter.
     Count(Count),
 }
 
@@ -130,52 +132,52 @@ impl Sum {
         }
     }
 
-    /// The sum of that number; `None` if this release keeps none.
+    /// Returns the entry with this number, or `None` if this release does not know it.
     fn from_number(number: u16) -> Option<Self> {
         let count = Count::ALL.into_iter().find(|count| count.number() == number);
         Leaf::new(number).map(Self::Leaf).or(count.map(Self::Count))
     }
 }
 
-/// What the key of a sum begins with.
+/// Returns the key prefix shared by all entries of one Merkle tree.
 pub(crate) fn sums_prefix(table: TableId, n: u8, partition: Partition) -> [u8; 6] {
     let [a, b, c, d] = partition.to_be_bytes();
     [table.number(), n, a, b, c, d]
 }
 
-/// The key of a sum: table, copies, partition, number.
+/// Encodes the key of an entry as table, replication factor, partition and entry number.
 pub(crate) fn sum_key(table: TableId, n: u8, partition: Partition, sum: Sum) -> Bytes {
     let prefix = sums_prefix(table, n, partition);
     Bytes::from([&prefix[..], &sum.number().to_be_bytes()].concat())
 }
 
-/// What [`sum_key`] made a key of.
+/// Decodes a key produced by [`sum_key`].
 pub(crate) fn parse_sum_key(key: &[u8]) -> Option<(TableId, u8, Partition, Sum)> {
     let (&[table, n, a, b, c, d], number) = key.split_first_chunk::<6>()?;
     let sum = Sum::from_number(u16::from_be_bytes(number.try_into().ok()?))?;
     Some((TableId::from_number(table)?, n, Partition::from_be_bytes([a, b, c, d]), sum))
 }
 
-/// The key of a leaf's sum.
+/// Returns the key of a leaf's hash sum.
 #[must_use]
 pub fn leaf_key(table: TableId, n: u8, partition: Partition, leaf: Leaf) -> Bytes {
     sum_key(table, n, partition, Sum::Leaf(leaf))
 }
 
-/// What a stored row adds to its leaf.
+/// Returns a stored row's contribution to its leaf.
 #[must_use]
 pub(crate) fn element_of(row: RowHash, value: &[u8]) -> u128 {
     row.element(RowFlags::of(value).state(), record_in(value))
 }
 
-/// What a stored row adds to which sums of its tree.
+/// Returns a stored row's contribution to each affected entry of its Merkle tree.
 pub(crate) fn amounts_of(row: RowHash, value: &[u8]) -> impl Iterator<Item = (Sum, u128)> {
     let counts = Count::ALL.into_iter().filter(|count| count.counts(value));
     let counts = counts.map(|count| (Sum::Count(count), 1)).collect::<Vec<_>>();
     std::iter::once((Sum::Leaf(row.leaf()), element_of(row, value))).chain(counts)
 }
 
-/// Adds to `batch` what a change of a row changes in its tree.
+/// Adds the Merkle tree updates for a row change to `batch`.
 pub(crate) fn change_leaf(
     batch: &mut Batch,
     row: &RowKey,

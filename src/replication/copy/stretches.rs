@@ -1,28 +1,30 @@
-//! Stretches of tombstones that a walk has passed before, and so need not pass again.
+//! A cache of tombstone spans that earlier scans have visited, which lets later scans skip them.
 //!
-//! A stretch begins where no run is open, and has nothing but rows that tell no item of their own. It ends with a run,
-//! or without any if its rows are all within common prefixes. To skip it has just the effect of passing it, so owners
-//! agree whichever of them has notes.
+//! A span starts at a row where no tombstone run is open, and it contains only rows that produce no
+//! item of their own. It ends with one run, or with no run if all its rows are within common
+//! prefixes. Skipping a span gives exactly the same result as visiting it, so replicas agree
+//! regardless of what each has cached.
 
 use bytes::{Buf, BufMut, Bytes};
 
 use super::message::{ScanRequest, Shown};
 use crate::store::{Note, NoteKeeper};
 
-/// What came of passing a stretch.
+/// The cached result of visiting a span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stretch {
-    /// The stored key of its last row.
+    /// The stored key of the last row.
     pub(super) last: Bytes,
     pub(super) rows: usize,
-    /// The run that it ends with: its digest, and its first sort key.
+    /// The digest and first sort key of the run that ends the span.
     pub(super) run: Option<([u8; 16], Bytes)>,
 }
 
-/// The stretches that are known for one kind of scan.
+/// The cached spans for one set of scan parameters.
 pub(super) struct Stretches<'a> {
     notes: &'a dyn NoteKeeper,
-    /// All of a scan that decides which rows are gone, which are grouped, and where they end; the text of a note begins with it.
+    /// The encoded scan parameters that determine which rows count as deleted, how rows are
+    /// grouped, and where the scan ends. Each cache entry starts with these bytes.
     view: Vec<u8>,
 }
 
@@ -30,14 +32,14 @@ impl<'a> Stretches<'a> {
     pub(super) fn of(scan: &ScanRequest, notes: &'a dyn NoteKeeper) -> Self {
         let delimiter = scan.delimiter.as_deref().unwrap_or_default();
         let mut view = vec![u8::from(scan.shown == Shown::Ordinary)];
-        // The prefix itself is in the keys.
+        // The length is enough, because the keys contain the prefix itself.
         view.put_u64(scan.prefix.len() as u64);
         view.put_u64(delimiter.len() as u64);
         view.put_slice(delimiter);
         Self { notes, view }
     }
 
-    /// The stretch that begins with the row of that stored key.
+    /// Returns the cached span that starts at the stored key `first`.
     pub(super) fn at(&self, first: &[u8]) -> Option<Stretch> {
         let Note { last, text } = self.notes.find(first)?;
         let mut rest = text.strip_prefix(&self.view[..])?;
@@ -46,7 +48,7 @@ impl<'a> Stretches<'a> {
         Some(Stretch { last, rows, run })
     }
 
-    /// Notes a stretch that began with the row of that stored key.
+    /// Caches a span that starts at the stored key `first`.
     pub(super) fn passed(&self, first: Bytes, Stretch { last, rows, run }: Stretch) {
         let mut text = self.view.clone();
         text.put_u64(rows as u64);

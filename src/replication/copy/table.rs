@@ -1,4 +1,4 @@
-//! Replicated tables: what the engine must know of a record to store, order and merge it.
+//! Replicated tables, and the traits that the engine uses to store, order and merge records.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,31 +17,31 @@ use super::error::ReplicationError;
 use super::merging::{AsCame, encoded, has_seen_all, merge_copies, version_of, written};
 use super::version::Version;
 
-/// A replicated table. The numbers are part of the wire format.
+/// A replicated table. The table numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TableId {
-    /// Heads of current objects, with the bytes of inline ones beside them.
+    /// The records of current objects, with the inline bytes of small objects.
     Objects,
     /// Multipart uploads and their parts.
     Uploads,
-    /// Buckets: a full copy on every member.
+    /// Buckets. Every member stores the full table.
     Buckets,
-    /// Credentials: a full copy on every member.
+    /// Credentials. Every member stores the full table.
     Credentials,
     /// Keys and values of the key-value API.
     Kv,
-    /// Which extents should exist.
+    /// The extents that should exist.
     Extents,
-    /// Versions of objects that are not the current ones.
+    /// Noncurrent object versions.
     Versions,
-    /// Keys of the key-value API that have one value each, which rounds decide.
+    /// Single-value keys of the key-value API, which are decided by Paxos.
     Registers,
-    /// The layout that was decided last, if that is not the first: on those who decide.
+    /// The latest decided layout, unless it is the initial one. The metadata voters store it.
     Layouts,
 }
 
 impl TableId {
-    /// Where its rows are on a node.
+    /// Returns the column family that stores the table.
     #[must_use]
     pub const fn family(self) -> Family {
         match self {
@@ -57,7 +57,7 @@ impl TableId {
         }
     }
 
-    /// Its number in stored keys: part of the format of the tables.
+    /// Returns the table's number in stored keys, which is part of the disk format.
     #[must_use]
     pub const fn number(self) -> u8 {
         match self {
@@ -73,28 +73,28 @@ impl TableId {
         }
     }
 
-    /// Bytes of the routing key in a stored key of `length` bytes, its partition left out: part
-    /// of the format of the tables. `None` if no row of this table has such a key.
+    /// Returns the length of the routing key in a stored key of `length` bytes (excluding the
+    /// partition), or `None` if `length` is invalid. The lengths are part of the disk format.
     #[must_use]
     pub fn routing_length(self, length: usize) -> Option<usize> {
         match self {
-            // A bucket and its index shard.
+            // The routing key is a bucket ID and an index shard.
             Self::Objects | Self::Uploads | Self::Kv | Self::Versions | Self::Registers => {
                 (length >= 18).then_some(18)
             }
             Self::Buckets | Self::Credentials | Self::Layouts => Some(0),
-            // An extent's id comes last.
+            // The key ends with the extent ID.
             Self::Extents => length.checked_sub(16),
         }
     }
 
-    /// The table of that number.
+    /// Returns the table with this number.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|table| table.number() == number)
     }
 
-    /// Every table.
+    /// All tables.
     pub const ALL: [Self; 9] = [
         Self::Objects,
         Self::Uploads,
@@ -107,12 +107,12 @@ impl TableId {
         Self::Layouts,
     ];
 
-    /// The tables that are spread over the ring: those that trees, hints and floors are about.
+    /// The partitioned tables. Merkle trees, hints and purge watermarks apply only to these.
     pub const SHARDED: [Self; 6] =
         [Self::Objects, Self::Uploads, Self::Kv, Self::Extents, Self::Versions, Self::Registers];
 
-    /// Whether rounds of ballots decide its rows: those of objects and their versions in buckets of
-    /// level `strong`, others always.
+    /// Returns whether Paxos can decide the table's rows. Objects and object versions use Paxos
+    /// only in `strong` buckets, and the other such tables always use it.
     #[must_use]
     pub const fn has_rounds(self) -> bool {
         match self {
@@ -126,50 +126,51 @@ impl TableId {
         }
     }
 
-    /// Whether clients' bytes lie in its records, which then cannot be read if these rotted.
+    /// Returns whether records embed client data, whose corruption makes them unreadable.
     #[must_use]
     pub const fn has_bytes_within(self) -> bool {
         matches!(self, Self::Kv | Self::Registers | Self::Versions)
     }
 
-    /// Whether every member keeps all of it, in partition 0 under an empty routing key.
+    /// Returns whether every member stores the full table (partition 0, empty routing key).
     #[must_use]
     pub const fn is_full_copy(self) -> bool {
         matches!(self, Self::Buckets | Self::Credentials | Self::Layouts)
     }
 }
 
-/// Bytes kept beside a record in the same batch.
+/// The length and checksum of the inline bytes that are stored in the same batch as a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InlineFacts {
-    /// How many.
+    /// The length in bytes.
     pub length: u32,
-    /// Their checksum.
+    /// The checksum.
     pub crc: Crc32c,
 }
 
 /// A record of a replicated table.
 pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
-    /// Its table.
+    /// The table that stores this record type.
     const TABLE: TableId;
 
-    /// Its write; stored as the field `v`.
+    /// Returns the version, which must be serialized as the field `v`.
     fn version(&self) -> &Version;
 
-    /// Gives it a minted version.
+    /// Sets the version.
     fn set_version(&mut self, version: Version);
 
-    /// Orders copies of one write that maintenance has changed in place, such as a key rewrap. The copy with the
-    /// highest revision wins a merge. All revisions of a write must look the same to clients.
+    /// Returns the revision, which orders copies of one write that maintenance has changed in
+    /// place, for example by a key rewrap. The copy with the highest revision wins a merge. All
+    /// revisions of a write must look the same to clients.
     fn revision(&self) -> u32 {
         0
     }
 
-    /// What two copies become. Commutative, associative and idempotent: replicas that have seen
-    /// the same writes in any order hold the same record. Of two copies of one write `self` stands: the
-    /// other may have lost fields.
+    /// Merges two copies. The merge must be commutative, associative and idempotent, so that
+    /// replicas that have seen the same writes in any order hold the same record. If both are
+    /// copies of the same write, `self` wins, because `other` may have lost fields.
     ///
-    /// The record of the greater version wins whole, and vectors are merged, unless a table says otherwise.
+    /// By default, the record with the greater version wins and the version vectors are merged.
     #[must_use]
     fn merge(self, other: Self) -> Self {
         let version = self.version().clone().merge(other.version().clone());
@@ -180,8 +181,8 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         winner
     }
 
-    /// What an owner makes of a record that a client wrote, under the key's lock: the record with
-    /// the version that `mint` makes of the one that is to be superseded.
+    /// Returns a client's record with its version assigned. `mint` computes the new version from
+    /// the version that it supersedes. A replica calls this under the row lock.
     #[must_use]
     fn minted(
         mut self,
@@ -192,97 +193,95 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         self
     }
 
-    /// Why an owner must refuse a client's write, which was minted from `current` to this record.
+    /// Returns the reason, if any, to reject this client write, given the record it replaces.
     fn refusal(&self, _current: Option<&Self>) -> Option<String> {
         None
     }
 
-    /// Whether scans show less of a record than it holds.
+    /// Whether scans return an abridged form of the record.
     const LISTED_ABRIDGED: bool = false;
 
-    /// What scans show of it.
+    /// Returns the form of the record that scans return.
     #[must_use]
     fn abridged(self) -> Self {
         self
     }
 
-    /// Whether a write that meets a newer one at another owner has lost, and must be minted
-    /// again above it. Records that keep concurrent writes side by side lose none.
+    /// Returns whether this write loses to a newer write on another replica and must then be
+    /// assigned a higher version. Records that keep concurrent writes as siblings never lose.
     fn can_lose(&self) -> bool {
         true
     }
 
-    /// The bytes that belong beside it, if it has any.
+    /// Returns the length and checksum of the record's inline bytes, if it has any.
     fn inline(&self) -> Option<InlineFacts> {
         None
     }
 
-    /// Whether the bytes within it match their checksum. If not, it is still listed, and neither served nor spread.
+    /// Returns whether the embedded client data matches its checksum. A corrupt record is still
+    /// listed, but it is neither served nor replicated.
     fn is_intact(&self) -> bool {
         true
     }
 
-    /// Whether it names extents that live as long as it does.
+    /// Returns whether the record references extents that must live as long as it does.
     fn names_extents(&self) -> bool {
         false
     }
 
-    /// Whether something that a client sent comes with it: the bytes of an object, a value. Not if it only
-    /// says what became of a key: a deletion needs room also where there is none for more.
+    /// Returns whether the record carries client data, such as object bytes or a value. Records
+    /// that only change a key's state do not, so deletes succeed even when the disk is full.
     fn brings_bytes(&self) -> bool {
         !self.is_tombstone()
     }
 
-    /// The epoch of its bucket when it was written, if it belongs to one.
+    /// Returns the bucket epoch at the time of the write, if the record belongs to a bucket.
     fn bucket_epoch(&self) -> Option<u64> {
         None
     }
 
-    /// Whether concurrent values stand side by side in it.
+    /// Whether the record keeps concurrent values as siblings.
     const HAS_SIBLINGS: bool = false;
 
-    /// When the oldest of its concurrent values was written.
+    /// Returns the timestamp of the oldest sibling.
     fn oldest(&self) -> HybridTime {
         self.version().stamp.time
     }
 
-    /// It without those of its concurrent values that are stamped not above `floor` and that
-    /// `held` has not: what is so old and not held was superseded and purged.
+    /// Drops the siblings that are timestamped at or below the purge watermark and are absent from
+    /// the local record. Such siblings were superseded and purged.
     #[must_use]
     fn above(self, _held: Option<&Self>, _floor: HybridTime) -> Self {
         self
     }
 
-    /// Whether those of its concurrent values that are stamped not above `floor` stood in a stored record
-    /// too that cannot be read any more, as far as that still names them.
+    /// Returns whether a corrupt stored record also contained this record's siblings at or below
+    /// the purge watermark, as far as its readable parts show.
     fn stood_in(&self, _damaged: &[u8], _floor: HybridTime) -> bool {
         false
     }
 
-    /// Whether it says that the key is gone.
+    /// Returns whether the record is a tombstone.
     fn is_tombstone(&self) -> bool;
 
-    /// The record that says that its key is gone, as its bucket would write it; `None` in tables that no
-    /// rounds decide, where nobody asks.
+    /// Returns the tombstone for this record's key, or `None` if the table does not use Paxos.
     #[must_use]
     fn emptied(&self) -> Option<Self> {
         None
     }
 
-    /// Whether it is there and ordinary scans pass it by, as the delete marker of an object that has
-    /// versions.
+    /// Returns whether ordinary scans skip this live record, as they do an S3 delete marker.
     fn is_hidden(&self) -> bool {
         false
     }
 }
 
-/// A record's merge, for an engine that handles encoded records of any table.
+/// Type-erased operations on the encoded records of any table.
 pub(crate) trait Schema: Send + Sync {
     /// Merges `incoming` into `current`.
     fn merge(&self, current: Option<&[u8]>, incoming: &[u8]) -> Result<Merging, FormatError>;
 
-    /// Makes `record`, as a client wrote it, a write with the version that `mint` makes, and
-    /// merges it; or says why it must be refused.
+    /// Versions a client's `record` with `mint` and merges it, or returns why it is rejected.
     fn mint(
         &self,
         current: Option<&[u8]>,
@@ -290,8 +289,8 @@ pub(crate) trait Schema: Send + Sync {
         mint: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Result<Minted, ReplicationError>;
 
-    /// `incoming` without what is too old to enter; see [`Record::above`]. `None` if it is taken
-    /// whole. If what is held is damaged, that is no reason to leave anything out: then it is an error.
+    /// Returns `incoming` without its purged siblings (see [`Record::above`]), or `None` if none
+    /// are dropped. A corrupt local record causes an error rather than a dropped sibling.
     fn above(
         &self,
         held: Option<&[u8]>,
@@ -299,12 +298,12 @@ pub(crate) trait Schema: Send + Sync {
         floor: HybridTime,
     ) -> Result<Option<Bytes>, FormatError>;
 
-    /// Whether a replica that holds `held` has all that `kept` holds, or what came after it. `kept` may be
-    /// damaged; that is no reason to say so.
+    /// Returns whether `held` contains or supersedes everything in `kept`. `kept` may be corrupt,
+    /// but corruption alone never makes the result true.
     fn covers(&self, held: &[u8], kept: &[u8]) -> bool;
 
-    /// As [`Schema::merge`], on a replica. If what it holds is damaged, a record that has all that was in
-    /// that, or what came after it, takes its place.
+    /// Merges like [`Schema::merge`], but replaces a corrupt local record if the incoming record
+    /// contains or supersedes everything in it.
     fn take_in(&self, held: Option<&[u8]>, incoming: &[u8]) -> Result<Merging, FormatError> {
         match (self.merge(held, incoming), held) {
             (Err(_), Some(damaged)) if self.covers(incoming, damaged) => self.merge(None, incoming),
@@ -312,51 +311,51 @@ pub(crate) trait Schema: Send + Sync {
         }
     }
 
-    /// What scans show of `record`; `None` if that is less than all of it, and it cannot be read.
+    /// Returns the form of `record` for scans, or `None` if abridging it fails.
     fn listed<'a>(&self, record: &'a [u8]) -> Option<Cow<'a, [u8]>>;
 
-    /// The version of a record of which the rest may be damaged.
+    /// Decodes only the version of a record, which works even if the other fields are corrupt.
     fn version_of(&self, record: &[u8]) -> Option<Version>;
 
-    /// `record` as the write of that version.
+    /// Returns `record` with its version replaced.
     fn versioned(&self, record: &[u8], version: Version) -> Result<Bytes, FormatError>;
 
-    /// The record that says that the key of `record` is gone; empty where nobody asks.
+    /// Returns the tombstone for `record`, or empty bytes if the table does not use Paxos.
     fn emptied(&self, record: &[u8]) -> Result<Bytes, FormatError>;
 
-    /// `record` in the format that this release writes.
+    /// Re-encodes `record` in this release's format.
     fn upgraded(&self, record: &[u8]) -> Result<Bytes, FormatError>;
 
-    /// The facts of `record` that the engine needs.
+    /// Decodes the properties of `record` that the engine needs.
     fn facts(&self, record: &[u8]) -> Result<RecordFacts, FormatError>;
 }
 
-/// What came of a merge.
+/// The outcome of a merge.
 #[derive(Debug)]
 pub(crate) struct Merging {
-    /// What the replica is to store.
+    /// The change that the replica must store.
     pub(crate) merged: Merged,
-    /// The write that was held before, if the incoming one lost to it.
+    /// The version of the stored record, if the incoming write lost to it.
     pub(crate) newer: Option<Version>,
 }
 
-/// What a merge leaves on a replica.
+/// The effect of a merge on the stored row.
 #[derive(Debug)]
 pub(crate) enum Merged {
     /// The stored record already covers the incoming one.
     Unchanged,
-    /// A new record; the bytes beside it are the incoming ones, or stay as they are.
+    /// The record changed. `bytes` specifies what happens to the inline bytes.
     Changed { record: Bytes, bytes: BytesBeside, presence: Presence },
 }
 
-/// What a record says of its key.
+/// The state of a key according to its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// It is there.
+    /// The key exists.
     Live,
-    /// It is there, and ordinary scans pass it by.
+    /// The key exists, but ordinary scans skip it.
     Hidden,
-    /// It is gone.
+    /// The key is deleted.
     Gone,
 }
 
@@ -370,27 +369,27 @@ impl Presence {
     }
 }
 
-/// Whose bytes stand beside a merged record.
+/// The source of the inline bytes of a merged record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BytesBeside {
-    /// Those that came with the incoming record.
+    /// The bytes that arrived with the incoming record.
     Incoming(InlineFacts),
-    /// None: the merged record has no inline bytes.
+    /// The merged record has no inline bytes.
     Gone,
-    /// Those that are stored already.
+    /// The bytes that are already stored.
     Kept,
 }
 
-/// A record with its new version, and what it left on the minting replica.
+/// A newly versioned record, and its effect on the replica that assigned the version.
 #[derive(Debug)]
 pub(crate) struct Minted {
-    /// The record to send to the other owners.
+    /// The record to send to the other replicas.
     pub(crate) record: Bytes,
-    /// What the local replica stores.
+    /// The change that the local replica stores.
     pub(crate) merged: Merged,
 }
 
-/// What the engine knows of an encoded record.
+/// The properties of an encoded record that the engine needs.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordFacts {
     pub(crate) inline: Option<InlineFacts>,
@@ -402,15 +401,15 @@ pub(crate) struct RecordFacts {
     /// See [`Record::brings_bytes`].
     pub(crate) brings_bytes: bool,
     pub(crate) bucket_epoch: Option<u64>,
-    /// The round that decided it, or what stands for one.
+    /// The ballot that decided the record, or the equivalent ballot for a last-write-wins record.
     pub(crate) ballot: Ballot,
-    /// The write that brought its contents.
+    /// The ballot of the write that first stored these contents.
     pub(crate) origin: Ballot,
-    /// The operations that it is made of, if a round decided it.
+    /// The operations that produced the record, if Paxos decided it.
     pub(crate) lineage: Option<Lineage>,
 }
 
-/// The schema of one record type.
+/// The [`Schema`] implementation for the record type `R`.
 pub(crate) struct SchemaOf<R>(std::marker::PhantomData<fn() -> R>);
 
 impl<R: Record> SchemaOf<R> {
@@ -523,18 +522,17 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Adds the table of `R`.
+    /// Adds the table of the record type `R`.
     #[must_use]
     pub fn with<R: Record>(mut self) -> Self {
         self.schemas.insert(R::TABLE, Arc::new(SchemaOf::<R>::new()));
         self
     }
 
-    /// A stored record in the format that this release writes; `None` for a table that is not
-    /// among these.
+    /// Re-encodes a stored record in this release's format. Returns `None` for an unknown table.
     ///
     /// # Errors
-    /// [`FormatError`] if the record is damaged or from a newer release.
+    /// Returns [`FormatError`] if the record is corrupt or was written by a newer release.
     pub fn upgraded(&self, table: TableId, record: &[u8]) -> Option<Result<Bytes, FormatError>> {
         Some(self.schema(table)?.upgraded(record))
     }
@@ -544,28 +542,28 @@ impl Tables {
     }
 }
 
-/// The key of a replicated row: which partition it belongs to, and where it sorts there.
+/// The key of a replicated row, which determines its partition and its position in that partition.
 ///
-/// Stored as partition (big-endian) | routing key | sort key, so that a partition, and within
-/// it everything routed alike, is one contiguous range.
+/// The stored form is partition (big-endian) | routing key | sort key. Each partition is therefore
+/// one contiguous range, and so is each routing key within it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowKey {
     /// The table.
     pub table: TableId,
-    /// What is hashed to find the partition.
+    /// The routing key, which is hashed to find the partition.
     pub routing: Bytes,
-    /// The place among rows that are routed alike.
+    /// The sort key, which orders rows with the same routing key.
     pub sort: Bytes,
 }
 
 impl RowKey {
-    /// The partition of this row under `layout`.
+    /// Returns the partition of this row under `layout`.
     #[must_use]
     pub fn partition(&self, layout: &Layout) -> Partition {
         partition_in(layout, self.table, &self.routing)
     }
 
-    /// The row whose stored key, without its partition, this is; `None` if it is too short.
+    /// Parses a stored key without its partition prefix. Returns `None` if the key is too short.
     #[must_use]
     pub fn parse(table: TableId, key: &Bytes) -> Option<Self> {
         let length = table.routing_length(key.len())?;
@@ -573,20 +571,20 @@ impl RowKey {
         Some(Self { table, routing: key.slice(..routing), sort })
     }
 
-    /// The key of the stored row.
+    /// Returns the stored key of this row.
     #[must_use]
     pub fn stored(&self, partition: Partition) -> Bytes {
         stored_key(partition, &self.routing, &self.sort)
     }
 }
 
-/// The partition of rows of `table` that are routed so.
+/// Returns the partition of the rows of `table` with this routing key.
 #[must_use]
 pub(crate) fn partition_in(layout: &Layout, table: TableId, routing: &[u8]) -> Partition {
     if table.is_full_copy() { Partition(0) } else { layout.partition_of(routing) }
 }
 
-/// The key of a stored row.
+/// Builds the stored key of a row.
 #[must_use]
 pub(crate) fn stored_key(partition: Partition, routing: &[u8], sort: &[u8]) -> Bytes {
     let mut key = Vec::with_capacity(4 + routing.len() + sort.len());

@@ -1,4 +1,4 @@
-//! What every replicated record says about its own write.
+//! The version that every replicated record carries.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,50 +7,51 @@ use crate::codec::{Named, decode_message, fields};
 use crate::consensus::{Ballot, Lineage};
 use crate::types::NodeId;
 
-/// The most actors that a record's vector keeps. Beyond it the actors of the longest-gone boots
-/// are dropped: in last-write-wins records the vector only tells concurrent losers apart.
+/// The maximum number of actors in a record's version vector. Beyond it, the actors from the oldest
+/// boots are dropped. This is safe because last-write-wins records use the vector only to detect
+/// concurrent writes that lost.
 const ACTORS_MAX: usize = 24;
 
-/// What orders the writes of one key: era, stamp, dot.
+/// The sort key for writes to one row: bucket epoch, HLC timestamp and dot.
 pub type Order = (u32, Stamp, Dot);
 
-/// One write's place among the writes of its key.
+/// The position of a write among all writes to its key.
 ///
-/// Records are ordered by (era, stamp): the era counts changes of the bucket's consistency
-/// level, the stamp is the write's hybrid time and node.
+/// Records are ordered by `(era, stamp)`. `era` is the bucket epoch, which increases when the
+/// bucket's consistency level changes. `stamp` is the write's HLC time and node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// The bucket's era when the write was minted.
+    /// The bucket epoch at the time when the version was assigned.
     #[serde(rename = "e")]
     pub era: u32,
-    /// When and where it was minted.
+    /// The HLC time of the write and the node that assigned it.
     #[serde(rename = "s")]
     pub stamp: Stamp,
-    /// Its name.
+    /// The unique ID of the write.
     #[serde(rename = "d")]
     pub dot: Dot,
-    /// Every write of this key that this one has seen, itself included.
+    /// The version vector of all writes to this key that this record has seen, including its own.
     #[serde(rename = "v")]
     pub seen: VersionVector,
-    /// What `seen` was when the write was minted, if merges have added to it since: this alone
-    /// tells which writes its writer knew of.
+    /// The original value of `seen`, if merges have extended it since. Only the original vector
+    /// shows which writes the writer knew of.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub context: Option<VersionVector>,
-    /// The write that this one repeats, because that one met a newer write which its minter did
-    /// not hold: both are one request of one client.
+    /// The dot of an earlier attempt of the same client request. That attempt lost to a newer write
+    /// that the versioning replica did not have.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<Dot>,
-    /// The operations that the contents are made of, if a round of ballots decided them: era, stamp
-    /// and dot are then the round's ballot.
+    /// The operations that produced the contents, if Paxos decided them. In that case `era`,
+    /// `stamp` and `dot` encode the ballot.
     #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
-    /// The write that brought the contents, if a later round wrote them once more.
+    /// The ballot of the write that first stored the contents, if a later round rewrote them.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Ballot>,
 }
 
 impl Version {
-    /// A version that no write has yet: an owner replaces it under the key's lock.
+    /// Returns a placeholder version, which a replica replaces under the row lock.
     #[must_use]
     pub fn unminted() -> Self {
         let node = NodeId::from_bytes([0; 16]);
@@ -67,8 +68,9 @@ impl Version {
         }
     }
 
-    /// The version of what the round `ballot` wrote: contents made of these operations, which came
-    /// with the write `origin` if not with this one.
+    /// Returns the version for a value written with `ballot`. `lineage` lists the operations that
+    /// produced the contents. `origin` is the write that first stored them, if this round only
+    /// rewrites them.
     #[must_use]
     pub fn decided(ballot: Ballot, lineage: Lineage, origin: Option<Ballot>) -> Self {
         let actor = Actor { node: ballot.node, boot: ballot.boot, stint: 0 };
@@ -82,40 +84,43 @@ impl Version {
         }
     }
 
-    /// The round that decided it; of a write from before its bucket was strong, what stands for
-    /// one.
+    /// Returns the ballot that decided this version. For a write from before the bucket became
+    /// strong, returns an equivalent ballot.
     #[must_use]
     pub const fn ballot(&self) -> Ballot {
         Ballot::legacy(self.era, self.stamp, self.dot.actor.boot, self.dot.counter)
     }
 
-    /// The write that brought the contents: it stays when another round writes them again.
+    /// Returns the ballot of the write that first stored the contents. It does not change when a
+    /// round rewrites them.
     #[must_use]
     pub fn origin(&self) -> Ballot {
         self.origin.unwrap_or_else(|| self.ballot())
     }
 
-    /// As [`Version::order`], of the write that brought the contents: it tells one write from another,
-    /// however often rounds wrote it again.
+    /// Returns the [`Version::order`] of the write that first stored the contents. This identifies
+    /// a write regardless of how often rounds have rewritten it.
     #[must_use]
     pub fn first_order(&self) -> Order {
-        // Of a plain write, too: a round that writes it again keeps no more of it than that.
+        // Normalize last-write-wins versions too, because a round that rewrites one preserves only
+        // its ballot.
         Self::decided(self.origin(), Lineage::EMPTY, None).order()
     }
 
-    /// Whether a round decided it.
+    /// Returns whether Paxos decided this version.
     #[must_use]
     pub const fn is_decided(&self) -> bool {
         self.lineage.is_some()
     }
 
-    /// When the contents were written.
+    /// Returns the time at which the contents were first written.
     #[must_use]
     pub fn written(&self) -> HybridTime {
         self.origin().time
     }
 
-    /// As [`Version::written`], of an encoded version, of which no more is decoded; `None` if that cannot be read.
+    /// Returns [`Version::written`] of an encoded version without decoding the other fields, or
+    /// `None` if the version is malformed.
     #[must_use]
     pub fn written_in(encoded: &[u8]) -> Option<HybridTime> {
         let mut stamped = None;
@@ -131,9 +136,10 @@ impl Version {
         decode_message(stamped?).ok().map(|stamp: Stamp| stamp.time)
     }
 
-    /// The next version after `current`, minted by `actor` at `stamp`.
+    /// Returns the version that follows `current`, assigned by `actor` at `stamp`.
     ///
-    /// An actor that this vector already knows counts on; any other starts at one.
+    /// If the vector already contains the actor, its counter is incremented. Otherwise the counter
+    /// starts at one.
     #[must_use]
     pub fn succeed(current: Option<&Self>, actor: Actor, stamp: Stamp, era: u32) -> Self {
         let mut seen = current.map(|version| version.seen.clone()).unwrap_or_default();
@@ -142,8 +148,9 @@ impl Version {
         Self { era, stamp, dot, seen: trimmed(seen, dot), ..Self::unminted() }
     }
 
-    /// The version of a revision of this write. It sorts after this version and before every write with a later
-    /// timestamp, and it keeps [`Version::written`] and [`Version::first_order`].
+    /// Returns the version for a revision of this write. It sorts after this version and before
+    /// every write with a later timestamp, and it preserves [`Version::written`] and
+    /// [`Version::first_order`].
     #[must_use]
     pub fn revised(&self) -> Self {
         let dot = Dot { counter: self.dot.counter.saturating_add(1), ..self.dot };
@@ -154,22 +161,25 @@ impl Version {
         revised
     }
 
-    /// The dot of the client's write, which a revision does not change.
+    /// Returns the dot of the client's write, which a revision does not change.
     fn client_dot(&self) -> Dot {
         let origin = self.origin.filter(|_| !self.is_decided());
         origin.map_or(self.dot, |origin| Dot { counter: origin.serial, ..self.dot })
     }
 
-    /// What orders two writes of one key. The dot tells writes apart that a node stamped alike
-    /// before and after a crash.
+    /// Returns the key that orders writes to one row. The dot distinguishes writes to which a node
+    /// gave the same timestamp before and after a crash.
     #[must_use]
     pub const fn order(&self) -> Order {
         (self.era, self.stamp, self.dot)
     }
 
-    /// Takes in what `other` has seen, and stays the write that it is. What a round decided takes
-    /// in nothing, nor does what comes after a change of the bucket's level: a later era supersedes
-    /// whatever was before it, and must be the same on all owners.
+    /// Merges the version vector of `other` into this version without changing the identity of the
+    /// write.
+    ///
+    /// This does nothing if Paxos decided this version or if the bucket epochs differ. A later
+    /// epoch supersedes everything before it, and the resulting version must be identical on all
+    /// replicas.
     pub fn absorb(&mut self, other: &Self) {
         if self.is_decided() || self.era != other.era {
             return;
@@ -180,20 +190,21 @@ impl Version {
         self.context = (self.seen != context).then_some(context);
     }
 
-    /// Whether neither writer knew of the other's write.
+    /// Returns whether neither writer knew of the other's write.
     #[must_use]
     pub fn is_concurrent_with(&self, other: &Self) -> bool {
         let (own, others) = (self.client_dot(), other.client_dot());
         own != others && !self.knew_of(others) && !other.knew_of(own)
     }
 
-    /// Whether its writer knew of that write.
+    /// Returns whether the writer knew of the write `dot`.
     #[must_use]
     pub fn knew_of(&self, dot: Dot) -> bool {
         self.context.as_ref().unwrap_or(&self.seen).contains(dot)
     }
 
-    /// The version of a last-write-wins merge: the greater write, with both vectors.
+    /// Merges two last-write-wins versions. The result is the greater version with both vectors
+    /// combined.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
         let (mut winner, loser) =
@@ -203,7 +214,8 @@ impl Version {
     }
 }
 
-/// Keeps the newest boots when a vector has too many actors, and always the write's own.
+/// Trims a vector that has too many actors. The write's own actor and those from the newest boots
+/// are retained.
 fn trimmed(seen: VersionVector, own: Dot) -> VersionVector {
     if seen.len() <= ACTORS_MAX {
         return seen;
@@ -271,7 +283,7 @@ mod tests {
         ) {
             let minted = |(era, node, time)| Version { era, ..version(node, time) };
             let (a, b) = (minted(a), minted(b));
-            // Eras of rounds and of plain writes alternate.
+            // Paxos and last-write-wins never share a bucket epoch.
             let c = Version::decided(ballot(c.0 + 2, c.1, c.2, c.3), Lineage::EMPTY, None);
 
             let one = a.clone().merge(b.clone()).merge(c.clone());

@@ -1,8 +1,9 @@
-//! This node's votes: an acceptor per row, stored beside it.
+//! The persistent Paxos acceptor for each row.
 //!
-//! What was accepted is the row itself, whose version is the ballot, so that scans, trees and listings
-//! need not know of rounds. Promises and what was accepted before lie in a family of their own, which
-//! only rounds look at; a row that was written once and not asked for since has nothing there.
+//! The accepted value is the row itself, and the row's version is the ballot. Scans, Merkle trees
+//! and listings therefore need no knowledge of Paxos. The promise and the history of earlier
+//! accepts are in a separate column family that only Paxos reads. A row that was written once and
+//! has had no round since has no entry there.
 
 use std::sync::Arc;
 
@@ -32,15 +33,15 @@ use super::decided::is_told_of;
 use super::message::{Objection, VoteAnswer, VoteAsk};
 use super::value::{Value, accepted, accepted_as};
 
-/// What this node promised of a row, and what it accepted before.
+/// The stored acceptor state of a row: the promised ballot and the history of earlier accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct VotesRow {
     #[serde(rename = "p")]
     pub(super) promised: Ballot,
     #[serde(rename = "t")]
     pub(super) trail: Trail,
-    /// Of a table on whose decisions members act: the last record that is known to be decided, if that is not
-    /// the one that was accepted; empty if there is none.
+    /// The last record known to be decided, if it differs from the accepted record. It is empty if
+    /// no record was decided. Only fully replicated tables use this field.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
     pub(super) known: Option<Bytes>,
 }
@@ -50,7 +51,7 @@ impl Format for VotesRow {
     const NUMBER: u16 = 1;
 }
 
-/// The key of a row's votes: its partition, its table, the rest of its key.
+/// Returns the key of a row's acceptor state: the partition, the table and the rest of the row key.
 pub(in crate::replication) fn votes_key(table: TableId, row: &[u8]) -> Bytes {
     let (partition, rest) = row.split_at(row.len().min(4));
     let mut key = BytesMut::with_capacity(row.len() + 1);
@@ -60,57 +61,57 @@ pub(in crate::replication) fn votes_key(table: TableId, row: &[u8]) -> Bytes {
     key.freeze()
 }
 
-/// A request to this node's vote on a row.
+/// A request for this node's vote on a row.
 #[derive(Clone, Copy)]
 pub(crate) struct Voting<'a> {
     pub(crate) row: &'a RowKey,
     pub(crate) partition: Partition,
-    /// Copies of the row that there should be.
+    /// The replication factor of the row.
     pub(crate) n: u8,
-    /// Whether a client's round asks, or a value comes that was accepted elsewhere.
+    /// Whether the request belongs to a client's round or replays a value accepted elsewhere.
     pub(crate) purpose: Purpose,
-    /// The epoch of the owners who are asked; of no matter if a value comes that was accepted elsewhere.
+    /// The partition epoch that the sender used. It is irrelevant for a replayed value.
     pub(crate) epoch: Option<Epoch>,
-    /// In which electorate the vote is asked for; in this node's own, if that does not matter.
+    /// The voter configuration of the request, or `None` to use this node's.
     pub(crate) electorate: Option<ElectorateNumber>,
     pub(crate) ask: &'a VoteAsk,
-    /// The bytes beside the record that is to be accepted.
+    /// The inline bytes of the proposed record.
     pub(crate) inline: &'a Bytes,
 }
 
-/// What came of it; durable.
+/// The durable result of a vote.
 #[derive(Debug)]
 pub(crate) struct Vote {
     pub(crate) answer: VoteAnswer,
-    /// The bytes beside the record of a promise.
+    /// The inline bytes of the record returned with a promise.
     pub(crate) inline: Bytes,
-    /// What this node holds from now on.
+    /// The ballot of the value that this node holds after the vote.
     pub(crate) holds: Option<Ballot>,
-    /// The record that was to be accepted, as it stands here if it does.
+    /// The stored form of the proposed record, if this node now holds it.
     stands: Option<Bytes>,
 }
 
-/// A vote that is cast under the row's lock, and what it rests on.
+/// A vote request together with the state read under the row lock.
 struct Booth<'a> {
     voting: &'a Voting<'a>,
     schema: &'a dyn Schema,
     ground: Ground,
-    /// Where the row is, and where its votes are.
+    /// The stored key of the row. `votes` is the key of its acceptor state.
     key: &'a Bytes,
     votes: &'a Bytes,
-    /// What the engine knows of the record that is to be accepted.
+    /// The properties of the proposed record.
     offer: Option<&'a RecordFacts>,
-    /// The row as it is stored.
+    /// The stored value of the row.
     row: Option<&'a [u8]>,
 }
 
 impl<'a> Booth<'a> {
-    /// The record that this node holds.
+    /// Returns the locally stored record.
     fn held(&self) -> Option<&'a [u8]> {
         self.row.map(record_in)
     }
 
-    /// The record that is to be accepted, on its way into this replica.
+    /// Returns the proposed record as a write to this replica.
     fn write(&self) -> RowWrite<'a> {
         let Voting { row, partition, n, purpose, ask, inline, epoch, .. } = *self.voting;
         RowWrite { row, partition, n, purpose, record: record_of(ask), inline, epoch }
@@ -118,10 +119,11 @@ impl<'a> Booth<'a> {
 }
 
 impl Replica {
-    /// Lets this node vote on a row.
+    /// Handles a `Prepare` or `Accept` for a row.
     ///
     /// # Errors
-    /// If it is not known whether it followed: a failed sync, a damaged record.
+    /// Returns an error if the outcome of the vote is unknown, for example after a failed sync or
+    /// because of a corrupt record.
     pub(crate) async fn vote(&self, voting: Voting<'_>) -> Result<Vote, ReplicationError> {
         let schema = Arc::clone(self.schema(voting.row.table)?);
         let offer = match voting.ask {
@@ -139,7 +141,7 @@ impl Replica {
         }
         let key = voting.row.stored(voting.partition);
         let votes = votes_key(voting.row.table, &key);
-        // What is decided under the row's lock is decided from memory.
+        // Prefetch, so that the code under the row lock reads only from memory.
         self.rows.fetch(Family::Votes, &votes).await?;
         if voting.row.table == TableId::Objects && offer.is_none() {
             self.rows.fetch(Family::Inline, &key).await?;
@@ -159,7 +161,7 @@ impl Replica {
             self.cast(&booth, &mut never)
         });
         match (cast.await, offer) {
-            // Nothing of the batch is on the disk, and nothing of it will be.
+            // No part of the batch is on disk, and no part ever will be.
             (Err(StoreError::Full { path }), Some(facts)) => {
                 let past = if never { Past::Never } else { Past::Perhaps };
                 let of = Declined::Accept { ballot: facts.ballot, past };
@@ -170,7 +172,7 @@ impl Replica {
             }
             (cast, _) => {
                 let vote = cast??;
-                probe::crash_point("vote durable, not told");
+                probe::crash_point("vote durable, response not sent");
                 if is_planted(Mutation::ActOnVotes) {
                     self.notify(voting.row, vote.stands.clone()).await?;
                 }
@@ -179,8 +181,8 @@ impl Replica {
         }
     }
 
-    /// Decides a vote under the row's lock. `never` is set if this node did not accept that round
-    /// before.
+    /// Decides a vote under the row lock. Sets `never` if this node has never accepted the proposed
+    /// ballot.
     fn cast(&self, booth: &Booth<'_>, never: &mut bool) -> Result<Decided<Vote>, ReplicationError> {
         let Booth { voting, offer, .. } = *booth;
         self.standings().check_epoch(voting.row.table, voting.partition, voting.epoch)?;
@@ -204,7 +206,7 @@ impl Replica {
             match judged {
                 Ok(Verdict::Take | Verdict::TakeAbove(_)) => {}
                 Ok(Verdict::Outlived) => {
-                    probe::sometimes("a vote on a row that was outlived is kept out");
+                    probe::sometimes("an accept does not resurrect a purged row");
                     let answer = VoteAnswer::Accepted { ballot: facts.ballot, next: None };
                     return Ok(unchanged(answer, before));
                 }
@@ -228,15 +230,16 @@ impl Replica {
             (batch, stands) = self.keep_accepted(booth, facts, before)?;
             known = self.known_beside(voting, facts, booth.held(), known)?;
         }
-        // An answer that changes nothing may rest on what is on its way to the disk: it writes the votes
-        // once more, and so waits for it. A refusal does if it says that a value never was here: with
-        // the promise behind it lost in a crash, that value could still come.
+        // A response that changes nothing may depend on state that is not durable yet. Rewriting
+        // the acceptor state makes the response wait for the sync. A rejection needs this if it
+        // claims that the value was never accepted: if a crash lost the promise behind that claim,
+        // the value could still be accepted.
         let says_never = matches!(
             answer,
             Answer::Refused(Refusal { of: Declined::Accept { past: Past::Never, .. }, .. })
         );
         let rests_on_votes = says_never && stored.is_some();
-        // Who has no vote hears of decisions all the same.
+        // A node that cannot vote still learns decisions.
         let is_told = known != noted;
         if changed || is_told || rests_on_votes || matches!(answer, Answer::Accepted { .. }) {
             keep_votes(&mut batch, booth.votes, acceptor, known, stored.as_ref())?;
@@ -248,9 +251,10 @@ impl Replica {
         Ok(Decided { batch, outcome: Vote { answer, inline, holds, stands } })
     }
 
-    /// Puts what was accepted in the place of what was `before`; returns the record that then stands. Where
-    /// that is the same decision already, one copy may have lost fields that some release does not know: the
-    /// fuller one stands, or copies would differ for ever.
+    /// Replaces the value accepted at `before` with the proposed value, and returns the resulting
+    /// record. If both have the same ballot, one copy may have lost fields that an older release
+    /// does not know. The more complete copy wins, because the replicas would otherwise differ
+    /// permanently.
     fn keep_accepted(
         &self,
         booth: &Booth<'_>,
@@ -270,8 +274,9 @@ impl Replica {
         Ok((settled.batch, settled.changed.or_else(held)))
     }
 
-    /// Refuses what a client's round of before its bucket was changed asks for, but for new values: the guards
-    /// judge these, and this one denies nothing that anti-entropy may bring here yet.
+    /// Rejects a request from a client's round that started before the bucket was changed. Accepts
+    /// of new values are left to the guards. The rejection never claims that a value was not
+    /// accepted, because anti-entropy may still deliver it.
     fn refuse_former(&self, booth: &Booth<'_>, before: Option<Ballot>) -> Option<Refusal> {
         let voting = booth.voting;
         let (of, ballot) = match (voting.ask, booth.offer) {
@@ -287,8 +292,8 @@ impl Replica {
         Some(Refusal { of, why: Why::Overtaken { seen: Ballot { era, ..Ballot::NONE } } })
     }
 
-    /// The acceptor as it lies on the disk. The bytes beside the record are with it only where a
-    /// round may build on them.
+    /// Loads the acceptor from its stored state. Inline bytes are loaded only for a `Prepare`,
+    /// whose round may build on them.
     fn acceptor(
         &self,
         booth: &Booth<'_>,
@@ -318,7 +323,7 @@ impl Replica {
         {
             value.inline = self.rows.newest(Family::Inline, booth.key)?.unwrap_or_default();
             if let Err(error) = check_inline(Some(facts), &value.inline) {
-                // A record that is damaged has no vote, and is mended (rule 9).
+                // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
                 self.damaged.note(voting.row, voting.partition);
                 return Err(error);
             }
@@ -326,8 +331,9 @@ impl Replica {
         Ok(held)
     }
 
-    /// The acceptance of a record that cannot be read. No round may build on it, so it promises nothing. To accept
-    /// the same value again, or a later one, its version is all that counts: so the record is mended.
+    /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails, because no round may
+    /// build on the record. An `Accept` of the same or a later value needs only the stored version,
+    /// so it proceeds and repairs the record.
     fn rotten(
         &self,
         booth: &Booth<'_>,
@@ -343,15 +349,17 @@ impl Replica {
         else {
             return Err(error.into());
         };
-        // Answers to an `Accept` show no contents, and an acceptor's memory of what it replaces has none.
+        // The substituted contents are never exposed, because neither an `Accept` response nor the
+        // acceptor's history includes contents.
         Ok(accepted(booth.schema, booth.schema.versioned(offered, version)?, Bytes::new())?)
     }
 
-    /// Takes in what rounds decided elsewhere: as an acceptance, which breaks no promise (rule 10).
+    /// Stores a value that Paxos decided elsewhere. The value is handled as an accept, so it breaks
+    /// no promise (rule 10).
     ///
     /// # Errors
-    /// [`ReplicationError::Contested`] if a promise or the partition's fence keeps it out: then a
-    /// round has to write it anew; or if storage fails.
+    /// Returns [`ReplicationError::Contested`] if a promise or the partition's fence blocks the
+    /// value, in which case a new round must rewrite it. Also returns an error if storage fails.
     pub(in crate::replication) async fn replay(
         &self,
         write: RowWrite<'_>,
@@ -373,7 +381,7 @@ impl Replica {
         let knew_more = vote.holds.is_some_and(|holds| holds > ballot);
         let is_refused = matches!(&vote.answer, VoteAnswer::Refused { objection: Some(_), .. });
         if is_told_of(&write) && !is_refused {
-            // Whatever this member's vote is on: it acts on what was decided.
+            // This member acts on the decided value, regardless of its own vote.
             if vote.stands.is_none() {
                 self.note_decided(write.row, write.partition, write.record).await?;
             }
@@ -382,11 +390,12 @@ impl Replica {
         }
         match vote.answer {
             VoteAnswer::Refused { objection: Some(objection), .. } => {
-                let plain = || ReplicationError::Damaged("a row was not taken in".to_owned());
+                let plain =
+                    || ReplicationError::Damaged("the replica rejected a replayed row".to_owned());
                 Err(objection.into_error().unwrap_or_else(plain))
             }
             VoteAnswer::Refused { .. } if vote.holds < Some(ballot) => {
-                probe::sometimes("a promise keeps a row out that another owner holds");
+                probe::sometimes("a promise blocks a value that another replica holds");
                 self.contest(&write)?;
                 match is_told_of(&write) {
                     true => Ok(Written { newer: None, knew_more }),
@@ -397,7 +406,7 @@ impl Replica {
         }
     }
 
-    /// Notes a row that does not get in here, for a round to settle it.
+    /// Queues a row whose incoming value was blocked, so that a Paxos round resolves it.
     pub(in crate::replication) fn contest(
         &self,
         write: &RowWrite<'_>,
@@ -408,8 +417,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Adds to the removal of a row what must stay of its votes: unless a purge says it for all rows, that
-    /// there was one, and what was promised.
+    /// Adds the acceptor state that must outlive a removed row to `batch`: the promise, and the
+    /// fact that a value was accepted. Nothing is retained if the purge watermark already covers
+    /// the promise.
     pub(in crate::replication::copy) fn lose_votes(
         &self,
         table: TableId,
@@ -436,7 +446,8 @@ impl Replica {
         keep_votes(batch, &votes, acceptor, None, stored.as_ref())
     }
 
-    /// The latest era in which a round was promised on a row here, or decided what stands.
+    /// Returns the latest bucket epoch in which this node promised or accepted a ballot for the
+    /// row.
     pub(in crate::replication) fn era_of_rounds(
         &self,
         row: &RowKey,
@@ -451,7 +462,8 @@ impl Replica {
         Ok(decided.max(votes.map(|votes| votes.promised.era)))
     }
 
-    /// Whether a round was promised that may replace a row from before its bucket was strong.
+    /// Returns whether this node promised a ballot above `ballot`. Such a round may replace a row
+    /// from before the bucket became strong.
     pub(in crate::replication) fn is_promised_above(
         &self,
         row: &RowKey,
@@ -490,7 +502,7 @@ fn unchanged(answer: VoteAnswer, holds: Option<Ballot>) -> Decided<Vote> {
     Decided { batch: Batch::new(), outcome: vote }
 }
 
-/// An answer as it is sent.
+/// Converts an acceptor's answer to its wire form and attachment.
 fn told(answer: Answer<Value>, objection: Option<Objection>) -> (VoteAnswer, Bytes) {
     let nothing = Bytes::new();
     match answer {
@@ -505,7 +517,7 @@ fn told(answer: Answer<Value>, objection: Option<Objection>) -> (VoteAnswer, Byt
     }
 }
 
-/// What stored votes say of a decision that the row does not show.
+/// Returns the decided record saved in the acceptor state, if it differs from the row.
 fn noted(stored: Option<&Bytes>) -> Result<Option<Bytes>, ReplicationError> {
     let votes = stored.map(|votes| decode_format::<VotesRow>(votes)).transpose()?;
     Ok(votes.and_then(|votes| votes.known))
@@ -522,7 +534,7 @@ pub(super) fn put_votes(
     Ok(())
 }
 
-/// Stores what the row itself does not say; nothing, if it says all.
+/// Stores the acceptor state, unless the row itself already implies all of it.
 fn keep_votes(
     batch: &mut Batch,
     key: &Bytes,
@@ -540,7 +552,7 @@ fn keep_votes(
     Ok(())
 }
 
-/// Whether a planted bug forgets what was answered.
+/// Returns whether a planted bug discards the state behind this answer.
 fn is_lost_by_a_bug(answer: &Answer<Value>) -> bool {
     match answer {
         Answer::Promised { .. } => is_planted(Mutation::PromiseNotStored),

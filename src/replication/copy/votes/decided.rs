@@ -1,9 +1,9 @@
-//! What this member knows to be decided of the tables that every member keeps whole.
+//! The Paxos learner for fully replicated tables.
 //!
-//! Members act on buckets and credentials by their own copies, and a member's copy of a row is its vote: what
-//! it accepted may be overruled. So beside such a vote lies what was known to be decided before, and the
-//! member acts on that until it is told of the decision: by who made it, by another member that knows, or by a
-//! round of its own.
+//! Members act on their local copies of buckets and credentials. A local row is only that member's
+//! vote, however, and an accepted value may be overruled. The last value known to be decided is
+//! therefore stored next to the vote. The member acts on that value until it learns the new
+//! decision from the proposer, from another member, or from a round of its own.
 
 use std::collections::BTreeMap;
 
@@ -21,32 +21,32 @@ use crate::store::{Batch, Decided, Family, KeyRange, Rows, Visit};
 
 use super::acceptor::{VotesRow, Voting, put_votes, votes_key};
 
-/// Rows whose copy here is a vote of which nothing more was heard, by sort key, each with the record that is
-/// known to be decided; that is empty if there is none.
+/// The rows whose local value is accepted but not known to be decided. The map goes from the sort
+/// key to the last decided record, which is empty if there is none.
 pub type Undecided = BTreeMap<Bytes, Bytes>;
 
-/// All that a member holds of such a table.
+/// A member's contents of a fully replicated table.
 #[derive(Clone, Debug, Default)]
 pub struct FullCopyRows {
-    /// What it accepted, by sort key.
+    /// The accepted records, by sort key.
     pub rows: BTreeMap<Bytes, Bytes>,
-    /// Those of them of which it does not know that they are decided.
+    /// The rows whose accepted record is not known to be decided.
     pub undecided: Undecided,
 }
 
 impl FullCopyRows {
-    /// All that this member holds of such a table, as of one moment.
+    /// Reads a consistent snapshot of a fully replicated table.
     ///
     /// # Errors
-    /// If storage fails or votes are damaged.
+    /// Returns an error if storage fails or the acceptor state is corrupt.
     pub fn read(held: &Rows, table: TableId) -> Result<Self, ReplicationError> {
         Self::read_within(held, table, |start| KeyRange::prefix(start.to_vec()))
     }
 
-    /// As [`FullCopyRows::read`], of the row that has this sort key.
+    /// Reads like [`FullCopyRows::read`], but only the row with this sort key.
     ///
     /// # Errors
-    /// If storage fails or votes are damaged.
+    /// Returns an error if storage fails or the acceptor state is corrupt.
     pub fn read_one(held: &Rows, table: TableId, sort: &[u8]) -> Result<Self, ReplicationError> {
         Self::read_within(held, table, |start| KeyRange {
             start: [start, sort].concat(),
@@ -54,14 +54,15 @@ impl FullCopyRows {
         })
     }
 
-    /// `range` tells the keys that are wanted by what stands before their sort keys.
+    /// Reads the rows in a key range. `range` builds the range from the prefix that precedes the
+    /// sort keys.
     fn read_within(
         held: &Rows,
         table: TableId,
         range: impl Fn(&[u8]) -> KeyRange,
     ) -> Result<Self, ReplicationError> {
         let first = Partition(0).as_u32().to_be_bytes();
-        // An empty routing key stands before the sort key.
+        // The routing key is empty, so the sort key directly follows the prefix.
         let (rows, votes) = (Bytes::copy_from_slice(&first), votes_key(table, &first));
         let ranges = [(table.family(), range(&rows)), (Family::Votes, range(&votes))];
         let (mut copy, mut damaged) = (Self::default(), None);
@@ -85,7 +86,7 @@ impl FullCopyRows {
         damaged.map_or(Ok(copy), |error| Err(error.into()))
     }
 
-    /// What it knows to be decided, by sort key.
+    /// Returns the records known to be decided, by sort key.
     #[must_use]
     pub fn decided(mut self) -> BTreeMap<Bytes, Bytes> {
         self.rows.extend(self.undecided);
@@ -94,18 +95,19 @@ impl FullCopyRows {
     }
 }
 
-/// Whether a record comes because a round decided it.
+/// Returns whether a write with this purpose carries a decided value.
 fn is_decided(purpose: Purpose) -> bool {
     purpose == Purpose::Repair
 }
 
-/// Whether this is about a table on whose decisions members act by themselves.
+/// Returns whether the write announces a decision for a fully replicated table.
 pub(super) fn is_told_of(write: &RowWrite<'_>) -> bool {
     write.row.table.is_full_copy() && is_decided(write.purpose)
 }
 
 impl Replica {
-    /// What lies beside a vote for the record of `facts`, which takes the place of `held`.
+    /// Returns the last decided record to store next to a vote, when the record described by
+    /// `facts` replaces `held`.
     pub(super) fn known_beside(
         &self,
         voting: &Voting<'_>,
@@ -119,14 +121,15 @@ impl Replica {
         }
         let schema = self.schema(voting.row.table)?;
         let origin = held.map(|held| schema.facts(held)).transpose()?.map(|held| held.origin);
-        // A round that writes what stands once more decides nothing new.
+        // A round that only rewrites the current value decides nothing new.
         if origin == Some(facts.origin) {
             return Ok(noted);
         }
         Ok(noted.or_else(|| Some(held.map_or_else(Bytes::new, Bytes::copy_from_slice))))
     }
 
-    /// Notes a decision beside a later vote, or one that keeps it out, unless a later decision is known.
+    /// Records a decided value that a later accept or a promise keeps out of the row. Does nothing
+    /// if a later decision is already known.
     pub(super) async fn note_decided(
         &self,
         row: &RowKey,
@@ -141,7 +144,7 @@ impl Replica {
         let noted = self.rows.update(row.table.family(), key, |value| {
             let mut batch = Batch::new();
             let stored = self.rows.newest(Family::Votes, &votes)?;
-            // Without votes beside it, what is held is decided, and later.
+            // If there is no acceptor state, the stored row is itself decided and is newer.
             if let Some(stored) = stored {
                 let stored = decode_format::<VotesRow>(&stored)?;
                 let held = || value.map(|value| Bytes::copy_from_slice(record_in(value)));
@@ -157,18 +160,18 @@ impl Replica {
         noted.await?
     }
 
-    /// As [`FullCopyRows::read`].
+    /// Reads a fully replicated table (see [`FullCopyRows::read`]).
     ///
     /// # Errors
-    /// If storage fails or votes are damaged.
+    /// Returns an error if storage fails or the acceptor state is corrupt.
     pub fn full_copy(&self, table: TableId) -> Result<FullCopyRows, ReplicationError> {
         FullCopyRows::read(&self.rows, table)
     }
 
-    /// The record that says that a row is gone, in place of `record`.
+    /// Returns the tombstone that replaces `record`.
     ///
     /// # Errors
-    /// If the record is damaged.
+    /// Returns an error if the record is corrupt.
     pub fn tombstone_of(&self, table: TableId, record: &[u8]) -> Result<Bytes, ReplicationError> {
         Ok(self.schema(table)?.emptied(record)?)
     }

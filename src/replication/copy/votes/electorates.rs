@@ -1,16 +1,19 @@
-//! In which electorate this node votes, and whether it remembers its votes (rules 9 and 12).
+//! This node's voter state: the voter configuration in which it votes, and whether it still has its
+//! past votes (rules 9 and 12).
 //!
-//! An electorate is the owners of a partition under one number. The number rises when a member
-//! that lost its folder is to vote again: what it had promised ended with the old one.
+//! A voter configuration is the replica set of a partition together with a configuration number.
+//! The number increases when a member that lost its data directory needs to vote again, because the
+//! promises that it forgot expire with the old number.
 //!
 //! # Invariants
-//! 1. A number is known to all members before anybody votes in it: whoever is emptied later finds
-//!    out about it, and never votes in it twice.
-//! 2. A node votes in one number only, the highest that it ever voted in, and stores it first.
-//! 3. A node that was started again votes once most members found its folder to be as young as they
-//!    remember, and no more once one did not.
-//! 4. A node whose folder was lost has no vote until all members vote in a number that was begun
-//!    for it, and it has merged what they held after that.
+//! 1. All members know a number before any node votes in it. A node that is wiped later therefore
+//!    rediscovers the number and never votes in it a second time.
+//! 2. A node votes only in the highest number that it has ever voted in, and it stores that number
+//!    first.
+//! 3. A restarted node votes only after most members have confirmed that its data directory was not
+//!    rolled back. It stops voting as soon as one member detects a rollback.
+//! 4. A node that lost its data directory cannot vote until all members vote in a number that was
+//!    started for it, and it has then merged their data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -30,13 +33,13 @@ use super::message::ElectorateAsk;
 
 const KEY: &[u8] = b"electorate";
 
-/// What is stored of it.
+/// The persistent voter state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct VoterRow {
-    /// The highest number that this node was told of.
+    /// The highest configuration number that this node has learned.
     #[serde(rename = "k")]
     known: ElectorateNumber,
-    /// The one that it votes in.
+    /// The configuration number in which this node votes.
     #[serde(rename = "v")]
     voting: ElectorateNumber,
     #[serde(rename = "m")]
@@ -48,30 +51,30 @@ impl Format for VoterRow {
     const NUMBER: u16 = 1;
 }
 
-/// The first number; a cluster that never lost a folder keeps it.
+/// The initial configuration number. It stays in use until a node loses its data directory.
 const FIRST: ElectorateNumber = ElectorateNumber(1);
 
-/// How long a vote waits until this node's folder is trusted.
+/// The maximum time that a vote waits for the data directory to be confirmed as current.
 const TRUST_WAIT: Duration = Duration::from_secs(2);
 
-/// This node as a voter.
+/// This node's voter state.
 pub struct Electorates {
     rows: Rows,
     voter: RwLock<VoterRow>,
-    /// One change at a time, so that none is lost between two.
+    /// Serializes updates, so that concurrent updates cannot overwrite each other.
     changing: tokio::sync::Mutex<()>,
-    /// Whether its folder is known to hold all that it ever promised.
+    /// Whether the data directory is known to contain every promise that this node has made.
     trusted: AtomicBool,
-    /// Tells those who wait for it, in their order: a `watch` would shuffle them.
+    /// Wakes waiting votes in arrival order. A `watch` channel would wake them in random order.
     told: Notify,
 }
 
 impl Electorates {
-    /// Reads what was stored. A node that begins on an emptied folder has lost its votes, whatever it
-    /// stored in a start since, in which it did not know yet who it had been.
+    /// Loads the voter state. If `memory` says that the votes were lost, that overrides the stored
+    /// state, which may come from a start at which the node did not yet know its former identity.
     ///
     /// # Errors
-    /// If it cannot be read or stored.
+    /// Returns an error if the state cannot be read or stored.
     pub async fn open(rows: Rows, memory: Memory) -> Result<Self, ReplicationError> {
         let stored = rows.get(Family::Local, KEY)?;
         let stored = stored.map(|stored| decode_format::<VoterRow>(&stored)).transpose()?;
@@ -94,32 +97,35 @@ impl Electorates {
         Ok(electorates)
     }
 
-    /// Lets this node vote: its folder holds all that it ever promised.
+    /// Allows this node to vote, because its data directory contains every promise that it has
+    /// made.
     pub fn trust(&self) {
         self.trusted.store(true, Ordering::SeqCst);
         self.told.notify_waiters();
     }
 
-    /// Lets votes wait until [`Electorates::trust`]: its folder may be older than what it promised.
+    /// Makes votes wait for [`Electorates::trust`], because the data directory may have been rolled
+    /// back.
     pub fn doubt(&self) {
         self.trusted.store(false, Ordering::SeqCst);
     }
 
-    /// Whether this node's folder is known to hold all that it ever promised and accepted.
+    /// Returns whether the data directory is known to contain everything that this node has
+    /// promised and accepted.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
         self.trusted.load(Ordering::SeqCst)
     }
 
-    /// Waits until this node's folder can be trusted, for a short time.
+    /// Waits briefly for the data directory to be confirmed as current.
     ///
     /// # Errors
-    /// [`ReplicationError::Busy`]: no vote was cast.
+    /// Returns [`ReplicationError::Busy`] on a timeout. No vote was cast.
     pub(in crate::replication) async fn trusted(
         &self,
         clock: &dyn Clock,
     ) -> Result<(), ReplicationError> {
-        // Whoever is told between the question and the wait is told all the same.
+        // Register before checking the flag, so that a notification in between is not lost.
         let told = self.told.notified();
         if self.trusted.load(Ordering::SeqCst) {
             return Ok(());
@@ -127,50 +133,51 @@ impl Electorates {
         match timeout_at(clock, deadline_in(clock, TRUST_WAIT), told).await {
             Some(()) => Ok(()),
             None => {
-                let reason = "this node has not heard from most members yet whether its folder is \
-                              as young as they remember";
+                let reason = "this node is waiting for most members to confirm that its data \
+                              directory was not rolled back";
                 Err(ReplicationError::Busy(reason.to_owned()))
             }
         }
     }
 
-    /// In which electorate this node votes, and whether it remembers its votes.
+    /// Returns the configuration number in which this node votes, and whether it still has its past
+    /// votes.
     pub(in crate::replication) fn vote(&self) -> (ElectorateNumber, Memory) {
         let VoterRow { voting, memory, .. } = *self.voter.read();
         (voting, if is_planted(Mutation::WipedVotes) { Memory::Whole } else { memory })
     }
 
-    /// The number that this node votes in.
+    /// Returns the configuration number in which this node votes.
     #[must_use]
     pub fn voting(&self) -> ElectorateNumber {
         self.voter.read().voting
     }
 
-    /// The highest number that it was told of.
+    /// Returns the highest configuration number that this node has learned.
     #[must_use]
     pub fn known(&self) -> ElectorateNumber {
         self.voter.read().known
     }
 
-    /// Whether this node has a vote.
+    /// Returns whether this node may vote.
     #[must_use]
     pub fn has_vote(&self) -> bool {
         self.voter.read().memory == Memory::Whole
     }
 
-    /// Remembers that a number is to be begun.
+    /// Records that the configuration `number` is about to start.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the state cannot be stored.
     pub async fn learn(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
         self.change(|now| VoterRow { known: now.known.max(number), ..now }).await
     }
 
-    /// Votes in `number` from now on, unless it votes in a later one: somebody does who was told that
-    /// all know it.
+    /// Switches to voting in `number`, unless this node already votes in a later configuration. The
+    /// caller must have evidence that all members know `number`, such as another node voting in it.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the state cannot be stored.
     pub async fn follow(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
         if number <= self.voting() {
             return Ok(());
@@ -183,10 +190,11 @@ impl Electorates {
         .await
     }
 
-    /// Has a vote again, if it votes in no other number than this one, which was begun for it.
+    /// Restores this node's right to vote if it still votes in `number`, the configuration that was
+    /// started for it.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the state cannot be stored.
     pub async fn regain(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
         self.change(|now| match now.voting == number {
             true => VoterRow { memory: Memory::Whole, ..now },
@@ -194,12 +202,13 @@ impl Electorates {
         })
         .await?;
         if self.has_vote() {
-            probe::sometimes("a node that was emptied votes again");
+            probe::sometimes("a wiped node votes again");
         }
         Ok(())
     }
 
-    /// Does what a member says of electorates; returns the highest number that was known before.
+    /// Applies a member's voter configuration request. Returns the highest number known before the
+    /// request.
     pub(in crate::replication) async fn obey(
         &self,
         ask: ElectorateAsk,
@@ -225,8 +234,8 @@ impl Electorates {
         }
         self.store(changed).await?;
         *self.voter.write() = changed;
-        // Votes that were decided in the old number are on the disk before anybody is told that
-        // this node votes in the new one.
+        // Votes cast in the old configuration must be durable before any node learns that this node
+        // votes in the new one.
         Ok(self.rows.barrier().await?)
     }
 
@@ -274,7 +283,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let voter = Voter::on(&folder);
 
-        // It took itself for a new node, and was told otherwise at its next start.
+        // The node first started as a new node, and learned of the data loss at its next start.
         assert!(voter.start(Memory::Whole).await.has_vote());
         assert!(!voter.start(Memory::Lost).await.has_vote());
 

@@ -1,7 +1,8 @@
-//! Promises on keys that have no record: a condition that failed on a key that was not there leaves one.
+//! Garbage collection of promises for keys that have no record. A conditional write that fails on
+//! an absent key leaves such a promise.
 //!
-//! They go with a purge, which says the same of all keys of its partition: no round of that time
-//! begins any more. No purge speaks of tables that every member keeps whole: their promises stay.
+//! A purge removes these promises, because its watermark rejects ballots of that age for every key
+//! in the partition. Fully replicated tables are never purged, so their promises remain.
 
 use bytes::Bytes;
 
@@ -15,10 +16,10 @@ use crate::store::{Batch, Decided, Family, KeyRange, MetaStore, StoreError, Visi
 
 use super::acceptor::VotesRow;
 
-/// Rows of votes that are looked at in one go.
+/// The number of acceptor rows scanned per page.
 const PAGE: usize = 1_024;
 
-/// Where a row's votes lie, and where its record would.
+/// The stored keys of a row's acceptor state and of its possibly absent record.
 struct Idle {
     table: TableId,
     votes: Bytes,
@@ -26,7 +27,7 @@ struct Idle {
 }
 
 impl Idle {
-    /// The row of these votes, if a purge floor is about it.
+    /// Parses an acceptor key. Returns `None` if purge watermarks do not apply to its table.
     fn parse(votes: &[u8]) -> Option<Self> {
         let (partition, rest) = votes.split_at_checked(4)?;
         let (number, rest) = rest.split_first()?;
@@ -36,7 +37,7 @@ impl Idle {
     }
 }
 
-/// Promises that may be idle, and where to go on.
+/// A page of promises that may be idle, and the key at which to continue.
 #[derive(Default)]
 struct Page {
     idle: Vec<Idle>,
@@ -60,7 +61,7 @@ fn page(
             return Visit::Stop;
         }
         page.seen += 1;
-        // What cannot be read stays, and is told of when it is voted on.
+        // Leave corrupt entries in place. The next vote on the row reports them.
         let votes = decode_format::<VotesRow>(value).ok();
         if votes.is_some_and(|votes| votes.promised.time <= floor) {
             page.idle.extend(Idle::parse(key));
@@ -71,11 +72,12 @@ fn page(
 }
 
 impl Replica {
-    /// Forgets the promises of a partition that are not above `floor` and have no record beside them;
-    /// returns how many. Right once the partition's purge floor is there.
+    /// Removes the promises in a partition that are at or below `floor` and have no record. Returns
+    /// the number removed. This is safe only after the partition's purge watermark has reached
+    /// `floor`.
     ///
     /// # Errors
-    /// If storage fails or votes are damaged.
+    /// Returns an error if storage fails or the acceptor state is corrupt.
     pub(in crate::replication) async fn forget_idle_promises(
         &self,
         partition: Partition,

@@ -1,5 +1,5 @@
-//! What rounds say to owners over the wire. A value is its record, whose version has the ballot and
-//! the operations; the bytes beside it ride as the attachment.
+//! Wire messages of the Paxos path. A value is sent as its record, whose version holds the ballot
+//! and the lineage. The inline bytes are sent as the attachment.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,44 +8,45 @@ use crate::consensus::{Ballot, ElectorateNumber, Inquiry, Refusal, Testimony};
 use crate::replication::copy::error::ReplicationError;
 use crate::store::StoreError;
 
-/// A request to an owner's vote.
+/// A Paxos request to a replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum VoteAsk {
-    /// Promise to take part in no earlier round, and say what you hold.
+    /// Asks the replica to promise to reject lower ballots and to return its accepted value.
     Prepare { ballot: Ballot, inquiry: Option<Inquiry> },
-    /// Accept this record in the round that its version names. `next` is always none, and
-    /// stays for the message to be what other releases know.
+    /// Asks the replica to accept this record with the ballot in its version. `next` is always
+    /// `None` and remains only for wire compatibility.
     Accept { record: Bytes, next: Option<Ballot> },
 }
 
-/// What an owner answers.
+/// A replica's response to a Paxos request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum VoteAnswer {
-    /// It promised, and holds this record.
+    /// The replica made the promise. `record` is its accepted value.
     Promised { ballot: Ballot, record: Option<Bytes>, testimony: Option<Testimony> },
-    /// The record is on stable storage there. `next` as in [`VoteAsk::Accept`].
+    /// The record is on the replica's stable storage. `next` is unused, as in [`VoteAsk::Accept`].
     Accepted { ballot: Ballot, next: Option<Ballot> },
-    /// It did nothing.
+    /// The replica rejected the request and changed nothing.
     Refused { refusal: Refusal, objection: Option<Objection> },
 }
 
-/// Why an owner declines although the protocol would let it follow.
+/// A reason outside the Paxos protocol for which a replica rejects a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Objection {
     /// The bucket is being deleted or was changed.
     StaleBucket,
-    /// No room.
+    /// The replica is out of disk space.
     Full(String),
-    /// Too much is under way.
+    /// The replica is overloaded.
     Busy(String),
-    /// The request began too long ago.
+    /// The request started too long ago.
     TooLate(String),
-    /// Anything else.
+    /// Any other reason.
     Other(String),
 }
 
 impl Objection {
-    /// The error that a client is told if nothing came of its request for this reason.
+    /// Returns the error for the client when this objection caused its request to fail without
+    /// effect.
     pub(crate) fn into_error(self) -> Option<ReplicationError> {
         match self {
             Self::StaleBucket => Some(ReplicationError::StaleBucket),
@@ -72,13 +73,14 @@ impl From<ReplicationError> for Objection {
     }
 }
 
-/// What a member is told of electorates; it answers with the highest number that it knew before.
+/// A voter configuration request. The member responds with the highest number that it knew before
+/// the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ElectorateAsk {
-    /// Nothing.
+    /// Queries the number without changing anything.
     Tell,
-    /// That this number is to be begun.
+    /// Announces that this configuration is about to start.
     Learn(ElectorateNumber),
-    /// To vote in this number, which all members know.
+    /// Tells the member to vote in this configuration, which all members already know.
     Follow(ElectorateNumber),
 }

@@ -1,18 +1,20 @@
-//! This node's votes on the rows that rounds of ballots decide.
+//! This node's Paxos acceptor state for the rows that Paxos decides.
 //!
 //! # Invariants
-//! 1. What this node answers is on its stable storage, all of it in one batch (rule 4).
-//! 2. Whatever comes to a row that rounds decide comes as an acceptance and respects promises, also
-//!    from anti-entropy and read repair (rule 10).
+//! 1. Every response reflects state that is on stable storage and was written in one batch (rule
+//!    4).
+//! 2. Every write to such a row is handled as a Paxos accept and respects promises. This includes
+//!    writes from anti-entropy and read repair (rule 10).
 //!
-//! # What can go wrong, and what answers it
-//! - *This node missed a write and is compared with others.* It takes the later value as an
-//!   acceptance. If it has promised a later round, or closed that time, it refuses: the row is noted as
-//!   contested, and a round writes its value anew above both (`repair/settling`).
-//! - *Its folder was lost.* It takes what it is sent and has no vote, until it has one in a
-//!   later electorate ([`electorates`]).
-//! - *It accepted a change of a bucket that is overruled.* It acts on what it knows to be decided, and on
-//!   no vote of its own ([`decided`]).
+//! # Failure handling
+//! - *This node missed a write, and anti-entropy finds the difference.* The node handles the newer
+//!   value as an accept. It rejects the value if it has promised a higher ballot or the ballot is
+//!   below its fence. The row is then queued as contested, and a new round rewrites the value with
+//!   a ballot above both (`repair/contested.rs`).
+//! - *This node lost its data directory.* It stores the values that it receives, but it cannot vote
+//!   until it joins a later voter configuration (see [`electorates`]).
+//! - *This node accepted a bucket change that is later overruled.* The node acts only on values
+//!   that it knows to be decided, never on its own vote (see [`decided`]).
 
 pub(in crate::replication) mod acceptor;
 pub(in crate::replication) mod decided;

@@ -1,5 +1,5 @@
-//! Promises that an owner tells a newcomer to the partition: without them the newcomer would let in what those who
-//! left had promised to keep out.
+//! Transfer of Paxos promises to a joining replica. Without them, the joining replica could accept
+//! ballots that the outgoing replicas had promised to reject.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -18,15 +18,15 @@ use crate::store::{Batch, Decided, Family, KeyRange, Visit};
 
 use super::acceptor::{VotesRow, put_votes, votes_key};
 
-/// Rows of votes in one message.
+/// The maximum number of acceptor rows per message.
 const PAGE: usize = 1_024;
 
-/// What one owner promised of a row beyond what it accepted.
+/// A replica's promise for a row, where the promised ballot is above the accepted ballot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ToldVote {
     #[serde(rename = "t")]
     pub(crate) table: TableId,
-    /// Routing and sort key, as they are stored.
+    /// The routing key and sort key in their stored form.
     #[serde(rename = "k")]
     pub(crate) key: Bytes,
     #[serde(rename = "p")]
@@ -35,7 +35,7 @@ pub(crate) struct ToldVote {
     pub(crate) accepted: Option<Ballot>,
 }
 
-/// Some of them, and where to go on.
+/// A page of promises, and the key at which to continue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ToldVotes {
     #[serde(rename = "v")]
@@ -44,7 +44,7 @@ pub(crate) struct ToldVotes {
     pub(crate) next: Option<Bytes>,
 }
 
-/// A row of [`Family::Votes`] on its way to a newcomer.
+/// A promise read from [`Family::Votes`].
 struct Promise {
     table: TableId,
     key: Bytes,
@@ -61,16 +61,18 @@ impl Promise {
     }
 }
 
-/// Where the rows of a partition lie, or of what every member keeps.
+/// Returns the partition that stores the rows of `home`. Fully replicated tables are stored in
+/// partition 0.
 const fn place_of(home: Partition) -> Partition {
     if home.as_u32() == EVERYBODY.as_u32() { Partition(0) } else { home }
 }
 
 impl Replica {
-    /// What this node promised in a partition, or of what every member keeps, from a key on.
+    /// Returns a page of this node's promises for a partition or for the fully replicated tables,
+    /// starting at the key `from`.
     ///
     /// # Errors
-    /// If storage fails or a record is damaged.
+    /// Returns an error if storage fails or a record is corrupt.
     pub(in crate::replication) async fn promises(
         &self,
         home: Partition,
@@ -108,11 +110,11 @@ impl Replica {
         Ok(ToldVotes { votes, next })
     }
 
-    /// Takes over another owner's promise. False if the two copies cannot be taken for one vote: then the owners
-    /// that count have to write the row anew first.
+    /// Adopts another replica's promise. Returns false if the two acceptor states cannot be
+    /// combined into one vote. The caught-up replicas must then rewrite the row first.
     ///
     /// # Errors
-    /// If storage fails or a record is damaged.
+    /// Returns an error if storage fails or a record is corrupt.
     pub(in crate::replication) async fn take_promise(
         &self,
         home: Partition,

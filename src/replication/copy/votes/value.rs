@@ -1,4 +1,4 @@
-//! Records as the values that rounds decide.
+//! The representation of records as Paxos values.
 
 use bytes::Bytes;
 
@@ -7,16 +7,16 @@ use crate::consensus::{Accepted, Ballot, Cell, Content, Lineage};
 use crate::replication::copy::table::{Presence, RecordFacts, Schema};
 use crate::replication::copy::version::Version;
 
-/// A record with the bytes beside it. Whatever its version says, the round that writes it puts its
-/// own ballot there.
+/// A record and its inline bytes. The round that writes the value replaces the record's version
+/// with its own ballot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Value {
     pub(crate) record: Bytes,
-    /// Left out where nobody builds on them.
+    /// The inline bytes. They are omitted if no round builds on the value.
     pub(crate) inline: Bytes,
-    /// Whether it says that its key is gone.
+    /// Whether the record is a tombstone.
     pub(crate) gone: bool,
-    /// The write that brought it, if it was written before.
+    /// The ballot of the write that first stored the value, if it was written before.
     pub(crate) origin: Option<Ballot>,
 }
 
@@ -27,7 +27,7 @@ impl Content for Value {
 }
 
 impl Value {
-    /// A record that no round has written yet.
+    /// Creates a value from a record that no round has written yet.
     pub(crate) fn new(
         schema: &dyn Schema,
         record: Bytes,
@@ -37,7 +37,7 @@ impl Value {
         Ok(Self { record, inline, gone, origin: None })
     }
 
-    /// The record as the round `ballot` writes it.
+    /// Returns the record with the version for `ballot`.
     pub(crate) fn written(
         &self,
         schema: &dyn Schema,
@@ -49,7 +49,7 @@ impl Value {
     }
 }
 
-/// A stored record as the acceptance that it is.
+/// Converts a stored record into the accepted value that it represents.
 pub(crate) fn accepted(
     schema: &dyn Schema,
     record: Bytes,
@@ -58,11 +58,12 @@ pub(crate) fn accepted(
     Ok(accepted_as(schema.facts(&record)?, record, inline))
 }
 
-/// As [`accepted`], of a record whose facts are known.
+/// Converts like [`accepted`], for a record whose properties are already decoded.
 pub(crate) fn accepted_as(facts: RecordFacts, record: Bytes, inline: Bytes) -> Accepted<Value> {
     let gone = facts.presence == Presence::Gone;
     let content = Value { record, inline, gone, origin: Some(facts.origin) };
-    // What is from before its bucket was strong was made by no operation that anybody asks for.
+    // A record from before the bucket became strong has no lineage, because no Paxos operation
+    // produced it.
     let lineage = facts.lineage.unwrap_or(Lineage::EMPTY);
     Accepted { ballot: facts.ballot, cell: Cell { content: Some(content), lineage } }
 }
