@@ -1,4 +1,5 @@
-//! Compare-and-set of one row, by its type: who knows the row says what it becomes, or why it stays as it is.
+//! Typed compare-and-set on a single row. The caller supplies a function that returns either the
+//! new row or the reason to leave the row unchanged.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -12,60 +13,61 @@ use crate::replication::{Coordinator, HeldRow, Record, ReplicationError, RowKey,
 
 use super::operation::{Question, Resolution, Resolved, RowChange, RowDecision, Wanted};
 
-/// A row that is to be changed.
+/// The target of a compare-and-set.
 pub struct RowToChange<'a, R> {
-    /// Which one.
+    /// The key of the row.
     pub row: &'a RowKey,
-    /// As [`Question::n`].
+    /// The replication factor (see [`Question::n`]).
     pub n: usize,
-    /// As [`Question::era`].
+    /// The bucket epoch (see [`Question::era`]).
     pub era: u32,
-    /// As [`Question::begun`].
+    /// The start time of the client request (see [`Question::begun`]).
     pub begun: HybridTime,
-    /// As [`Question::tombstone`].
+    /// The record that represents an absent row (see [`Question::tombstone`]).
     pub tombstone: R,
-    /// As [`RowChange::keeps_base`].
+    /// Whether the new record retains the record that it replaces (see [`RowChange::keeps_base`]).
     pub keeps_base: bool,
 }
 
-/// What a row becomes.
+/// The new contents of a row.
 #[derive(Clone, Debug)]
 pub struct NewRow<R> {
-    /// Its record.
+    /// The record.
     pub record: R,
-    /// The bytes beside it.
+    /// The inline bytes stored with the record.
     pub inline: Bytes,
 }
 
-/// What became of a change.
+/// The result of a compare-and-set.
 #[derive(Debug)]
 pub enum Changed<E> {
-    /// This record is on stable storage at a majority of the owners.
+    /// The record is on stable storage on a majority of the replicas.
     Written {
-        /// The record, with the version that the round gave it.
+        /// The record, with the version that the Paxos round assigned.
         record: Bytes,
-        /// How.
+        /// The consistency level achieved, and whether service was degraded.
         served: Served,
     },
-    /// Nothing was written.
+    /// The change was rejected, and nothing was written.
     Refused {
-        /// Why.
+        /// The reason returned by the caller's function.
         why: E,
-        /// What stands, and was refused to be replaced.
+        /// The current row, which was left unchanged.
         standing: HeldRow,
     },
 }
 
-/// Why a row stays as it is.
+/// The reason that a row was left unchanged.
 enum Refusal<E> {
-    /// By the word of who was asked.
+    /// The caller's function rejected the change.
     Said(E),
-    /// What stands cannot be read, or what was made of it not be stored.
+    /// The current record could not be decoded, or the new record could not be encoded.
     Unreadable(ReplicationError),
 }
 
-/// A change as the rounds ask it. They may ask about several rows that stood one after the other, and tell a
-/// mismatch of the last one only: so the last refusal is the reason.
+/// An adapter from a typed function to [`RowChange`]. The proposer may apply the change to several
+/// successive values, but it reports a mismatch only for the last value. The adapter therefore
+/// remembers only the last rejection.
 struct TypedChange<R, E, F> {
     make: F,
     keeps_base: bool,
@@ -112,12 +114,13 @@ where
 }
 
 impl Coordinator {
-    /// Lets rounds replace a row by what `make` makes of it and of the bytes beside it: linearizable with all
-    /// other operations on the row. `make` is asked in each round that gets so far, and must decide by its
-    /// arguments alone.
+    /// Replaces a row with the result of `make`, which receives the current record and its inline
+    /// bytes. The change is linearizable with all other operations on the row. `make` may be called
+    /// once per Paxos round, so its result must depend only on its arguments.
     ///
     /// # Errors
-    /// As [`Coordinator::resolve`]; [`ReplicationError::Damaged`] if what stands cannot be read.
+    /// Returns the errors of [`Coordinator::resolve`], or [`ReplicationError::Damaged`] if the
+    /// current record cannot be decoded.
     pub async fn change_row<R: Record, E: Send + 'static>(
         &self,
         subject: RowToChange<'_, R>,
@@ -137,9 +140,10 @@ impl Coordinator {
             Some(Refusal::Said(why)) => Ok(Changed::Refused { why, standing }),
             Some(Refusal::Unreadable(error)) => Err(error),
             None => {
-                let reason =
-                    format!("a record of the table {:?} that was to be written", row.table);
-                Err(ReplicationError::Damaged(format!("{reason} could not be read back")))
+                let reason = format!("cannot write a record to table {:?}", row.table);
+                Err(ReplicationError::Damaged(format!(
+                    "{reason}: the encoded record cannot be decoded"
+                )))
             }
         }
     }
@@ -193,7 +197,7 @@ mod tests {
     fn the_reason_is_that_of_the_row_that_was_refused_last() {
         let make = |row: Option<&Sample>, _: &Bytes| match row {
             Some(row) => Ok(NewRow { record: row.clone(), inline: Bytes::new() }),
-            None => Err("there is nothing"),
+            None => Err("the row is absent"),
         };
         let change = TypedChange::new(make);
         let record = encoded(&Sample { version: Version::unminted() }).unwrap();
@@ -203,7 +207,7 @@ mod tests {
         assert_eq!(change.apply(&damaged), RowDecision::Mismatch);
         assert!(matches!(*change.refusal.lock(), Some(Refusal::Unreadable(_))));
         assert_eq!(change.apply(&HeldRow::default()), RowDecision::Mismatch);
-        assert!(matches!(*change.refusal.lock(), Some(Refusal::Said("there is nothing"))));
+        assert!(matches!(*change.refusal.lock(), Some(Refusal::Said("the row is absent"))));
         assert!(matches!(change.apply(&there), RowDecision::Write(..)));
         assert!(change.refusal.lock().is_none());
     }

@@ -1,5 +1,5 @@
-//! What clients' requests are made of: reads, writes and scans at any level. Stamps serve them, but where rounds
-//! of ballots decide.
+//! The entry point for reads, writes and scans at every consistency level. Requests take the quorum
+//! path unless Paxos has to decide the row.
 
 use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
@@ -26,17 +26,18 @@ use super::rounds::Rounds;
 pub(in crate::replication) static SETTLED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_strong_settled_total",
-        "Rows of strong buckets on which owners disagreed, settled by a round.",
+        "Number of Paxos rounds that resolved a row of a strong bucket on which the replicas \
+         disagreed.",
     )
 });
 
-/// Coordinates requests of this node's clients. Cheap to clone.
+/// The coordinator for requests from this node's clients. It is cheap to clone.
 ///
-/// It does all that [`Stamps`] do, and lets rounds of ballots decide besides.
+/// It offers all operations of [`Stamps`] and adds the Paxos path.
 #[derive(Clone)]
 pub struct Coordinator {
     stamps: Stamps,
-    /// What its rounds share.
+    /// The state shared by all Paxos rounds on this node.
     pub(super) rounds: Arc<Rounds>,
 }
 
@@ -49,7 +50,7 @@ impl Deref for Coordinator {
 }
 
 impl Coordinator {
-    /// The coordinator of these parts.
+    /// Creates a coordinator.
     #[must_use]
     pub fn new(parts: CoordinatorParts) -> Self {
         let stamps = Stamps::new(parts);
@@ -57,11 +58,12 @@ impl Coordinator {
         Self { stamps, rounds }
     }
 
-    /// Writes a record to the owners of `row`, or, at sloppy levels, to those who stand in for
-    /// owners that are away.
+    /// Writes a record to the replicas of `row`. At sloppy consistency levels, fallback nodes take
+    /// the place of unreachable replicas.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] with what is known of the outcome.
+    /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
+    /// effect.
     pub async fn write(
         &self,
         row: &RowKey,
@@ -73,7 +75,7 @@ impl Coordinator {
         }
     }
 
-    /// Writes a record by rounds, whatever stands.
+    /// Writes a record unconditionally through Paxos.
     async fn write_by_round(
         &self,
         row: &RowKey,
@@ -94,11 +96,12 @@ impl Coordinator {
         }
     }
 
-    /// Reads `row` from a quorum of its owners. Where these differ in what rounds decide, one writes the latest
-    /// value anew before anybody is told of it (R8).
+    /// Reads `row` from a quorum of its replicas. If the replicas disagree on a row that Paxos
+    /// decides, a round writes the latest value back before it is returned (R8).
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] if too few answer: never "absent" for "cannot know".
+    /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
+    /// reported as absent in that case.
     pub async fn read(
         &self,
         row: &RowKey,
@@ -115,7 +118,8 @@ impl Coordinator {
         read
     }
 
-    /// Lets a round write the latest value of a row anew on all owners, or `tombstone` if there is none.
+    /// Runs a Paxos round that rewrites the latest value of a row on all replicas. The round writes
+    /// `tombstone` if the row has no value.
     pub(in crate::replication) async fn renew(
         &self,
         row: &RowKey,
@@ -125,7 +129,8 @@ impl Coordinator {
         self.read_by_round(row, n, Wanted::Renewed, tombstone).await.map(drop)
     }
 
-    /// Reads a row by a round: what is told is on a majority of the owners.
+    /// Reads a row through a Paxos round. The returned value is stored on a majority of the
+    /// replicas.
     async fn read_by_round(
         &self,
         row: &RowKey,
@@ -134,14 +139,15 @@ impl Coordinator {
         tombstone: Bytes,
     ) -> Result<ReadReceipt, ReplicationError> {
         let era = match self.replica.regime(row.table, &row.routing) {
-            // A plain write of before must not come between the question and the answer.
+            // Use the current bucket epoch, so that a last-write-wins write from an earlier epoch
+            // cannot take effect during the read.
             Regime::Rounds(era) => era.max(self.era_here(row).await?),
             _ => self.era_here(row).await?,
         };
         let question = Question { n, era, begun: self.site.now(), wanted, tombstone };
         let Resolved { resolution, served } = self.resolve(row, question).await?;
         SETTLED.inc();
-        probe::sometimes("a round settles what a read found");
+        probe::sometimes("a Paxos round resolves a read conflict");
         match resolution {
             Resolution::Read(held) => Ok(ReadReceipt {
                 record: held.record,
@@ -153,8 +159,8 @@ impl Coordinator {
         }
     }
 
-    /// The era of what this node holds of a row: a round of an earlier one is refused. If it is too early
-    /// the refusals tell.
+    /// Returns the bucket epoch of the local record of a row. Replicas reject rounds from earlier
+    /// epochs. If the returned epoch is too old, their rejections report the newer epoch.
     async fn era_here(&self, row: &RowKey) -> Result<u32, ReplicationError> {
         let stored = row.stored(row.partition(&*self.layout()?));
         let held = self.replica.rows.fetch(row.table.family(), &stored).await?;
@@ -166,7 +172,7 @@ impl Coordinator {
     /// Scans one page.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] if a slice has no quorum.
+    /// Returns [`ReplicationError::Unavailable`] if a slice cannot be read from a quorum.
     pub async fn scan(&self, query: &ScanQuery) -> Result<ScanPage, ReplicationError> {
         self.stamps.scan(query, self).await
     }

@@ -1,5 +1,6 @@
-//! Runs one operation's rounds over the owners of its row: sends what the proposer says, hands in
-//! what comes back, waits between tries, and never decides.
+//! The I/O driver for a Paxos proposer. It sends the proposer's requests to the replicas of a row,
+//! passes their responses back, and backs off between attempts. All protocol decisions are left to
+//! the proposer.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -35,21 +36,22 @@ use crate::replication::copy::votes::value::Value;
 static ROUNDS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_strong_operations_total",
-        "Operations that rounds of ballots decided, by outcome.",
+        "Number of operations run through Paxos. The outcome label is done, mismatch (condition \
+         failed), none (no effect) or unknown.",
         &["outcome"],
     )
 });
 static AGAIN: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_strong_rounds_again_total",
-        "Rounds that met a later one or too few answers, and were begun again.",
+        "Number of Paxos rounds retried because of a higher ballot or too few responses.",
     )
 });
 
-/// A try ends after this part of the time that a request may take.
+/// The request timeout divided by this number is the timeout of one Paxos phase.
 const TRIES_PER_REQUEST: u32 = 4;
 
-/// The rules as they bind, but for a bug that is planted.
+/// The protocol's safety rules, with a hook for a planted bug.
 struct Kept;
 
 impl Rules for Kept {
@@ -58,7 +60,7 @@ impl Rules for Kept {
     }
 }
 
-/// One operation on its way.
+/// The state of one Paxos operation in progress.
 struct Course {
     coordinator: Coordinator,
     schema: Arc<dyn Schema>,
@@ -67,39 +69,42 @@ struct Course {
     question: Question,
     proposer: Proposer<Value, Intention, Kept>,
     answers: FuturesUnordered<BoxFuture<'static, Heard>>,
-    /// Counts the requests; an answer that fails counts for the last one only.
+    /// The sequence number of the current request. Transport failures count only for the current
+    /// request.
     requests: u32,
-    /// The time of the last ballot, or of the latest that refused one.
+    /// The time of the last ballot used, or of the highest ballot that caused a rejection.
     last: HybridTime,
-    /// When the present request is given up.
+    /// The deadline of the current request.
     until: Monotonic,
-    /// Whether it asks for promises.
+    /// Whether the current request is a `Prepare`.
     prepares: bool,
-    /// The record of the last value that was sent, and who accepted it.
+    /// The ballot and record of the last `Accept` sent.
     sent: Option<(Ballot, Bytes)>,
-    /// The record that this operation made itself. A later value can contain its effect: that is
-    /// somebody else's, and this one's client has not seen it.
+    /// The record that this operation itself produced. A later value may include this operation's
+    /// effect, but that value belongs to another operation and must not be returned to this client.
     made: Option<Bytes>,
     accepted: BTreeSet<NodeId>,
-    /// Why owners declined for a reason of their own. That the bucket was changed stands above others.
+    /// The reason that replicas rejected a request outside the protocol, such as a full disk. A
+    /// bucket change takes precedence over other reasons.
     objection: Option<Objection>,
-    /// Who declined the present request so.
+    /// The replicas that rejected the current request for such a reason.
     objectors: BTreeSet<NodeId>,
-    /// What those said who declined.
+    /// The messages of those rejections.
     objections: Vec<String>,
-    /// Why others did not answer.
+    /// The reasons that other replicas did not respond.
     reasons: Vec<String>,
-    /// The latest electorate that an owner votes in, if it is later than this operation's.
+    /// The highest voter configuration reported by a replica, if it is newer than this operation's.
     later: Option<ElectorateNumber>,
 }
 
 impl Coordinator {
-    /// Lets the owners of a row decide about it in rounds of ballots: linearizable with all other
-    /// operations on it.
+    /// Runs an operation on a row through Paxos. The operation is linearizable with all other
+    /// operations on the row.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] with what is known of the outcome, or the owners' reason if
-    /// nothing was done.
+    /// Returns [`ReplicationError::Unavailable`], which states whether the operation may have taken
+    /// effect. If the replicas rejected the operation and nothing was changed, returns their reason
+    /// instead.
     pub async fn resolve(
         &self,
         row: &RowKey,
@@ -109,7 +114,7 @@ impl Coordinator {
         let place = self.rounds.place(row);
         let alone = timeout_at(&*self.site.clock, deadline, place.lock_owned()).await;
         let Some(alone) = alone else {
-            let reason = "other requests for the same key were not done in time".to_owned();
+            let reason = "timed out waiting for other requests on the same key".to_owned();
             return Err(ReplicationError::Busy(reason));
         };
         let mut number = self.replica.electorates().voting();
@@ -122,7 +127,7 @@ impl Coordinator {
             if !resolved.as_ref().is_err_and(not_begun) {
                 break resolved;
             }
-            // In a later electorate, and among other owners, it is another operation.
+            // If the voter configuration or the replica set has changed, retry as a new operation.
             let voting = self.replica.electorates().voting();
             if voting <= number && !self.may_begin_anew(&mut anew).await {
                 break resolved;
@@ -177,14 +182,14 @@ impl Coordinator {
         let outcome = course.run(deadline).await?;
         self.rounds.note_latest(row, course.last, self.site.now());
         if let Some(later) = course.later {
-            // Somebody votes in it, so all members know it: this node goes along, or it would ask in
-            // vain for ever.
+            // A replica already votes in the newer configuration, so all members know its number.
+            // This node must adopt it, or all its future rounds would be rejected.
             self.replica.electorates().follow(later).await?;
         }
         course.end(outcome)
     }
 
-    /// Asks one owner for its vote.
+    /// Sends a Paxos request to one replica.
     fn send_vote(
         &self,
         to: NodeId,
@@ -216,7 +221,7 @@ impl Coordinator {
 }
 
 impl Course {
-    /// Goes on until the operation's fate is certain, or nothing more can be learnt in time.
+    /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
     async fn run(&mut self, deadline: Monotonic) -> Result<Outcome<Value>, ReplicationError> {
         let mut patience = Patience::default();
         let mut step = self.open(self.last, Opening::AsNew);
@@ -252,25 +257,26 @@ impl Course {
         }
     }
 
-    /// Turns to the owners that the row has now, if they are others than when it began.
+    /// Switches to the row's current replica set if it has changed since the operation started.
     fn follow_owners(&mut self) -> Result<Option<Opening>, ReplicationError> {
         let (layout, n) = (&self.coordinator.layout, self.question.n);
         let plan = ReplicaPlan::for_row(layout, &self.row, n, Level::Strong)?;
         if plan.keepers.epoch() == self.plan.keepers.epoch() {
             return Ok(None);
         }
-        probe::sometimes("a round goes on among other owners");
+        probe::sometimes("a Paxos operation continues on a new replica set");
         let number = self.coordinator.replica.electorates().voting();
         let electorate = Electorate::new(number, plan.owners.iter().copied().collect());
-        // What comes from the others says nothing any more.
+        // Responses from the previous replica set no longer count.
         self.answers = FuturesUnordered::new();
         self.requests += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
         Ok(Some(self.proposer.go_on(Arc::new(electorate))))
     }
 
-    /// Whether another try would meet the same reasons. Owners take in what one of them has, whatever room
-    /// they have left: what was accepted somewhere may come through.
+    /// Returns whether a retry would be rejected for the same reason. A value that one replica has
+    /// accepted may still succeed, because the other replicas accept such a value even when they
+    /// are low on space.
     fn is_futile(&self, opening: Opening) -> bool {
         self.is_stale() || (opening == Opening::AsNew && self.is_declined())
     }
@@ -279,7 +285,7 @@ impl Course {
         self.objection == Some(Objection::StaleBucket)
     }
 
-    /// Whether those who declined for reasons of their own keep the others from being a majority.
+    /// Returns whether the replicas that objected leave too few others to form a majority.
     fn is_declined(&self) -> bool {
         self.is_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
     }
@@ -291,8 +297,8 @@ impl Course {
         }
     }
 
-    /// Begins a try with a ballot of its own. An unconditional write asks nobody first, unless this node may
-    /// have missed that the bucket was changed, or an owner has no vote.
+    /// Starts an attempt with a new ballot. An unconditional write skips the prepare phase, unless
+    /// this node may have missed a bucket change or a replica cannot vote.
     fn open(&mut self, above: HybridTime, opening: Opening) -> Step<Value> {
         let now = self.coordinator.site.now();
         let own = self.coordinator.rounds.mint.lock().draw(self.question.era, now, above);
@@ -314,7 +320,7 @@ impl Course {
         self.coordinator.rounds.news.are_known(self.plan.owners.len(), now)
     }
 
-    /// Sends a request to every owner, once to each (R1).
+    /// Sends a request to every replica exactly once (R1).
     fn send(&mut self, asked: &Asked<Value>) -> Result<(), ReplicationError> {
         let clock = &*self.coordinator.site.clock;
         self.until = deadline_in(clock, self.coordinator.patience.answer / TRIES_PER_REQUEST);
@@ -329,7 +335,8 @@ impl Course {
                 let nothing = || {
                     let tombstone = self.question.tombstone.clone();
                     let value = Value::new(&*self.schema, tombstone, Bytes::new())?;
-                    // That there is nothing is no news: owners take it whatever became of the bucket.
+                    // This tombstone only restates that the row is absent. Marking it as a rewrite
+                    // makes replicas accept it regardless of the bucket's state.
                     let origin = self.renews().then_some(Ballot::NONE);
                     Ok::<_, FormatError>(Value { origin, ..value })
                 };
@@ -355,7 +362,7 @@ impl Course {
         matches!(self.question.wanted, Wanted::Renewed)
     }
 
-    /// Waits for the next answer to the present request.
+    /// Waits for the next response to the current request.
     async fn hear(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.prepares && self.renews() {
             return self.hear_all(deadline).await;
@@ -368,8 +375,9 @@ impl Course {
         }
     }
 
-    /// Waits for all that can be heard, and hands in the latest value first, then the earliest: any
-    /// majority may decide, and this one sees where owners differ and writes over it.
+    /// Waits for all responses, then passes the latest value to the proposer first, followed by the
+    /// others from oldest to newest. Any majority is valid, and this order picks a majority that
+    /// exposes a disagreement, so that the round overwrites it.
     async fn hear_all(&mut self, deadline: Monotonic) -> Step<Value> {
         let clock = Arc::clone(&self.coordinator.site.clock);
         let until = self.until.min(deadline);
@@ -391,7 +399,8 @@ impl Course {
         if step == Step::Wait { self.proposer.time_out() } else { step }
     }
 
-    /// Waits before the next try; what comes late may still settle the operation.
+    /// Backs off before the next attempt. A late response may still complete the operation during
+    /// the wait.
     async fn rest(&mut self, until: Monotonic) -> Option<Step<Value>> {
         let clock = Arc::clone(&self.coordinator.site.clock);
         loop {
@@ -431,7 +440,7 @@ impl Course {
                     self.accepted.insert(from);
                 }
                 if let Answer::Refused(refusal) = &answer {
-                    tracing::debug!(owner = %from, ?refusal, "an owner declines a round");
+                    tracing::debug!(owner = %from, ?refusal, "replica rejected a Paxos request");
                     self.last = self.last.max(refusal.why.above());
                 }
                 if let Answer::Refused(Refusal { why: Why::Overtaken { seen }, .. }) = &answer {
@@ -441,7 +450,8 @@ impl Course {
                     &answer
                     && *number > self.proposer.electorate().number()
                 {
-                    self.reasons.push(format!("{} votes in a later electorate", from.short()));
+                    self.reasons
+                        .push(format!("{} votes in a newer voter configuration", from.short()));
                     self.later = self.later.max(Some(*number));
                 }
                 if let Some(objection) = objection {
@@ -460,7 +470,8 @@ impl Course {
         }
     }
 
-    /// A round of a later era was seen: the bucket was changed. Who only reads goes along.
+    /// Handles a ballot from a later bucket epoch, which means that the bucket was changed. A read
+    /// moves to the new epoch, and a write records an objection.
     fn meet_era(&mut self, of: (NodeId, u32), seen: u32) {
         if seen <= self.question.era {
             return;
@@ -473,7 +484,7 @@ impl Course {
         }
     }
 
-    /// Notes why an owner declined a request.
+    /// Records the reason that a replica rejected a request.
     fn note_objection(&mut self, (from, request): (NodeId, u32), objection: Objection) {
         self.objections.push(format!("{}: {objection:?}", from.short()));
         if request == self.requests {
@@ -484,7 +495,8 @@ impl Course {
         }
     }
 
-    /// Answers, and lets the last owners take the value behind the client's back.
+    /// Converts the outcome into a result. The remaining replicas receive the value in the
+    /// background.
     fn end(mut self, outcome: Outcome<Value>) -> Result<Resolved, ReplicationError> {
         let peers = &self.coordinator.peers;
         let me = self.coordinator.site.node;
@@ -494,7 +506,7 @@ impl Course {
         let served = Served { level: Level::Strong, degraded };
         let resolution = match outcome {
             Outcome::Applied => {
-                probe::crash_point("a round decided, not answered");
+                probe::crash_point("Paxos round decided, response not sent");
                 Resolution::Written(self.made.take().ok_or(ReplicationError::Contested)?)
             }
             Outcome::Mismatch(seen) => Resolution::Mismatch(held(seen.cell.content.as_ref())),
@@ -513,7 +525,8 @@ impl Course {
     }
 
     fn refused(&mut self, outcome: Certainty) -> ReplicationError {
-        // Who has no room is not why others were ahead, as long as a majority has.
+        // An objection such as a full disk is the cause of the failure only if it prevented a
+        // majority.
         let is_declined = self.is_declined();
         let why = self.objection.take().filter(|_| outcome == Certainty::None && is_declined);
         if let Some(error) = why.and_then(Objection::into_error) {
@@ -526,8 +539,9 @@ impl Course {
             return ReplicationError::Overtaken;
         }
         if self.reasons.is_empty() {
-            self.reasons
-                .push("other writes of the key overtook it, perhaps after it took effect".into());
+            self.reasons.push(
+                "concurrent writes preempted this operation, possibly after it took effect".into(),
+            );
         }
         let reasons = std::mem::take(&mut self.reasons).join("; ");
         ReplicationError::Unavailable {
@@ -538,7 +552,8 @@ impl Course {
         }
     }
 
-    /// Waits for the last owners; who has not got the value is brought up by anti-entropy.
+    /// Waits for the remaining replicas in the background. Anti-entropy repairs any replica that
+    /// missed the value.
     fn go_on_behind(mut self) {
         let coordinator = self.coordinator.clone();
         let place = Arc::clone(&coordinator.late).try_acquire_owned();

@@ -1,4 +1,4 @@
-//! What a round hears from the owners of its row.
+//! Replica responses to Paxos requests, and their conversion into proposer input.
 
 use bytes::Bytes;
 
@@ -11,16 +11,16 @@ use crate::types::NodeId;
 use crate::replication::copy::votes::message::{Objection, VoteAnswer};
 use crate::replication::copy::votes::value::{Value, accepted};
 
-/// What one owner made of a request.
+/// The result of sending a request to one replica.
 pub(super) enum Told {
     Answer(Box<Answer<Value>>, Option<Objection>),
-    /// The request certainly did not reach it.
+    /// The request definitely did not reach the replica.
     Unsent(String),
-    /// Whether it followed is not known.
+    /// The replica may or may not have processed the request.
     Silent(String),
 }
 
-/// One owner's answer, and to which of the requests.
+/// One replica's response, with the sequence number of its request.
 pub(super) struct Heard {
     pub(super) from: NodeId,
     pub(super) request: u32,
@@ -28,7 +28,7 @@ pub(super) struct Heard {
 }
 
 impl Heard {
-    /// The round of the value that was promised upon, if there is one.
+    /// Returns the ballot of the accepted value reported in a promise, if there is one.
     pub(super) fn holds(&self) -> Option<Ballot> {
         match &self.told {
             Told::Answer(answer, _) => match &**answer {
@@ -40,7 +40,7 @@ impl Heard {
     }
 }
 
-/// What is known of a request that failed on its way.
+/// Classifies a transport error by whether the request may have been processed.
 pub(super) fn failed(error: &PeerError) -> Told {
     match error.certainly_not_done() {
         true => Told::Unsent(error.to_string()),
@@ -48,7 +48,7 @@ pub(super) fn failed(error: &PeerError) -> Told {
     }
 }
 
-/// An owner's answer as the proposer takes it.
+/// Converts a wire response into the proposer's [`Answer`].
 pub(super) fn answer_of(
     schema: &dyn Schema,
     answer: VoteAnswer,

@@ -1,23 +1,26 @@
-//! One request over the owners of a row by rounds of ballots: what makes level `strong` linearizable. The
-//! protocol is in [`consensus`](crate::consensus), the owners' votes are in `copy/votes/`; here it is driven. What
-//! clients ask for, at any level, begins at the [`Coordinator`].
+//! The Paxos path, which makes consistency level `strong` linearizable. This module runs CASPaxos
+//! rounds across the replicas of a row. The protocol itself is in [`consensus`](crate::consensus),
+//! and the acceptor state is in `replica/votes/`. The [`Coordinator`] is the entry point for client
+//! requests at every consistency level.
 //!
 //! # Invariants
-//! 1. Only owners vote; nobody stands in, and no hint is kept.
-//! 2. A request is sent once to each owner (R1), and an answer counts for the request that it is an
-//!    answer to.
+//! 1. Only the replicas of a row vote. There are no fallback nodes and no hints.
+//! 2. Each request is sent to each replica once (R1), and a response counts only for the request
+//!    that it belongs to.
 //!
-//! # What can go wrong, and what answers it
-//! - *A gateway dies between promise and acceptance.* The promise stands in nobody's way: the next
-//!   round has a later ballot.
-//! - *It dies when some owners have accepted.* The value may become what stands or not, as the next
-//!   round finds it; its client was told nothing. Reads settle it before they show it.
-//! - *Many clients write one key.* Rounds of one gateway wait for each other; those of several
-//!   part ways by random pauses; what is not decided in time is answered as unknown, or as not
-//!   begun where all owners say so.
-//! - *The disk is full, or the bucket was changed.* The owner declines; if all do, nothing was done.
-//! - *A gateway has not heard that a bucket was changed.* Owners who have take part in none of its rounds,
-//!   and it sends them nothing before they were asked ([`news`]).
+//! # Failure handling
+//! - *A gateway crashes between the prepare and accept phases.* The promises block nothing, because
+//!   the next round uses a higher ballot.
+//! - *A gateway crashes after some replicas have accepted.* The next round may or may not adopt the
+//!   value, and the client has received no response. A read resolves the row before it returns the
+//!   value.
+//! - *Many clients write the same key.* Operations on one gateway are serialized. Competing
+//!   gateways back off for a random time. An operation that is not decided in time has an unknown
+//!   outcome, unless all replicas confirm that it never took effect.
+//! - *The disk is full, or the bucket was changed.* The replica rejects the request. If all
+//!   replicas reject it, nothing was changed.
+//! - *A gateway has missed a bucket change.* Replicas that know of the change reject its rounds,
+//!   and the gateway sends no value until it has completed a prepare phase (see [`news`]).
 
 mod change;
 mod coordinator;

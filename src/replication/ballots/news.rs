@@ -1,14 +1,17 @@
-//! Whether this node may have missed that a bucket was changed.
+//! Tracking of registry synchronization, which tells whether this node may have missed a bucket
+//! change.
 //!
-//! # What can go wrong, and what answers it
-//! - *A member was away while a bucket was changed, and is gateway and owner at once.* A write that it sends to
-//!   all owners without asking them first is stored in its own copy, though all others refuse it. It would
-//!   come to them later, above what they hold. So such a member asks first: those who know of the change
-//!   refuse, and nothing is stored anywhere.
-//! - *It was cut off, and does not know it yet*, or only the member that decided the change could not reach it.
-//!   For a while it goes by its last comparison. So a change that has not reached all waits for that long
-//!   before it is acknowledged ([`still_trusting`]): what such a member stored by then was written beside the
-//!   change, not after it.
+//! # Failure handling
+//! - *A member was down during a bucket change and now acts as both gateway and replica.* If it
+//!   skipped the prepare phase, it would store a write locally even though all other replicas
+//!   reject it. Repair would later spread that write over their data. Such a member therefore runs
+//!   the prepare phase first. Replicas that know of the change reject the `Prepare`, and nothing is
+//!   stored.
+//! - *A member is partitioned and has not noticed yet, or only the member that made the change
+//!   could not reach it.* The member trusts its last synchronization for a limited time
+//!   ([`still_trusting`]). A change that has not reached every member waits that long before it is
+//!   acknowledged. Any write that the member stored in the meantime is therefore concurrent with
+//!   the change and not after it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,21 +23,23 @@ use crate::consensus::may_miss;
 use crate::env::Monotonic;
 use crate::types::NodeId;
 
-/// How often copies of buckets are compared with those of a peer, one after another.
+/// The interval between registry synchronizations. Each synchronization is with the next peer in
+/// turn.
 const COMPARED_EVERY: Duration = Duration::from_secs(2);
 
-/// For how long at most a member that misses a change of a bucket, whose rows have so many owners, takes itself to
-/// know of all: as many members may miss one as a majority of the owners can do without.
+/// Returns the longest time for which a member that missed a bucket change may still consider its
+/// registry current. `owners` is the bucket's replication factor. A change may miss as many members
+/// as a majority of the replicas can tolerate.
 #[must_use]
 pub fn still_trusting(owners: usize) -> Duration {
     let turns = u32::try_from(may_miss(owners)).unwrap_or(u32::MAX).saturating_add(1);
     COMPARED_EVERY.saturating_mul(turns)
 }
 
-/// With whom this node's copies of buckets were compared since it was started.
+/// The peers with which this node has synchronized its registry since it started.
 #[derive(Default)]
 pub(super) struct News {
-    /// When the last comparison with each peer began.
+    /// The start time of the last synchronization with each peer.
     compared: Mutex<BTreeMap<NodeId, Monotonic>>,
 }
 
@@ -43,8 +48,9 @@ impl News {
         self.compared.lock().insert(peer, begun);
     }
 
-    /// Whether this node would know of each change of a bucket whose rows have so many owners: a change may
-    /// miss as many members as are no majority of these, and this node is one of them.
+    /// Returns whether this node is certain to know every change to a bucket with replication
+    /// factor `owners`. A change may miss a minority of that many members, and this node may be in
+    /// that minority.
     pub(super) fn are_known(&self, owners: usize, now: Monotonic) -> bool {
         let (missed, age_max) = (may_miss(owners), still_trusting(owners));
         let compared = self.compared.lock();
@@ -53,7 +59,8 @@ impl News {
 }
 
 impl Coordinator {
-    /// Notes that this node's copies of buckets hold what those of `peer` held when a comparison began.
+    /// Records that this node's registry includes everything that `peer` held at `begun`, the start
+    /// of a synchronization.
     pub fn note_compared(&self, peer: NodeId, begun: Monotonic) {
         self.rounds.news.note(peer, begun);
     }
@@ -79,8 +86,8 @@ mod tests {
         news.note(peer(2), at(10));
 
         assert!(news.are_known(3, at(13)));
-        assert!(!news.are_known(3, at(15)), "it may have been cut off since");
-        // Two of five may have missed it, this node and that peer.
+        assert!(!news.are_known(3, at(15)), "the node may have been partitioned since");
+        // With five replicas, both this node and that peer may have missed the change.
         assert!(!news.are_known(5, at(13)));
         news.note(peer(3), at(12));
         assert!(news.are_known(5, at(13)));

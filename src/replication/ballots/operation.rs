@@ -1,4 +1,4 @@
-//! What is asked of a row that rounds decide, and what became of it.
+//! The operations that Paxos can run on a row, and their results.
 
 use std::sync::Arc;
 
@@ -13,77 +13,79 @@ use crate::replication::stamps::level::Served;
 
 use crate::replication::copy::votes::value::Value;
 
-/// A change that depends on what stands: a condition, or a record that keeps something of what it
-/// replaces. It is asked in each round that gets so far, and decides by its arguments alone.
+/// A change that depends on the current value, such as a conditional write or a write that retains
+/// part of the old record. It may be applied once per Paxos round, so its result must depend only
+/// on its arguments.
 pub trait RowChange: Send + Sync {
-    /// What becomes of the row; it may hold a tombstone.
+    /// Computes the new contents of the row. `current` may contain a tombstone.
     fn apply(&self, current: &HeldRow) -> RowDecision;
 
-    /// Whether what it writes keeps what it replaces, as the head of a versioned object keeps the
-    /// version before.
+    /// Returns whether the new record retains the record that it replaces. For example, the record
+    /// of a versioned object retains the previous version.
     fn keeps_base(&self) -> bool {
         false
     }
 }
 
-/// What a change makes of a row.
+/// The result of applying a [`RowChange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowDecision {
-    /// This record replaces it, with these bytes beside it.
+    /// Replace the row with this record and these inline bytes.
     Write(Bytes, Bytes),
-    /// Its condition does not hold: nothing is written.
+    /// The condition failed, so nothing is written.
     Mismatch,
 }
 
-/// What is wanted of a row.
+/// The kind of operation to run on a row.
 #[derive(Clone)]
 pub enum Wanted {
-    /// To know what stands.
+    /// Read the current value.
     Read,
-    /// That all owners hold the latest of what a majority of them has, written anew.
+    /// Rewrite the latest value found on a majority to all replicas.
     Renewed,
-    /// This record, with these bytes, whatever stands.
+    /// Write this record and these inline bytes unconditionally.
     Write(Bytes, Bytes),
-    /// What the change makes of it.
+    /// Apply a change to the current value.
     Change(Arc<dyn RowChange>),
 }
 
-/// One operation on one row.
+/// One Paxos operation on one row.
 #[derive(Clone)]
 pub struct Question {
-    /// Copies that there should be.
+    /// The replication factor.
     pub n: usize,
-    /// Rounds of a later era supersede whatever was written before: the epoch of the row's bucket.
+    /// The epoch of the row's bucket. A round in a later epoch supersedes everything written in
+    /// earlier epochs.
     pub era: u32,
-    /// When the client's request began, before the first byte that belongs to it was stored.
+    /// The start time of the client request, taken before any of its bytes were stored.
     pub begun: HybridTime,
-    /// What is wanted.
+    /// The kind of operation.
     pub wanted: Wanted,
-    /// The record that says that there is nothing, for a round that has to write that.
+    /// The tombstone to write if a round has to record that the row is absent.
     pub tombstone: Bytes,
 }
 
-/// What is certain of an operation that came to an end.
+/// The definite result of a completed operation.
 #[derive(Clone, Debug)]
 pub enum Resolution {
-    /// This record is on stable storage at a majority of the owners.
+    /// This record is on stable storage on a majority of the replicas.
     Written(Bytes),
-    /// The condition did not hold when this stood: nothing was written.
+    /// The condition failed against this value, and nothing was written.
     Mismatch(HeldRow),
-    /// This stands at a majority of the owners.
+    /// This value is stored on a majority of the replicas.
     Read(HeldRow),
 }
 
-/// A resolved operation, and how it was served.
+/// The result of an operation, with the way it was served.
 #[derive(Clone, Debug)]
 pub struct Resolved {
-    /// What is certain.
+    /// The result.
     pub resolution: Resolution,
-    /// How.
+    /// The consistency level achieved, and whether service was degraded.
     pub served: Served,
 }
 
-/// A [`RowChange`] as the protocol asks it.
+/// An adapter from [`RowChange`] to the protocol's [`Change`] trait.
 pub(super) struct Intention {
     change: Arc<dyn RowChange>,
     schema: Arc<dyn Schema>,
@@ -94,7 +96,7 @@ impl Change<Value> for Intention {
         match self.change.apply(&held(current)) {
             RowDecision::Mismatch => Decision::Mismatch,
             RowDecision::Write(record, inline) => {
-                // What cannot be read back is not written.
+                // Never write a record that cannot be decoded again.
                 let value = Value::new(&*self.schema, record, inline);
                 value.map_or(Decision::Mismatch, |value| Decision::Write(Some(value)))
             }
@@ -106,7 +108,7 @@ impl Change<Value> for Intention {
     }
 }
 
-/// A value as those above see it.
+/// Converts a protocol value into a [`HeldRow`].
 pub(super) fn held(value: Option<&Value>) -> HeldRow {
     value.map_or_else(HeldRow::default, |value| HeldRow {
         record: Some(value.record.clone()),
@@ -115,7 +117,7 @@ pub(super) fn held(value: Option<&Value>) -> HeldRow {
 }
 
 impl Wanted {
-    /// What the protocol is told.
+    /// Converts the operation into the proposer's [`Intent`].
     pub(super) fn intent(
         &self,
         schema: &Arc<dyn Schema>,

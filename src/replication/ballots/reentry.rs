@@ -1,14 +1,17 @@
-//! The way of a node that lost its folder back to its votes: it begins an electorate in which it has
-//! forgotten nothing, because nobody voted in it before (rule 9).
+//! Recovery of voting rights for a node that lost its data directory. The node starts a new voter
+//! configuration. No node has voted in that configuration yet, so the node cannot have forgotten
+//! any vote in it (rule 9).
 //!
-//! # What can go wrong, and what answers it
-//! - *The node picks a number, tells one member, and both are emptied.* Nobody votes in a number before
-//!   all members know it; who picks one asks them all first.
-//! - *Two nodes begin the same number.* It is the same electorate: neither has ever voted in it.
-//! - *A member is away.* Then no number is begun, and this node goes on without a vote: the others
-//!   decide as long as a majority of all owners is there.
-//! - *A round of the old number goes on.* Whoever votes in the new one refuses it, and its coordinator
-//!   begins again in the new one.
+//! # Failure handling
+//! - *The node picks a number and notifies one member, and then both lose their data.* No node
+//!   votes in a configuration until all members know its number, and a node queries all members
+//!   before it picks a number.
+//! - *Two nodes start the same number.* They share one configuration, which is safe because neither
+//!   has voted in it.
+//! - *A member is down.* No configuration is started, and this node continues without a vote. The
+//!   other replicas make progress as long as they form a majority of all replicas.
+//! - *A round in the old configuration is still running.* Replicas that vote in the new
+//!   configuration reject the round, and its coordinator retries in the new configuration.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -21,11 +24,12 @@ use crate::replication::copy::votes::message::ElectorateAsk;
 use crate::types::NodeId;
 
 impl Coordinator {
-    /// Begins a later electorate on all members. When this returns, none of them votes in an earlier
-    /// one.
+    /// Starts a new voter configuration on all members. After this returns, no member votes in an
+    /// earlier configuration.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] if a member does not answer: then it is to be tried again.
+    /// Returns [`ReplicationError::Unavailable`] if a member does not respond. The caller should
+    /// retry.
     pub async fn begin_electorate(&self) -> Result<ElectorateNumber, ReplicationError> {
         let known = self.tell_members(ElectorateAsk::Tell).await?;
         let ElectorateNumber(highest) = known.into_iter().max().unwrap_or(ElectorateNumber(1));
@@ -35,7 +39,7 @@ impl Coordinator {
         Ok(number)
     }
 
-    /// Tells all members, this node first.
+    /// Sends a request to all members, starting with this node.
     async fn tell_members(
         &self,
         ask: ElectorateAsk,

@@ -1,5 +1,5 @@
-//! What all rounds of one node share: its ballots, its memory of rows that are ahead of its clock, and the
-//! places where the operations of one row wait for each other.
+//! State shared by all Paxos operations on a node: the ballot generator, a cache of ballots that
+//! are ahead of the local clock, and the locks that serialize operations on a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,57 +13,60 @@ use crate::types::NodeId;
 
 use super::news::News;
 
-/// Rows whose operations wait for each other here; two rows of one place merely wait, too.
+/// The number of row lock stripes. Rows that share a stripe wait for each other, which is harmless.
 const PLACES: usize = 4_096;
 
-/// Rows that are remembered for being ahead of this node's clock.
+/// The maximum number of rows remembered as having a ballot ahead of the local clock.
 const AHEAD_MAX: usize = 4_096;
 
-/// What a node's rounds share.
+/// State shared by all Paxos operations on a node.
 pub(in crate::replication) struct Rounds {
     pub(super) mint: Mutex<Mint>,
-    /// The latest round seen of rows that are ahead of this node's clock. A write that begins below it
-    /// is refused, and whoever refuses may not remember so far back: nobody could tell whether it was.
+    /// The highest ballot time seen for each row that is ahead of the local clock. A write with a
+    /// lower ballot is rejected, and the acceptor's history may be too short to prove that the
+    /// write never took effect.
     ahead: Mutex<BTreeMap<RowKey, HybridTime>>,
     places: Vec<Arc<tokio::sync::Mutex<()>>>,
-    /// What this node has heard of changes of buckets.
+    /// Tracks whether this node may have missed a bucket change.
     pub(super) news: News,
-    /// Who had no vote when it was asked last, as it is being rebuilt. It decides nothing: see
-    /// [`Rounds::all_vote`].
+    /// The nodes that abstained in their last response because they are being rebuilt. Safety does
+    /// not depend on this set (see [`Rounds::all_vote`]).
     voteless: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Rounds {
-    /// The rounds of a node in its `boot`th life, which is on stable storage.
+    /// Creates the state for incarnation `boot` of a node. The boot count must already be on stable
+    /// storage.
     pub(in crate::replication) fn new(node: NodeId, boot: u32) -> Arc<Self> {
         let places = std::iter::repeat_with(Arc::default).take(PLACES).collect();
         let (mint, ahead) = (Mutex::new(Mint::new(node, boot)), Mutex::default());
         Arc::new(Self { mint, ahead, places, news: News::default(), voteless: Mutex::default() })
     }
 
-    /// Notes that a node had no vote when it was asked.
+    /// Records that a node abstained.
     pub(super) fn note_voteless(&self, node: NodeId) {
         self.voteless.lock().insert(node);
     }
 
-    /// Notes that a node voted.
+    /// Records that a node voted.
     pub(super) fn note_vote(&self, node: NodeId) {
         self.voteless.lock().remove(&node);
     }
 
-    /// Whether all of these had a vote when they were asked last. Where one has none, two blind writes that
-    /// race may each reach one of the others first, and nobody is left to tell which of them took effect.
+    /// Returns whether all of `owners` voted in their last response. If a replica cannot vote, two
+    /// racing blind writes may each reach one of the other replicas first, and no third vote can
+    /// determine which write took effect.
     pub(super) fn all_vote(&self, owners: &[NodeId]) -> bool {
         let voteless = self.voteless.lock();
         voteless.is_empty() || !owners.iter().any(|owner| voteless.contains(owner))
     }
 
-    /// The time that the next round of a row has to exceed, as far as this node knows.
+    /// Returns the time that the next ballot for a row must exceed, as far as this node knows.
     pub(super) fn latest(&self, row: &RowKey) -> HybridTime {
         self.ahead.lock().get(row).copied().unwrap_or_default()
     }
 
-    /// Notes a round of a row that was seen at `now`.
+    /// Records the highest ballot time seen for a row at time `now`.
     pub(super) fn note_latest(&self, row: &RowKey, latest: HybridTime, now: HybridTime) {
         let mut ahead = self.ahead.lock();
         if latest <= now {
@@ -78,7 +81,7 @@ impl Rounds {
         }
     }
 
-    /// Where the operations of a row wait for each other.
+    /// Returns the lock that serializes operations on a row.
     pub(super) fn place(&self, row: &RowKey) -> Arc<tokio::sync::Mutex<()>> {
         let key = [&row.routing[..], &row.sort[..]].concat();
         // Reading from a slice cannot fail.
