@@ -1,7 +1,9 @@
-//! Requests that met owners of another epoch, or one whose copy is about to count, and did nothing, begin anew.
+//! Retries for requests that failed without effect during a reassignment. Such a request reached a
+//! replica in a different partition epoch, or a joining replica that does not count toward quorums
+//! yet.
 //!
-//! Owners change one at a time, and not all nodes hear of it at once. For that moment too few owners may answer for
-//! the same epoch; soon enough do.
+//! Replicas change one at a time, and nodes learn of each change at slightly different times. For a
+//! short period, too few replicas may respond in the same epoch, so a retry soon succeeds.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,22 +13,23 @@ use crate::ring::Epoch;
 
 use super::Stamps;
 
-/// The pause before a request is tried a second time, doubled with each further one: 2.5 s in all.
+/// The delay before the first retry. It doubles with each retry, for a total of 2.5 s.
 const PAUSE: Duration = Duration::from_millis(10);
 const TRIES_MAX: u32 = 8;
 
-/// Counts answers that were given for another epoch, or for a copy that does not count yet.
+/// The number of responses that came from a different partition epoch or from a replica that does
+/// not count yet.
 #[derive(Default)]
 pub(super) struct Strays(AtomicU64);
 
-/// What one request has seen of such answers.
+/// The retry state of one request.
 pub(in crate::replication) struct Anew {
     seen: u64,
     tries: u32,
 }
 
 impl Stamps {
-    /// Notes what an answer says of the owners' epoch.
+    /// Records a response that indicates a reassignment in progress.
     pub(super) fn heed(&self, reply: &ReplicaReply) {
         match reply {
             ReplicaReply::StaleLayout { version } => self.note_stray(Epoch(*version)),
@@ -40,19 +43,20 @@ impl Stamps {
         }
     }
 
-    /// Notes that somebody serves that epoch of a partition, and not the one that it was asked for.
+    /// Records that a peer uses partition epoch `epoch` instead of the requested one.
     pub(super) fn note_stray(&self, epoch: Epoch) {
         self.strays.0.fetch_add(1, Ordering::Relaxed);
         self.layout.hear(epoch.version());
     }
 
-    /// Begins to watch for such answers.
+    /// Returns the retry state for a new request.
     pub(in crate::replication) fn watch_owners(&self) -> Anew {
         Anew { seen: self.strays.0.load(Ordering::Relaxed), tries: 0 }
     }
 
-    /// Whether a request that did nothing may find other owners, or more of them, if it begins anew now: some
-    /// node said so since it was asked last. Waits a moment first.
+    /// Returns whether a request that had no effect should be retried, and sleeps for the backoff
+    /// if so. A retry is worthwhile if any response since the last attempt indicated a
+    /// reassignment.
     pub(in crate::replication) async fn may_begin_anew(&self, anew: &mut Anew) -> bool {
         let strays = self.strays.0.load(Ordering::Relaxed);
         if strays == anew.seen || anew.tries >= TRIES_MAX {

@@ -1,4 +1,5 @@
-//! Keys and prefixes of a scan of which the owners tell different things: each is read by itself.
+//! Resolution of the keys and common prefixes on which replicas disagree during a scan. Each one is
+//! resolved with individual reads.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +13,12 @@ use crate::replication::copy::table::{Presence, RowKey};
 
 use super::scan::{ScanEntry, ScanQuery, Scanning};
 
-/// Keys of one slice that are read at once.
+/// The number of keys in one slice that are read concurrently.
 const READ_AT_ONCE: usize = 16;
 
 impl Scanning<'_> {
-    /// Reads keys whose copies differ, several at once: after a mass deletion that an owner missed these are
-    /// all.
+    /// Reads the keys on which the replicas disagree. The reads run concurrently, because every key
+    /// may differ after a replica has missed a bulk delete.
     pub(super) async fn read_differing(
         &self,
         routing: &Bytes,
@@ -33,7 +34,7 @@ impl Scanning<'_> {
         Ok(read)
     }
 
-    /// Reads one key by itself.
+    /// Reads one key with an individual quorum read.
     async fn read_one(
         &self,
         routing: &Bytes,
@@ -52,7 +53,8 @@ impl Scanning<'_> {
         Ok(live.then(|| ScanEntry::Row { sort: sort.clone(), record }))
     }
 
-    /// Finds out whether any key under a prefix is live, because the owners' witnesses differ.
+    /// Determines whether any key under a common prefix is live. This is needed when the replicas
+    /// report different witnesses for the prefix.
     pub(super) async fn look_below(
         &self,
         routing: &Bytes,

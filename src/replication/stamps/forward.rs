@@ -1,11 +1,12 @@
-//! Hands a write to a node that can mint it.
+//! Forwarding of a write to a node that can assign its version.
 //!
-//! # What can go wrong, and what answers it
-//! - *That node has just died, and nobody knows yet.* A write that was sent is not sent again, for
-//!   it could be minted twice, and its client would hear after seconds that nothing is known of it.
-//!   So a node that was not heard from lately is asked something small first, and others soon after
-//!   it: the write goes to whoever answers.
-//! - *It dies right then.* Its last writes are answered as unknown.
+//! # Failure handling
+//! - *The target has just crashed, and the failure is not detected yet.* A forwarded write is never
+//!   resent, because it could be versioned twice, so the client would wait for seconds and then get
+//!   an unknown outcome. To avoid this, a node that has not responded recently is probed first, and
+//!   the other candidates are probed shortly after. The write goes to the first node that responds.
+//! - *The target crashes while it handles the write.* The outcome of the write is reported as
+//!   unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,19 +31,20 @@ use crate::types::NodeId;
 use super::Stamps;
 use super::write::{NewWrite, WriteReceipt};
 
-/// How much later each further node is asked whether it is there.
+/// The delay between probes to successive candidates.
 const STAGGER: Duration = Duration::from_millis(20);
-/// How long a write waits for that; then it goes to the nearest.
+/// The maximum time that a write waits for a probe response. After it, the write goes to the
+/// nearest candidate.
 const SIGN_MAX: Duration = Duration::from_secs(1);
 
-/// When peers answered last.
+/// The time of each peer's last response.
 #[derive(Default)]
 pub(super) struct Heard {
     peers: Mutex<BTreeMap<NodeId, Monotonic>>,
 }
 
 impl Heard {
-    /// Notes an answer.
+    /// Records a response from `peer`.
     pub(super) fn note(&self, peer: NodeId, now: Monotonic) {
         self.peers.lock().insert(peer, now);
     }
@@ -52,17 +54,17 @@ impl Heard {
     }
 }
 
-/// What came of asking one node to write.
+/// The result of asking one node to coordinate a write.
 pub(super) enum Attempt {
-    /// It is written.
+    /// The write succeeded.
     Done(WriteReceipt),
-    /// Nothing was done there, for this reason.
+    /// The node changed nothing, so another node may be tried.
     AskAnother(ReplicationError),
 }
 
 impl Stamps {
-    /// Puts a node in front of these that is there, as far as that can be known. If the first was
-    /// heard from lately, nobody is asked.
+    /// Moves a responsive node to the front of `candidates`. No probe is sent if the first
+    /// candidate has responded recently.
     pub(super) async fn put_living_first(&self, plan: &ReplicaPlan, candidates: &mut [NodeId]) {
         let Some(&first) = candidates.first() else { return };
         let (me, now) = (self.site.node, self.site.clock.monotonic());
@@ -70,7 +72,7 @@ impl Stamps {
         if first == me || self.heard.last(first).is_some_and(lately) {
             return;
         }
-        // An owner is not passed by for a node that would only stand in for it.
+        // Never prefer a fallback node to a replica.
         let is_alike = |node: &NodeId| {
             let up = *node != me && self.peers.liveness(*node) == Liveness::Up;
             up && plan.is_owner(*node) == plan.is_owner(first)
@@ -85,7 +87,7 @@ impl Stamps {
         }
     }
 
-    /// Asks these nodes something small, one soon after the other.
+    /// Probes these nodes with staggered requests and returns the first that responds.
     async fn first_to_answer(&self, nodes: Vec<NodeId>) -> Option<NodeId> {
         let clock = &*self.site.clock;
         let asking = (0_u32..).zip(nodes).map(|(place, node)| {
@@ -101,8 +103,8 @@ impl Stamps {
         answered?.ok().map(|(node, _)| node)
     }
 
-    /// Asks `node` to write. It does not pass the request on: a write that has left this node is
-    /// minted there or not at all.
+    /// Asks `node` to coordinate a write. That node never forwards the write again, so it is
+    /// versioned there or not at all.
     pub(super) async fn forward_to(
         &self,
         node: NodeId,
@@ -137,7 +139,7 @@ impl Stamps {
         }
     }
 
-    /// What another node made of a write.
+    /// Decodes the response to a forwarded write.
     fn coordinated(&self, plan: &ReplicaPlan, body: &[u8]) -> Result<Attempt, ReplicationError> {
         let reply = decode_message::<CoordinateReply>(body)
             .map_err(|error| plan.unwritten(0, Outcome::Unknown, &error))?;
@@ -150,7 +152,8 @@ impl Stamps {
             }
             CoordinateReply::StaleBucket => Err(ReplicationError::StaleBucket),
             CoordinateReply::Rejected { reason } => Err(ReplicationError::Rejected(reason)),
-            // That node may have closed its past alone, to vote again: what is too late is so for all.
+            // That node may be the only one with such a high fence, raised to regain its vote. A
+            // write that is really too late is rejected by every candidate.
             CoordinateReply::TooLate { reason } => {
                 Ok(Attempt::AskAnother(ReplicationError::TooLate(reason)))
             }

@@ -1,4 +1,4 @@
-//! What each owner of a row holds by itself.
+//! Inspection of the record that each replica of a row holds.
 
 use bytes::Bytes;
 
@@ -13,10 +13,11 @@ use super::Stamps;
 use super::read::Told;
 
 impl Stamps {
-    /// What each owner holds of `row` by itself, in preference order; for operators.
+    /// Returns the record that each replica holds for `row`, in preference order. This is intended
+    /// for operators.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub async fn holdings(
         &self,
         row: &RowKey,
@@ -30,7 +31,7 @@ impl Stamps {
             .into_iter()
             .map(|(owner, told)| match told {
                 Told::Whole(held) => (owner, Ok(held.record)),
-                Told::Digest(_) => (owner, Err("it sent a digest only".into())),
+                Told::Digest(_) => (owner, Err("the replica sent only a digest".into())),
                 Told::Damaged(reason) | Told::Failed(reason) => (owner, Err(reason)),
             })
             .collect())

@@ -1,4 +1,4 @@
-//! How much agreement a request asks for, and what its answer may claim.
+//! Consistency levels, and the level that a response reports.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,39 +11,40 @@ use crate::consensus::majority;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Level {
-    /// One replica writes, one replica reads; sloppy.
+    /// One replica for writes and one for reads, with a sloppy quorum.
     Eventual,
-    /// A majority writes, a majority reads; sloppy: while owners are away others stand in.
+    /// A majority for writes and for reads, with a sloppy quorum: fallback nodes replace
+    /// unreachable replicas.
     Quorum,
-    /// A majority of the owners themselves writes, a majority of them reads: nobody stands in.
+    /// A majority of the replicas for writes and for reads, without fallback nodes.
     Strict,
-    /// As strict, and a round of ballots decides each write: linearizable for each key, with
-    /// conditional writes. Of tables without rounds the same as strict.
+    /// Like `Strict`, but Paxos decides each write. Each key is linearizable and supports
+    /// conditional writes. For tables that do not use Paxos, this is the same as `Strict`.
     Strong,
-    /// Every owner.
+    /// Every replica for writes and for reads.
     All,
-    /// As many as asked; sloppy.
+    /// Explicit values of R and W, with a sloppy quorum.
     Numbers {
-        /// Replicas that must answer a read.
+        /// The number of replicas that must respond to a read.
         r: u8,
-        /// Replicas that must have a write on stable storage.
+        /// The number of replicas that must have a write on stable storage.
         w: u8,
     },
 }
 
-/// Text that names no level.
+/// The error for an invalid consistency level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{text}' is no consistency level: use eventual, quorum, strict, strong, all, or \
-     numbers as r=1,w=2"
+    "invalid consistency level '{text}': use eventual, quorum, strict, strong, all, or explicit \
+     quorum sizes such as r=1,w=2"
 )]
 pub struct ParseLevelError {
-    /// What was given.
+    /// The invalid input.
     pub text: String,
 }
 
 impl Level {
-    /// How many replicas must answer a read of a row with `owners` owners.
+    /// Returns the read quorum R for a row with `owners` replicas.
     #[must_use]
     pub fn reads(self, owners: usize) -> usize {
         match self {
@@ -54,7 +55,7 @@ impl Level {
         }
     }
 
-    /// How many replicas must have a write on stable storage.
+    /// Returns the write quorum W for a row with `owners` replicas.
     #[must_use]
     pub fn writes(self, owners: usize) -> usize {
         match self {
@@ -65,26 +66,28 @@ impl Level {
         }
     }
 
-    /// Whether the next nodes of the preference list stand in for owners that are away.
+    /// Returns whether the next nodes in the preference list act as fallbacks for unreachable
+    /// replicas.
     #[must_use]
     pub const fn is_sloppy(self) -> bool {
         matches!(self, Self::Eventual | Self::Quorum | Self::Numbers { .. })
     }
 
-    /// Whether reads meet acknowledged writes as long as all owners can be reached: R + W > n.
+    /// Returns whether R + W > N, so that reads see acknowledged writes as long as all replicas are
+    /// reachable.
     #[must_use]
     pub fn overlaps(self, owners: usize) -> bool {
         self.reads(owners) + self.writes(owners) > owners
     }
 
-    /// The same level, reading from another number of replicas.
+    /// Returns a level with the same write quorum and the read quorum `r`.
     #[must_use]
     pub fn with_reads(self, r: u8, owners: usize) -> Self {
         let w = u8::try_from(self.writes(owners)).unwrap_or(u8::MAX);
         Self::Numbers { r, w }
     }
 
-    /// The same level, writing to another number of replicas.
+    /// Returns a level with the same read quorum and the write quorum `w`.
     #[must_use]
     pub fn with_writes(self, w: u8, owners: usize) -> Self {
         let r = u8::try_from(self.reads(owners)).unwrap_or(u8::MAX);
@@ -141,12 +144,13 @@ impl From<Level> for String {
     }
 }
 
-/// How an answer came about: the `x-quorate-level` and `x-quorate-degraded` headers.
+/// The conditions under which a request was served. Clients receive them in the `x-quorate-level`
+/// and `x-quorate-degraded` headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Served {
-    /// The level that was reached.
+    /// The consistency level that was achieved.
     pub level: Level,
-    /// Whether an owner was missing from it, or another node stood in for one.
+    /// Whether a replica was unavailable or was replaced by a fallback node.
     pub degraded: bool,
 }
 

@@ -1,4 +1,4 @@
-//! How a node hands a write to one that can mint it.
+//! Wire messages for forwarding a write to a node that can assign its version.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,11 @@ use crate::replication::copy::message::RowName;
 
 use super::level::{Level, Served};
 
-/// Requests to coordinate a write as one of its owners.
+/// The service ID for forwarded writes.
 pub const COORDINATE_SERVICE: ServiceId = ServiceId(3);
 
-/// A write to be coordinated by one of its owners; inline bytes ride as the attachment.
+/// A write forwarded to one of its replicas for coordination. The attachment holds the inline
+/// bytes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct CoordinateRequest {
     pub(crate) layout: u64,
@@ -21,36 +22,36 @@ pub(crate) struct CoordinateRequest {
     pub(crate) record: Bytes,
     pub(crate) n: u8,
     pub(crate) level: Level,
-    /// When the client's request began, by its gateway's hybrid clock.
+    /// The start time of the client request, on the gateway's HLC.
     pub(crate) begun: HybridTime,
-    /// When this was sent, by the same clock.
+    /// The time at which this message was sent, on the same clock.
     pub(crate) sent: HybridTime,
-    /// How long after that it waits for an answer: what arrives later is not minted, because the
-    /// client may have been answered, and have written again, meanwhile.
+    /// The sender's timeout in milliseconds. A message that arrives after the timeout is rejected,
+    /// because the client may have received a response and written again in the meantime.
     pub(crate) patience_millis: u64,
 }
 
-/// What became of it.
+/// The result of a forwarded write.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum CoordinateReply {
-    /// It is durable on its quorum, as this record.
+    /// The write is durable on a quorum. `record` includes its assigned version.
     Written { record: Bytes, served: Served },
-    /// It did not reach its quorum.
+    /// The write did not reach its quorum.
     Unavailable { answered: usize, needed: usize, outcome: Outcome, reason: String },
-    /// The bucket is being deleted or was changed; nothing was done.
+    /// The bucket is being deleted or was changed. Nothing was written.
     StaleBucket,
-    /// No room; nothing was done.
+    /// The node is out of disk space. Nothing was written.
     Full { reason: String },
-    /// Too much is under way; nothing was done.
+    /// The node is overloaded. Nothing was written.
     Busy { reason: String },
-    /// A clock is wrong; nothing was done.
+    /// A clock is wrong. Nothing was written.
     ClockSkew { reason: String },
-    /// The record cannot be taken as it is, for this reason; nothing was done.
+    /// The record is not acceptable. Nothing was written.
     Rejected { reason: String },
-    /// The request began too long ago; nothing was done.
+    /// The request started too long ago. Nothing was written.
     TooLate { reason: String },
-    /// Refused before anything was done: ask another owner.
+    /// The node declined before it wrote anything. The sender should try another replica.
     Refused { reason: String },
-    /// The partition is in this epoch there; nothing was done.
+    /// The node uses a different partition epoch, given by `version`. Nothing was written.
     StaleLayout { version: u64 },
 }

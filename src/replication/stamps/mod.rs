@@ -1,12 +1,15 @@
-//! One request over a partition's owners: plan, send, tally, answer (Dynamo §4.5). Writes carry stamps, and of two
-//! the later stays.
+//! The quorum path, which coordinates last-write-wins requests across the replicas of a partition
+//! (Dynamo §4.5). The coordinator plans a request, sends it, tallies the responses and returns the
+//! result. Each write has an HLC timestamp, and the later timestamp wins.
 //!
 //! # Invariants
-//! 1. A write is answered when the owners that its level asks for have it on stable storage (I1).
-//! 2. What is not known is answered as unknown: an owner that may have a write is never counted
-//!    as one that has not (I9).
-//! 3. A write is minted by an owner, above every write that its quorum has seen: a write that
-//!    began after another was acknowledged supersedes it, whatever the clocks say.
+//! 1. A write is acknowledged only when it is on stable storage on as many replicas as its
+//!    consistency level requires (I1).
+//! 2. An uncertain outcome is reported as unknown. A replica that may have a write is never counted
+//!    as not having it (I9).
+//! 3. A replica assigns each write a version above every write that its quorum has seen. A write
+//!    that starts after another write was acknowledged therefore supersedes it, regardless of clock
+//!    skew.
 
 mod anew;
 mod differing;
@@ -63,17 +66,19 @@ pub use scan::{ScanEntry, ScanPage, ScanQuery};
 pub use spread::{Answered, Cargo, Refused, Spreading};
 pub use write::{NewWrite, WriteReceipt};
 
-/// See [`Stamps::silent_from`].
+/// The upper bound for [`Stamps::silent_from`].
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// How long a coordinator waits.
+/// The timeouts of a coordinator.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// For one owner's answer to a write or read.
+    /// The timeout for one replica's response to a read or write. The default is 10 s.
     pub answer: Duration,
-    /// Before a read asks one owner more than it needs.
+    /// The delay before a read sends a hedged request to an additional replica. The default is 100
+    /// ms.
     pub hedge: Duration,
-    /// Before a sloppy write lets another node stand in for an owner that has not answered.
+    /// The delay before a sloppy write uses a fallback node for a replica that has not responded.
+    /// The default is 250 ms.
     pub silent: Duration,
 }
 
@@ -87,14 +92,15 @@ impl Default for Patience {
     }
 }
 
-/// Acknowledged writes whose last owners are still waited for; each holds its record and up to
-/// 16 KiB of inline bytes.
+/// The maximum number of acknowledged writes that are still waiting for their remaining replicas.
+/// Each holds its record and up to 16 KiB of inline bytes.
 const LATE_WRITES_MAX: usize = 2048;
 
-/// Read repairs under way.
+/// The maximum number of concurrent read repairs.
 const REPAIRS_MAX: usize = 256;
 
-/// The way to the owners of rows, and requests over them by stamps. Cheap to clone.
+/// The coordinator for the quorum path, which also provides access to the replicas of any row. It
+/// is cheap to clone.
 #[derive(Clone)]
 pub struct Stamps {
     pub(in crate::replication) site: Arc<Site>,
@@ -103,37 +109,37 @@ pub struct Stamps {
     pub(in crate::replication) transport: Arc<dyn Transport>,
     pub(in crate::replication) peers: Arc<dyn PeerView>,
     pub(in crate::replication) patience: Patience,
-    /// Places for answers that come after their quorum.
+    /// Permits for writes that wait for responses after reaching their quorum.
     pub(in crate::replication) late: Arc<Semaphore>,
-    /// Places for read repairs.
+    /// Permits for read repairs.
     pub(in crate::replication) repairs: Arc<Semaphore>,
-    /// What this node keeps for others.
+    /// The ledger of hints stored on this node.
     pub(in crate::replication) kept: Arc<HintLedger>,
-    /// Partitions whose owners are known to have parted.
+    /// The partitions whose replicas may have diverged.
     pub(in crate::replication) parted: Arc<Parted>,
-    /// When which peer answered last.
+    /// The time of each peer's last response.
     heard: Arc<Heard>,
     strays: Arc<Strays>,
 }
 
-/// What a coordinator is made of.
+/// The dependencies of a coordinator.
 pub struct CoordinatorParts {
-    /// This node's copies.
+    /// The local replica.
     pub replica: Arc<Replica>,
-    /// What this node keeps for others; it guards the replica.
+    /// The ledger of hints stored on this node. It is also a guard of the local replica.
     pub kept: Arc<HintLedger>,
-    /// Who owns what.
+    /// The current layout.
     pub layout: Arc<LayoutHolder>,
-    /// The way to peers.
+    /// The transport to peers.
     pub transport: Arc<dyn Transport>,
-    /// What is known of peers.
+    /// The liveness and latency of peers.
     pub peers: Arc<dyn PeerView>,
-    /// How long it waits.
+    /// The timeouts.
     pub patience: Patience,
 }
 
 impl Stamps {
-    /// The way over these parts.
+    /// Creates a coordinator for the quorum path.
     #[must_use]
     pub(super) fn new(parts: CoordinatorParts) -> Self {
         let CoordinatorParts { replica, kept, layout, transport, peers, patience } = parts;
@@ -154,8 +160,8 @@ impl Stamps {
         }
     }
 
-    /// These owners have not got something of a partition that others may have, nor has anybody
-    /// for them: those that are there are brought up soon, those that are away when they return.
+    /// Records that these replicas may have missed a write for which no hint exists. Live replicas
+    /// are repaired soon, and the others are repaired when they return.
     pub(crate) fn note_missed(&self, partition: Partition, owners: &[NodeId]) {
         let me = self.site.node;
         let there = |owner: &NodeId| *owner == me || self.peers.liveness(*owner) == Liveness::Up;
@@ -164,13 +170,14 @@ impl Stamps {
         }
     }
 
-    /// What this node keeps for owners that were away, near enough.
+    /// Returns the ledger with approximate totals of the hints stored on this node.
     #[must_use]
     pub fn kept(&self) -> &Arc<HintLedger> {
         &self.kept
     }
 
-    /// What `peer` keeps for owners that were away; `None` if it does not tell in time.
+    /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
+    /// time.
     pub async fn kept_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintFigures>> {
         match self.ask(peer, &ReplicaRequest::Kept, Bytes::new()).await {
             Ok((ReplicaReply::Kept { owners }, _)) => Some(owners.into_iter().collect()),
@@ -178,52 +185,52 @@ impl Stamps {
         }
     }
 
-    /// Whether this node's copy of `partition` counts.
+    /// Returns whether the local replica of `partition` counts toward quorums.
     pub(in crate::replication) fn standing(&self, partition: Partition) -> ReplicaStanding {
         self.replica.standings().of(partition).counts
     }
 
-    /// Whether this node is being rebuilt in `partition`.
+    /// Returns whether this node is rebuilding `partition`.
     pub(crate) fn is_rebuilding(&self, partition: Partition) -> bool {
         self.standing(partition) == ReplicaStanding::Rebuilding
     }
 
-    /// How long it waits for what.
+    /// Returns the timeouts.
     #[must_use]
     pub fn patience(&self) -> Patience {
         self.patience
     }
 
-    /// This node.
+    /// Returns the node context.
     #[must_use]
     pub fn site(&self) -> &Arc<Site> {
         &self.site
     }
 
-    /// This node's copies.
+    /// Returns the local replica.
     #[must_use]
     pub fn replica(&self) -> &Arc<Replica> {
         &self.replica
     }
 
-    /// The way to peers.
+    /// Returns the transport to peers.
     #[must_use]
     pub fn transport(&self) -> &Arc<dyn Transport> {
         &self.transport
     }
 
-    /// What is known of peers.
+    /// Returns the view of peer liveness and latency.
     #[must_use]
     pub fn peers(&self) -> &Arc<dyn PeerView> {
         &self.peers
     }
 
-    /// The name of the first member of a release from before
-    /// [`facts::KEPT`](crate::membership::facts::KEPT). As long as there is one, nothing is stored that it could
-    /// not read, or would drop when it writes the row anew.
+    /// Returns the name of the first member that runs a release older than
+    /// [`facts::KEPT`](crate::membership::facts::KEPT). While such a member exists, callers must
+    /// not store anything that it could not read or would drop when it rewrites a row.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn member_behind(&self) -> Result<Option<String>, ReplicationError> {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
@@ -231,11 +238,12 @@ impl Stamps {
         Ok(behind.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
     }
 
-    /// The name of the first member whose [feature revision](crate::membership::facts::REVISION) is below `revision`.
-    /// A member that is down counts with the revision that it reported last.
+    /// Returns the name of the first member whose [feature
+    /// revision](crate::membership::facts::REVISION) is below `revision`. For a member that is
+    /// down, its last reported revision is used.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
@@ -243,22 +251,23 @@ impl Stamps {
         Ok(older.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
     }
 
-    /// Somebody serves that epoch of a partition: this node looks for the layout that began it, if it has none so
-    /// late.
+    /// Records that a peer uses this partition epoch. If the local layout is older, this node
+    /// fetches the layout that started the epoch.
     pub(in crate::replication) fn hear_of(&self, epoch: Epoch) {
         self.layout.hear(epoch.version());
     }
 
-    /// The layout in force.
+    /// Returns the current layout.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn layout(&self) -> Result<Arc<Layout>, ReplicationError> {
         self.layout.current().ok_or(ReplicationError::NoLayout)
     }
 
-    /// When an owner that was asked and says nothing counts as away, though it seems alive: as long as gossip
-    /// takes to miss one. Until then a stand-in that was given nothing answers for nobody.
+    /// Returns the time at which a replica that was queried at `asked` and has not responded counts
+    /// as down, even if it seems alive. The delay matches the failure detection time of gossip.
+    /// Before then, an empty response from a fallback node does not count toward a quorum.
     pub(in crate::replication) fn silent_from(&self, asked: Monotonic) -> Monotonic {
         asked + SILENCE_MAX.min(self.patience.answer / 2)
     }
@@ -267,8 +276,9 @@ impl Stamps {
         deadline_in(&*self.site.clock, self.patience.answer)
     }
 
-    /// Asks one node's replica, at whatever length: a row is merged whole. This node's own answers as a peer's
-    /// does.
+    /// Sends a request to one node's replica. The message may have any size, because a row must be
+    /// merged as a whole. A request to this node is handled in the same way as a request from a
+    /// peer.
     pub(in crate::replication) async fn ask(
         &self,
         peer: NodeId,
@@ -300,7 +310,7 @@ impl Stamps {
         let mut answer = self.answer(request, attachment).boxed();
         let answered = match (&mut answer).now_or_never() {
             Some(answered) => Some(answered),
-            // A disk that hangs is an owner that does not answer.
+            // Treat a hung local disk like a replica that does not respond.
             None => timeout_at(&*self.site.clock, self.deadline(), answer).await,
         };
         let answered = answered.ok_or(PeerError::TimedOut { peer })?;

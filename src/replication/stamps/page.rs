@@ -1,4 +1,5 @@
-//! What is decided of a scan's slices, which of them are asked next, and the page that they make.
+//! Assembly of a scan page. This module tracks the resolved part of each slice, selects the slices
+//! to fetch next, and merges them into one page.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +11,36 @@ use crate::store::next_prefix;
 
 use super::scan::{ScanEntry, ScanPage};
 
-/// Requests for one slice before the page ends short: a page over endless tombstones.
+/// The maximum number of requests per slice for one page. It ends a page early when there are very
+/// many tombstones.
 const TURNS_MAX: usize = 16;
 
-/// Rows asked of a slice at least, unless it is the first time and the page has fewer.
+/// The minimum number of rows requested from a slice. The first request asks for fewer if the page
+/// is smaller.
 const ROWS_ASKED_MIN: usize = 64;
 
-/// So many times a slice is asked for twice as many rows as before.
+/// The maximum number of times that the request size for a slice doubles.
 const DOUBLED_MAX: usize = 3;
 
-/// Bytes of decided entries with which a page ends short. One turn of answers may come on top.
+/// The total size of resolved entries at which a page ends early, in bytes. One more batch of
+/// responses may exceed it.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-/// What is decided of one slice.
+/// The resolved part of one slice.
 pub(super) struct Decided {
-    /// Decided entries that are not in the page yet, in order.
+    /// The resolved entries that are not in the page yet, in order.
     pub(super) ready: Vec<ScanEntry>,
-    /// Everything before this is decided; `None`: everything.
+    /// The first unresolved key, or `None` if the entire slice is resolved.
     pub(super) from: Option<Bytes>,
 }
 
 impl Decided {
-    /// Nothing yet of what is of interest, which begins at `from`.
+    /// Creates the state for a slice whose scan starts at `from`.
     pub(super) fn since(from: Bytes) -> Self {
         Self { ready: Vec::new(), from: Some(from) }
     }
 
-    /// Takes over rows on which all owners agree.
+    /// Appends rows on which all replicas agree.
     pub(super) fn take(&mut self, rows: SliceRows) {
         let mut past = None;
         for item in rows.items {
@@ -56,18 +60,19 @@ impl Decided {
         self.go_on(rows.next, past);
     }
 
-    /// Goes on at `bound`, but looks never again into a prefix that was shown and ends at `past`.
+    /// Continues the scan at `bound`, or at `past` if that is later. `past` is the end of a common
+    /// prefix that was already returned.
     pub(super) fn go_on(&mut self, bound: Option<Bytes>, past: Option<Vec<u8>>) {
         self.from = not_within(bound, past);
     }
 
-    /// How many of its entries lie at `bound` or after it.
+    /// Returns the number of entries at or after `bound`.
     fn ahead(&self, bound: &Bytes) -> usize {
         self.ready.len() - self.ready.partition_point(|entry| entry.position() < bound)
     }
 }
 
-/// `bound`, or `past` if that is later: where a prefix ends that was shown.
+/// Returns the later of `bound` and `past`, the end of a common prefix that was already returned.
 fn not_within(bound: Option<Bytes>, past: Option<Vec<u8>>) -> Option<Bytes> {
     match (bound, past) {
         (Some(bound), Some(past)) => Some(bound.max(past.into())),
@@ -75,8 +80,9 @@ fn not_within(bound: Option<Bytes>, past: Option<Vec<u8>>) -> Option<Bytes> {
     }
 }
 
-/// How many rows a slice is asked for, turn by turn. They grow, because a common prefix may be in all
-/// slices, and owners may differ in a crowd of tombstones.
+/// Returns the number of rows to request from a slice in each iteration. The limits grow, because
+/// the same common prefix may occur in every slice, and replicas may disagree on a long run of
+/// tombstones.
 pub(super) fn limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
     let fraction = max / slices.max(1);
     let share = (fraction + fraction / 4 + 8).max(ROWS_ASKED_MIN);
@@ -84,13 +90,13 @@ pub(super) fn limits(max: usize, slices: usize) -> impl Iterator<Item = usize> {
     std::iter::once(first).chain((1..TURNS_MAX).map(move |turn| share << turn.min(DOUBLED_MAX)))
 }
 
-/// The slices that keep the page from being complete, to be asked for `limit` rows each. None if it is
-/// complete, or so large that it ends short.
+/// Returns the slices that must be extended by `limit` rows to complete the page. The result is
+/// empty if the page is complete or has reached its size limit.
 pub(super) fn lagging(slices: &[&Decided], max: usize, limit: usize) -> Vec<usize> {
     let Some(bound) = slices.iter().filter_map(|slice| slice.from.as_ref()).min() else {
         return Vec::new();
     };
-    // A key is in one slice, a common prefix may be in all.
+    // A key belongs to one slice, but a common prefix may occur in all of them.
     let (mut rows, mut prefixes, mut held) = (0, BTreeSet::new(), 0);
     for entry in slices.iter().flat_map(|slice| &slice.ready) {
         held += bytes_of(entry);
@@ -106,14 +112,14 @@ pub(super) fn lagging(slices: &[&Decided], max: usize, limit: usize) -> Vec<usiz
     if found > max || held > HELD_BYTES_MAX {
         return Vec::new();
     }
-    // Those that hold the page back most, together with all that are about as far behind: they would hold
-    // it back next. Who has all that the page lacks never does.
+    // Select the slice that is furthest behind, and also those close to it, which would block the
+    // page next. A slice that already has enough entries to fill the page never blocks it.
     let enough = (max + 1 - found).min(limit.div_ceil(4));
     let is_behind = |slice: &Decided| slice.from.is_some() && slice.ahead(bound) < enough;
     (0..slices.len()).filter(|&index| is_behind(slices[index])).collect()
 }
 
-/// What an entry takes in memory, near enough.
+/// Returns the approximate memory size of an entry, in bytes.
 fn bytes_of(entry: &ScanEntry) -> usize {
     let record = match entry {
         ScanEntry::Row { record, .. } => record.len(),
@@ -122,7 +128,7 @@ fn bytes_of(entry: &ScanEntry) -> usize {
     size_of::<ScanEntry>() + entry.position().len() + record
 }
 
-/// Merges the slices' decided entries into one page.
+/// Merges the resolved entries of all slices into one page.
 pub(super) fn page(slices: Vec<Decided>, max: usize, served: Served) -> ScanPage {
     let bound: Option<Bytes> = slices.iter().filter_map(|slice| slice.from.clone()).min();
     let mut entries: Vec<ScanEntry> = slices
@@ -137,7 +143,8 @@ pub(super) fn page(slices: Vec<Decided>, max: usize, served: Served) -> ScanPage
         entries.truncate(max);
         Some(next)
     } else {
-        // The slice that is furthest behind may be within a prefix that another has shown.
+        // The slice that is furthest behind may be inside a common prefix that another slice has
+        // already returned.
         let past = match entries.last() {
             Some(ScanEntry::Prefix(prefix)) => next_prefix(prefix),
             _ => None,
@@ -147,7 +154,7 @@ pub(super) fn page(slices: Vec<Decided>, max: usize, served: Served) -> ScanPage
     ScanPage { entries, next, served }
 }
 
-/// Where a page starts that follows `last`; `first` is the entry that did not fit.
+/// Returns the start of the page that follows `last`. `first` is the first entry that did not fit.
 fn after(last: Option<&ScanEntry>, first: &ScanEntry) -> Bytes {
     match last {
         Some(ScanEntry::Prefix(prefix)) => {
@@ -173,7 +180,7 @@ mod tests {
 
     const SERVED: Served = Served { level: Level::Strict, degraded: false };
 
-    /// What a slice tells that has a key in each of 1,200 folders.
+    /// Returns the scan result of a slice that has one key under each of 1,200 common prefixes.
     fn told(slice: usize, from: &Bytes, limit: usize) -> SliceRows {
         let key = |folder: usize| Bytes::from(format!("{folder:04}/{slice:02}"));
         let prefix = |folder: usize| ScanItem::Prefix {

@@ -1,4 +1,5 @@
-//! Who takes part in one request: fixed at its start, never recomputed (Dynamo §4.3, §4.6).
+//! The replica plan, which lists the nodes that take part in one request. It is fixed when the
+//! request starts and is never recomputed (Dynamo §4.3, §4.6).
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -13,28 +14,28 @@ use crate::replication::copy::error::{Outcome, ReplicationError};
 use crate::replication::copy::keepers::Keepers;
 use crate::replication::copy::table::RowKey;
 
-/// The replicas of one request.
+/// The replicas and fallback nodes for one request.
 #[derive(Clone, Debug)]
 pub struct ReplicaPlan {
-    /// Who keeps the partition.
+    /// The replica set of the partition.
     pub keepers: Keepers,
-    /// The partition concerned.
+    /// The partition.
     pub partition: Partition,
-    /// Copies that there should be.
+    /// The replication factor.
     pub n: u8,
-    /// How much agreement is asked for.
+    /// The consistency level.
     pub level: Level,
-    /// The partition's owners for the bucket's n, in preference order.
+    /// The replicas for the replication factor `n`, in preference order.
     pub owners: Vec<NodeId>,
-    /// Who may stand in for owners that are away, best first; nobody at strict levels.
+    /// The fallback nodes in preference order. The list is empty unless the level is sloppy.
     pub fallbacks: Vec<NodeId>,
 }
 
 impl ReplicaPlan {
-    /// The plan for one row, kept `n` times, at `level`.
+    /// Returns the plan for one row with replication factor `n` at `level`.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
     pub fn for_row(
         holder: &LayoutHolder,
         row: &RowKey,
@@ -46,10 +47,10 @@ impl ReplicaPlan {
         Self::among(Keepers::of_rows(&layout, row.table, partition), partition, n, level)
     }
 
-    /// The plan for anything in `partition`.
+    /// Returns the plan for any row in `partition`.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] if no node has capacity.
+    /// Returns [`ReplicationError::NoLayout`] if no node has capacity.
     pub fn for_partition(
         layout: &Layout,
         partition: Partition,
@@ -59,7 +60,7 @@ impl ReplicaPlan {
         Self::among(Keepers::of(layout, partition), partition, n, level)
     }
 
-    /// The plan for anything in `partition`, which these keep.
+    /// Returns the plan for any row in `partition`, using the given replica set.
     pub(super) fn among(
         keepers: Keepers,
         partition: Partition,
@@ -76,7 +77,7 @@ impl ReplicaPlan {
         Ok(Self { keepers, partition, n, level, owners, fallbacks })
     }
 
-    /// How many replicas must answer a read.
+    /// Returns the number of replicas that must respond to a read.
     #[must_use]
     pub fn reads(&self) -> usize {
         if is_planted(Mutation::ReadOne) {
@@ -85,7 +86,7 @@ impl ReplicaPlan {
         self.level.reads(self.owners.len())
     }
 
-    /// How many replicas must have a write on stable storage.
+    /// Returns the number of replicas that must have a write on stable storage.
     #[must_use]
     pub fn writes(&self) -> usize {
         if is_planted(Mutation::WriteOne) {
@@ -94,13 +95,14 @@ impl ReplicaPlan {
         self.level.writes(self.owners.len())
     }
 
-    /// Whether `node` is an owner.
+    /// Returns whether `node` is a replica.
     #[must_use]
     pub fn is_owner(&self, node: NodeId) -> bool {
         self.owners.contains(&node)
     }
 
-    /// The error of a read that too few owners answered. It changed nothing, whoever answered.
+    /// Returns the error for a read that did not reach its quorum. A read has no effect, so the
+    /// outcome is always `None`.
     pub(in crate::replication) fn unread(
         &self,
         answered: usize,
@@ -111,7 +113,7 @@ impl ReplicaPlan {
         ReplicationError::Unavailable { answered, needed, outcome, reason }
     }
 
-    /// The error of a write that too few owners confirmed.
+    /// Returns the error for a write that did not reach its quorum.
     pub(in crate::replication) fn unwritten(
         &self,
         answered: usize,
@@ -123,8 +125,8 @@ impl ReplicaPlan {
         ReplicationError::Unavailable { answered, needed, outcome, reason }
     }
 
-    /// The owners in the order in which a read asks them: this node, then those that seem
-    /// alive, nearest first, then the rest.
+    /// Returns the replicas in read order: this node, then the live replicas by increasing latency,
+    /// then the rest.
     #[must_use]
     pub fn nearest_first(&self, me: NodeId, peers: &dyn PeerView) -> Vec<NodeId> {
         let mut owners = self.owners.clone();
@@ -135,9 +137,9 @@ impl ReplicaPlan {
         owners
     }
 
-    /// Everybody who may serve the request, in the order in which they are asked: owners that
-    /// seem alive, nearest first; stand-ins that seem alive, in preference order, so that those
-    /// who wrote and those who read choose the same; then the rest.
+    /// Returns all nodes that may serve the request, in the order in which to try them. Live
+    /// replicas come first, by increasing latency. Live fallback nodes follow in preference order,
+    /// so that readers and writers pick the same ones. The remaining nodes come last.
     #[must_use]
     pub fn candidates(&self, me: NodeId, peers: &dyn PeerView) -> Vec<NodeId> {
         let up = |node: &NodeId| *node == me || peers.liveness(*node) == Liveness::Up;
@@ -149,28 +151,31 @@ impl ReplicaPlan {
     }
 }
 
-/// What a plan may know of peers: hints for speed, never for safety.
+/// Information about peers. Request plans use it only for performance, never for safety.
 pub trait PeerView: Send + Sync {
-    /// Whether `node` seems alive.
+    /// Returns whether `node` appears to be alive.
     fn liveness(&self, node: NodeId) -> Liveness;
 
-    /// Whether the disk of `node` is not known to have failed.
+    /// Returns false if the disk of `node` is known to have failed.
     fn takes_writes(&self, node: NodeId) -> bool;
 
-    /// Whether all nodes that are up say that no client has asked them for anything of late.
+    /// Returns whether all live nodes report that they have had no recent client requests.
     fn are_idle(&self) -> bool;
 
-    /// The operator's names of all nodes that are known, for texts that people read.
+    /// Returns the operator-assigned names of all known nodes, for use in messages.
     fn names(&self) -> BTreeMap<NodeId, String>;
 
-    /// Whether `node` told [`facts::KEPT`](crate::membership::facts::KEPT), now or when it was seen last.
+    /// Returns whether `node` advertised [`facts::KEPT`](crate::membership::facts::KEPT) when it
+    /// was last seen.
     fn knows_kept(&self, node: NodeId) -> bool;
 
-    /// The [feature revision](crate::membership::facts::REVISION) that `node` reported last; 0 if it reported none.
+    /// Returns the [feature revision](crate::membership::facts::REVISION) that `node` last
+    /// reported, or 0 if it reported none.
     fn revision(&self, _node: NodeId) -> u32 {
         0
     }
 
-    /// The round trip to `node` in microseconds; a large number if it was never measured.
+    /// Returns the round-trip time to `node` in microseconds, or a large number if it was never
+    /// measured.
     fn round_trip_micros(&self, node: NodeId) -> u64;
 }

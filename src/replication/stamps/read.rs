@@ -1,4 +1,5 @@
-//! Reads: one whole record and digests from a quorum, hedged, repaired afterwards.
+//! Quorum reads. A read fetches the record from one replica and digests from the others, hedges
+//! slow requests, and triggers read repair.
 
 use std::time::Duration;
 
@@ -20,56 +21,63 @@ use super::plan::ReplicaPlan;
 use super::reading::Reading;
 
 static READS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
-    metrics::counters("quorate_quorum_reads_total", "Replicated reads by outcome.", &["outcome"])
+    metrics::counters(
+        "quorate_quorum_reads_total",
+        "Number of replicated reads. The outcome label is reached (quorum reached) or unavailable.",
+        &["outcome"],
+    )
 });
 
-/// How long reads of strong rows wait for writes that are on their way to all owners.
+/// The successive delays for which a read of a strong row waits for in-flight writes to reach all
+/// replicas.
 const WRITES_UNDER_WAY: [Duration; 3] =
     [Duration::from_millis(2), Duration::from_millis(8), Duration::from_millis(30)];
 
-/// A read that reached its quorum.
+/// The result of a read that reached its quorum.
 #[derive(Clone, Debug)]
 pub struct ReadReceipt {
-    /// The record, merged from all answers; `None` if a quorum says that there is none.
+    /// The record merged from all responses, or `None` if a quorum reports that it does not exist.
     pub record: Option<Bytes>,
-    /// The bytes beside it, if they were asked for.
+    /// The inline bytes, if they were requested.
     pub inline: Bytes,
-    /// How many owners are known to hold the record already.
+    /// How widely the record is known to be replicated.
     pub held_by: HeldBy,
-    /// How it was served.
+    /// The consistency level achieved, and whether service was degraded.
     pub served: Served,
 }
 
-/// How far what a read returns is known to have come.
+/// How widely the result of a read is known to be replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeldBy {
-    /// A quorum of owners holds it: it stays, whoever fails.
+    /// A quorum of replicas holds the record, so it survives node failures.
     Quorum,
-    /// It was merged from answers that differ, and may be on one owner alone.
+    /// The record is not known to be on a quorum, for example because it was merged from differing
+    /// responses. It may exist on only one replica.
     Minority,
 }
 
-/// What one owner tells of a row.
+/// One replica's response to a read.
 pub(super) enum Told {
     Whole(HeldRow),
     Digest(Digest),
-    /// There is something that cannot be read.
+    /// The replica has the row, but it is corrupt.
     Damaged(String),
     Failed(String),
 }
 
-/// Counts a read that ended so.
+/// Counts a finished read in the metrics.
 pub(in crate::replication) fn count_read(read: &Result<ReadReceipt, ReplicationError>) {
     let outcome = if read.is_ok() { "reached" } else { "unavailable" };
     READS.with_label_values(&[outcome]).inc();
 }
 
 impl Stamps {
-    /// Reads `row` from a quorum of its owners.
+    /// Reads `row` from a quorum of its replicas.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] if too few answer: never "absent" for "cannot know".
-    /// [`ReplicationError::Contested`] if only a round of ballots can tell what stands.
+    /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
+    /// reported as absent in that case. Returns [`ReplicationError::Contested`] if only a Paxos
+    /// round can determine the current value.
     pub(in crate::replication) async fn read(
         &self,
         row: &RowKey,
@@ -100,8 +108,8 @@ impl Stamps {
             if !matches!(read, Err(ReplicationError::Contested)) {
                 break;
             }
-            // A write that is on its way to all owners settles it by itself; a round would only
-            // stand in its way.
+            // An in-flight write resolves the conflict when it reaches all replicas, and a Paxos
+            // round would only compete with it.
             self.site.clock.sleep(pause).await;
             read = Reading::begin(self, &plan, row, want).decided().await;
         }
@@ -111,7 +119,7 @@ impl Stamps {
         read
     }
 
-    /// Asks one owner for what it holds.
+    /// Sends a read request to one replica.
     pub(super) fn ask_owner(
         &self,
         owner: NodeId,
@@ -141,8 +149,8 @@ impl Stamps {
         .boxed()
     }
 
-    /// What this node holds of `row`, if it is one of its owners and its copy counts: no more than a
-    /// guess at what stands.
+    /// Returns the local record of `row` if this node is a replica that counts toward quorums. The
+    /// record may be stale, so it is only a guess at the current value.
     pub async fn own_copy(&self, row: &RowKey, n: usize) -> Option<HeldRow> {
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong).ok()?;
         if !plan.is_owner(self.site.node) || !self.replica.electorates().is_trusted() {

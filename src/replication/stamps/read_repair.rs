@@ -1,4 +1,5 @@
-//! Read repair (Dynamo §5): what a read found behind is brought what the others have, behind the client.
+//! Read repair (Dynamo §5), which updates the stale replicas that a read finds. It runs in the
+//! background.
 
 use std::sync::Arc;
 
@@ -17,11 +18,11 @@ use super::Stamps;
 use super::replicate::RowBytes;
 
 static REPAIRS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_read_repairs_total", "Stale copies that a read found and repaired.")
+    metrics::counter("quorate_read_repairs_total", "Number of read repairs sent to stale replicas.")
 });
 
 impl Stamps {
-    /// Brings the merged record to owners that hold something else.
+    /// Sends the merged record to the replicas that returned a different one.
     pub(super) fn repair(
         &self,
         plan: &ReplicaPlan,
@@ -30,14 +31,14 @@ impl Stamps {
         inline: &Bytes,
         stale: &[NodeId],
     ) {
-        // Those who stand in are brought what they owe their owners by nobody.
+        // Fallback nodes are never repaired.
         for &owner in stale.iter().filter(|node| plan.is_owner(**node)) {
-            // What is not repaired now is found again by the next read.
+            // If no permit is free, skip the repair. The next read finds the stale replica again.
             let Ok(place) = Arc::clone(&self.repairs).try_acquire_owned() else {
                 return;
             };
             REPAIRS.inc();
-            probe::sometimes("a read repairs an owner");
+            probe::sometimes("a read repairs a stale replica");
             let bytes = RowBytes { record: record.clone(), inline: inline.clone() };
             let repaired = self.send_row(owner, plan, row, bytes, Purpose::Repair);
             let work = repaired.map(move |_answer| drop(place)).boxed();
@@ -45,7 +46,8 @@ impl Stamps {
         }
     }
 
-    /// A head read found copies that differ: reads again with the bytes, which repairs.
+    /// Repeats a read with its inline bytes, which triggers read repair. This is used when a read
+    /// without inline bytes found differing replicas.
     pub(super) fn repair_with_bytes(&self, row: &RowKey, n: usize, level: Level) {
         let Ok(place) = Arc::clone(&self.repairs).try_acquire_owned() else {
             return;

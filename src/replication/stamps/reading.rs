@@ -1,4 +1,5 @@
-//! One read on its way: whom it asked, what they told, and what follows from it.
+//! The state machine of one quorum read. It tracks the queried nodes and their responses, and
+//! decides the result.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,10 +26,13 @@ use super::read::{HeldBy, ReadReceipt, Told};
 use super::tally::{ReadDecision, ReadTally};
 
 static HEDGES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_hedged_reads_total", "Reads that asked one owner more, being late.")
+    metrics::counter(
+        "quorate_hedged_reads_total",
+        "Number of hedged requests sent to an additional replica because a read was slow.",
+    )
 });
 
-/// One read on its way.
+/// A quorum read in progress.
 pub(super) struct Reading<'a> {
     stamps: &'a Stamps,
     plan: &'a ReplicaPlan,
@@ -42,17 +46,18 @@ pub(super) struct Reading<'a> {
     under_way: usize,
     heard: BTreeSet<NodeId>,
     failed: BTreeSet<NodeId>,
-    /// From when on owners that were asked and say nothing count as away.
+    /// The time at which queried replicas that have not responded count as down.
     silent_from: Monotonic,
-    /// Who told that there is a record, and has not said since that it is gone.
+    /// The nodes that reported a record and have not reported its absence since.
     told_of_one: BTreeSet<NodeId>,
-    /// Whether an owner has something that cannot be read.
+    /// Whether a replica reported a corrupt row.
     has_damage: bool,
     reasons: Vec<String>,
 }
 
 impl<'a> Reading<'a> {
-    /// Asks as many as must answer: the first for what is wanted, the others for digests.
+    /// Starts a read by querying R nodes. The first returns the requested data, and the others
+    /// return digests.
     pub(super) fn begin(
         stamps: &'a Stamps,
         plan: &'a ReplicaPlan,
@@ -84,11 +89,12 @@ impl<'a> Reading<'a> {
         reading
     }
 
-    /// Waits until it is certain what the row holds, or that too few can tell.
+    /// Waits until the result is certain or the quorum cannot be reached.
     pub(super) async fn decided(mut self) -> Result<ReadReceipt, ReplicationError> {
         loop {
             match self.tally.decision() {
-                // Owners that seem to be away may not be: they are asked before absence is said.
+                // Replicas that appear to be down may be reachable, so query them before reporting
+                // the row as absent.
                 ReadDecision::Agreed | ReadDecision::Merge
                     if self.is_hollow() || self.lacks_owners() => {}
                 ReadDecision::Agreed => return Ok(self.agreed()),
@@ -96,7 +102,8 @@ impl<'a> Reading<'a> {
                     if is_planted(Mutation::MinorityRead) {
                         return self.merged();
                     }
-                    // What a majority of the owners holds is decided, whatever the others have.
+                    // A value held by a majority of the replicas is decided, regardless of the
+                    // other responses.
                     if let Some(digest) = self.tally.held_by(majority(self.plan.owners.len())) {
                         return Ok(self.held_by_most(digest));
                     }
@@ -113,7 +120,7 @@ impl<'a> Reading<'a> {
                 ReadDecision::Fetch(owners) => self.fetch(owners),
                 ReadDecision::Pending => {}
             }
-            // Nobody is left that was not asked: what has come is not enough.
+            // Every candidate has been queried, and the responses are not sufficient.
             if self.under_way == 0 && !self.ask_next(self.want) {
                 return Err(self.too_few());
             }
@@ -121,15 +128,16 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Whether nothing was found and that says nothing: all who answered stand in for owners, somebody told
-    /// of a record and could not send it, or what an owner cannot read may be all that is left of a write.
+    /// Returns whether no record was found but absence is not established. That is the case if only
+    /// fallback nodes responded, if a node reported a record but could not send it, or if a corrupt
+    /// row may be the only remaining copy of a write.
     fn is_hollow(&self) -> bool {
         let found = self.whole.values().any(|held| held.record.is_some());
         let needed = if self.has_damage { self.plan.reads() } else { 1 };
         !found && (!self.told_of_one.is_empty() || self.owners_heard() < needed)
     }
 
-    /// Whether an owner failed, or somebody stood in for one.
+    /// Returns whether a replica failed or was replaced by a fallback node.
     fn is_degraded(&self) -> bool {
         !self.reasons.is_empty() || self.owners_heard() < self.heard.len()
     }
@@ -138,8 +146,9 @@ impl<'a> Reading<'a> {
         self.heard.iter().filter(|node| self.plan.is_owner(**node)).count()
     }
 
-    /// Whether stand-ins that were given nothing were heard in place of owners that can be reached. Such a
-    /// stand-in knows nothing: it counts only for an owner that is away.
+    /// Returns whether the quorum depends on empty responses from fallback nodes while replicas are
+    /// reachable. An empty response from a fallback node carries no information, so it counts only
+    /// in place of a replica that is down.
     fn lacks_owners(&self) -> bool {
         let has_nothing =
             |node: &NodeId| self.whole.get(node).is_some_and(|held| held.record.is_none());
@@ -162,16 +171,17 @@ impl<'a> Reading<'a> {
         self.heard.len() - ignorant + ignorant.min(away) < self.plan.reads()
     }
 
-    /// Whether only a round may say what stands where these answers differ: a copy that is on a
-    /// minority of the owners may be replaced by another one.
+    /// Returns whether differing responses require a Paxos round. On the Paxos path, a value held
+    /// by a minority of the replicas may still be replaced.
     fn is_by_rounds(&self) -> bool {
         let table = self.row.table;
-        // A bucket that is strong no more has no rounds, though it has rows that they decided.
+        // A bucket that is no longer strong does not use Paxos, even for rows that Paxos once
+        // decided.
         let is_of_level = matches!(table, TableId::Objects | TableId::Versions);
         table.has_rounds() && (self.plan.level == Level::Strong || !is_of_level)
     }
 
-    /// Asks the next owner in line, if there is one.
+    /// Queries the next candidate. Returns false if none is left.
     fn ask_next(&mut self, want: Want) -> bool {
         let Some(owner) = self.waiting.pop_front() else { return false };
         self.ask(owner, want);
@@ -183,7 +193,7 @@ impl<'a> Reading<'a> {
         self.answers.push(self.stamps.ask_owner(owner, self.plan, self.row, want));
     }
 
-    /// Asks these owners for all of it, those that were not asked yet.
+    /// Requests the full record from each of these replicas, at most once per replica.
     fn fetch(&mut self, owners: Vec<NodeId>) {
         for owner in owners {
             if self.fetched.insert(owner) {
@@ -192,7 +202,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Asks one owner more where those who answered differ; whether an answer came in a short time.
+    /// Queries one more replica after the responses differed. Returns whether a response arrived
+    /// within the hedge delay.
     async fn hear_another(&mut self) -> bool {
         if !self.ask_next(Want::Digest) && self.under_way == 0 {
             return false;
@@ -203,9 +214,10 @@ impl<'a> Reading<'a> {
         timeout_at(clock, deadline, self.take_answer(Want::Digest)).await.is_some()
     }
 
-    /// Waits for one answer; asks one owner more, for `want`, if it fails or does not come in time.
+    /// Waits for one response. If the request fails or is slow, queries one more node for `want`.
     async fn take_answer(&mut self, want: Want) {
-        // What this node holds itself is there at once and needs no timer.
+        // The local replica usually responds immediately, so check for a response before starting a
+        // timer.
         let arrived = if let Some(answer) = self.answers.next().now_or_never() {
             answer
         } else if self.waiting.is_empty() && self.plan.fallbacks.is_empty() {
@@ -233,7 +245,7 @@ impl<'a> Reading<'a> {
             Told::Whole(held) => {
                 self.heard.insert(owner);
                 if held.record.is_none() {
-                    // A tombstone that was purged since: it can be told of no more.
+                    // The node's earlier digest was of a tombstone that has since been purged.
                     self.told_of_one.remove(&owner);
                 }
                 self.tally.whole(owner, digest_of_held(held.record.as_ref()));
@@ -260,7 +272,7 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Counts an owner that gave no answer.
+    /// Records that a node failed to return a usable response.
     fn fail(&mut self, owner: NodeId, reason: String) {
         self.heard.remove(&owner);
         self.failed.insert(owner);
@@ -272,7 +284,7 @@ impl<'a> Reading<'a> {
         Served { level: self.plan.level, degraded: self.is_degraded() }
     }
 
-    /// The receipt if all answers are equal: any whole one will do.
+    /// Builds the result when all responses are equal, using any full response.
     fn agreed(self) -> ReadReceipt {
         let served = self.served();
         let owners = self.owners_heard();
@@ -282,9 +294,9 @@ impl<'a> Reading<'a> {
         ReadReceipt { record, inline, held_by, served }
     }
 
-    /// The receipt if a majority of the owners holds this.
+    /// Builds the result when a majority of the replicas holds the record with this digest.
     fn held_by_most(self, digest: Digest) -> ReadReceipt {
-        probe::sometimes("a read passes an owner by that holds something else");
+        probe::sometimes("a read ignores a replica that differs from the majority");
         let served = self.served();
         let mut whole = self.whole.into_values();
         let held = whole.find(|held| digest_of_held(held.record.as_ref()) == digest);
@@ -292,7 +304,7 @@ impl<'a> Reading<'a> {
         ReadReceipt { record, inline, held_by: HeldBy::Quorum, served }
     }
 
-    /// Merges answers that differ, and repairs the stale owners behind the client.
+    /// Merges differing responses and repairs the stale replicas in the background.
     fn merged(self) -> Result<ReadReceipt, ReplicationError> {
         let schema = self.stamps.replica.schema(self.row.table)?;
         let mut merged: Option<Bytes> = None;
@@ -300,9 +312,9 @@ impl<'a> Reading<'a> {
             match schema.merge(merged.as_deref(), record).map(|merging| merging.merged) {
                 Ok(Merged::Changed { record, .. }) => merged = Some(record),
                 Ok(Merged::Unchanged) => {}
-                // A record that cannot be read is no answer, and must not hide the others.
+                // An undecodable record counts as no response, and must not hide the other records.
                 Err(error) if self.whole.len() > self.plan.reads() => {
-                    tracing::warn!(%error, "a copy of a record cannot be read");
+                    tracing::warn!(%error, "ignored a corrupt record in a read response");
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -1,4 +1,4 @@
-//! Brings a record to one replica, and tells what it made of it.
+//! Replication of a record to a single replica, and the classification of its response.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -23,20 +23,20 @@ use super::write::NewWrite;
 static STAND_INS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_stand_ins_total",
-        "Writes that another node was asked to keep for an owner that was away.",
+        "Number of writes sent to a fallback node as hints for an unreachable replica.",
     )
 });
 
-/// What a replica says besides its answer.
+/// Additional information in a replica's response to a write.
 #[derive(Debug)]
 pub(super) enum Remark {
-    /// It took the write and held a newer one before.
+    /// The replica merged the write, but already held this newer version.
     Newer(Box<Version>),
-    /// It did not take the write.
+    /// The replica did not confirm the write.
     Refusal(Refusal),
 }
 
-/// Why a replica did not take a write.
+/// The reason that a replica did not confirm a write.
 #[derive(Debug)]
 pub(super) enum Refusal {
     StaleBucket,
@@ -46,7 +46,7 @@ pub(super) enum Refusal {
     Other(String),
 }
 
-/// A minted record that is brought to the owners of its row.
+/// A versioned record to be sent to the replicas of its row.
 pub(super) struct MintedRow {
     pub(super) stamps: Stamps,
     pub(super) plan: ReplicaPlan,
@@ -69,7 +69,7 @@ impl Cargo for MintedRow {
             None => Purpose::Client { begun },
             Some(owner) => {
                 STAND_INS.inc();
-                probe::sometimes("somebody stands in for an owner");
+                probe::sometimes("a fallback node replaces a replica");
                 Purpose::Hinted { owner, begun }
             }
         };
@@ -83,14 +83,14 @@ impl Cargo for MintedRow {
     }
 }
 
-/// A record, and the bytes beside it.
+/// A record and its inline bytes.
 pub(super) struct RowBytes {
     pub(super) record: Bytes,
     pub(super) inline: Bytes,
 }
 
 impl Stamps {
-    /// Brings a record to one node's replica.
+    /// Sends a record to one node's replica.
     pub(super) fn send_row(
         &self,
         node: NodeId,
@@ -112,10 +112,10 @@ impl Stamps {
         .boxed()
     }
 
-    /// Brings a minted record to one peer's replica and waits until it is durable there.
+    /// Sends a versioned record to one peer and waits until it is durable there.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] with what the peer said.
+    /// Returns [`ReplicationError::Unavailable`] with the peer's reason.
     pub async fn replicate(
         &self,
         peer: NodeId,
@@ -136,7 +136,8 @@ impl Stamps {
     }
 }
 
-/// A replica that is being rebuilt has the write, and counts for nothing.
+/// Returns the remark for a replica that is being rebuilt. Such a replica has the write but does
+/// not count toward the quorum.
 pub(super) fn rebuilding(node: NodeId) -> Remark {
     Remark::Refusal(Refusal::Other(format!("{} is being rebuilt", node.short())))
 }
@@ -170,7 +171,7 @@ fn failed(error: &PeerError) -> (WriteAnswer, Option<Remark>) {
     (answer, Some(Remark::Refusal(Refusal::Other(error.to_string()))))
 }
 
-/// What a client is told whose write too few took.
+/// Returns the client's error for a write that did not reach its quorum.
 pub(super) fn error_of(plan: &ReplicaPlan, refused: Refused<Remark>) -> ReplicationError {
     let Refused { outcome, answers } = refused;
     let answered = answers.iter().filter(|told| told.answer == WriteAnswer::Durable).count();
@@ -184,9 +185,11 @@ pub(super) fn error_of(plan: &ReplicaPlan, refused: Refused<Remark>) -> Replicat
             (Refusal::ClockSkew(reason), Outcome::None) => {
                 return ReplicationError::ClockSkew(reason);
             }
-            (Refusal::StaleBucket, _) => reasons.push(format!("{}: stale bucket", node.short())),
+            (Refusal::StaleBucket, _) => {
+                reasons.push(format!("{}: the bucket was deleted or changed", node.short()))
+            }
             (Refusal::Full(reason), _) => {
-                reasons.push(format!("{}: full: {reason}", node.short()));
+                reasons.push(format!("{}: not enough free space: {reason}", node.short()));
             }
             (Refusal::Busy(reason) | Refusal::ClockSkew(reason) | Refusal::Other(reason), _) => {
                 reasons.push(reason);

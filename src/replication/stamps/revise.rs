@@ -1,15 +1,16 @@
-//! Revisions: background changes of a last-write-wins record that never override a client's write.
+//! Revisions, which are background changes to a last-write-wins record that never override a
+//! client's write.
 //!
 //! A revision keeps the timestamp of the write that it revises and sorts directly after it
-//! ([`Version::revised`](crate::replication::Version::revised)). Every later write or deletion therefore wins over
-//! the revision, whichever of the two reaches a replica first.
+//! ([`Version::revised`](crate::replication::Version::revised)). Every later write or deletion
+//! therefore wins over the revision, whichever of the two reaches a replica first.
 //!
 //! # Invariants
-//! 1. A revision travels as a repair, so it cannot recreate a record whose tombstone was purged.
-//! 2. A revision is durable on one replica before the fence of that replica passes the time at which the work began.
-//!    The search for orphans relies on this for the extents that a revision introduces.
-//! 3. Two concurrent revisions of one write have the same order, and all replicas keep the same one. A caller that
-//!    depends on its revision must read the record again.
+//! 1. A revision is sent as a repair, so it cannot recreate a record whose tombstone was purged.
+//! 2. A revision is durable on one replica before that replica's fence passes the start time of the
+//!    work. Orphan detection relies on this for the extents that a revision introduces.
+//! 3. Two concurrent revisions of one write have the same order, and all replicas keep the same
+//!    one. A caller that depends on its revision must read the record again.
 
 use futures_util::future::join_all;
 
@@ -23,13 +24,15 @@ use super::level::Level;
 use super::plan::ReplicaPlan;
 
 impl Stamps {
-    /// Stores `record`, a changed copy of a record that was just read, as a revision of the write that it came from.
-    /// This node must be one of the `n` replicas of `row`, and the record must have no inline bytes. `begun` precedes
-    /// the first byte of any extent that the revision introduces.
+    /// Stores `record`, a changed copy of a record that was just read, as a revision of the
+    /// original write. This node must be one of the `n` replicas of `row`, and the record must have
+    /// no inline bytes. `begun` must precede the first byte of any extent that the revision
+    /// introduces.
     ///
     /// # Errors
-    /// [`ReplicationError::Moved`] or [`ReplicationError::TooLate`] if nothing was stored.
-    /// [`ReplicationError::Unavailable`] if a replica failed; repair then spreads the revision from the others.
+    /// Returns [`ReplicationError::Moved`] or [`ReplicationError::TooLate`] if nothing was stored.
+    /// Returns [`ReplicationError::Unavailable`] if a replica failed, in which case repair spreads
+    /// the revision from the other replicas.
     pub async fn revise<R: Record>(
         &self,
         row: &RowKey,
@@ -44,7 +47,7 @@ impl Stamps {
             return Err(ReplicationError::Moved);
         }
         if begun <= self.replica.standings().floors.of(plan.partition).fence {
-            let reason = "the revision began before the fence of the partition";
+            let reason = "the revision started before the partition's write fence";
             return Err(ReplicationError::TooLate(reason.to_owned()));
         }
         record.set_version(record.version().revised());

@@ -1,8 +1,10 @@
-//! Ordered scans over a routed slice, or over many slices merged into one order.
+//! Ordered quorum scans over one or more slices. A slice is the range of rows under one routing
+//! key, and multiple slices are merged into one order.
 //!
-//! Each slice is asked for a fraction of the page; slices that run out are asked again. Per slice
-//! one owner sends rows and the others of the quorum send digests; where they differ, the key is
-//! read by itself before it is shown or hidden. Crowds of tombstones are compared by one digest for many.
+//! The coordinator requests a fraction of the page from each slice, and requests more from slices
+//! that run out. For each slice, one replica sends records and the rest of the quorum sends
+//! digests. If they differ on a key, that key is read individually before it is returned or
+//! omitted. A run of tombstones is compared with a single digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,26 +28,26 @@ use crate::types::NodeId;
 use super::Stamps;
 use super::page::{Decided, lagging, limits, page};
 
-/// What to scan.
+/// The parameters of a scan.
 #[derive(Clone, Debug)]
 pub struct ScanQuery {
-    /// The table.
+    /// The table to scan.
     pub table: TableId,
-    /// The slices to be merged, by routing key.
+    /// The routing keys of the slices to merge.
     pub slices: Vec<Bytes>,
-    /// Only sort keys that begin so.
+    /// The prefix that all returned sort keys must have.
     pub prefix: Bytes,
-    /// Groups sort keys that share what comes before this after the prefix.
+    /// The delimiter that groups sort keys into common prefixes, as in an S3 listing.
     pub delimiter: Option<Bytes>,
-    /// The first sort key of interest.
+    /// The first sort key of the range.
     pub from: Bytes,
-    /// At most so many entries.
+    /// The maximum number of entries to return.
     pub max: usize,
-    /// Copies of each row.
+    /// The replication factor.
     pub n: usize,
-    /// How many of them must agree.
+    /// The consistency level.
     pub level: Level,
-    /// Which rows are shown.
+    /// Whether hidden rows are included.
     pub shown: Shown,
 }
 
@@ -54,17 +56,17 @@ pub struct ScanQuery {
 pub enum ScanEntry {
     /// A live row.
     Row {
-        /// Its sort key.
+        /// The sort key.
         sort: Bytes,
-        /// Its record.
+        /// The record.
         record: Bytes,
     },
-    /// At least one live row begins so.
+    /// A common prefix of at least one live row.
     Prefix(Bytes),
 }
 
 impl ScanEntry {
-    /// Where it stands in the order.
+    /// Returns the entry's position in listing order.
     #[must_use]
     pub fn position(&self) -> &Bytes {
         match self {
@@ -77,84 +79,87 @@ impl ScanEntry {
 /// One page of a scan.
 #[derive(Clone, Debug)]
 pub struct ScanPage {
-    /// Entries in order.
+    /// The entries in order.
     pub entries: Vec<ScanEntry>,
-    /// Where the next page starts, as [`ScanQuery::from`]; `None` at the end.
+    /// The [`ScanQuery::from`] of the next page, or `None` if this is the last page.
     pub next: Option<Bytes>,
-    /// How it was served.
+    /// The consistency level achieved, and whether service was degraded.
     pub served: Served,
 }
 
-/// A scan waits so many times as long as a read before it asks somebody else.
+/// The hedge delay of a scan, as a multiple of the hedge delay of a read.
 const SCAN_HEDGE: u32 = 5;
 
-/// Owners that differ in runs so often are asked for no more of them: each time they pass many rows in vain. To get past
-/// one row in which they differ takes fewer turns.
+/// The number of tombstone run mismatches after which a slice stops requesting runs. Each mismatch
+/// wastes a scan over many rows. A single differing row causes fewer mismatches than this.
 const DOUBTS_MAX: u8 = 3;
 
-/// One slice on its way through a page.
+/// The state of one slice while a page is assembled.
 struct Slice {
     routing: Bytes,
     plan: ReplicaPlan,
     decided: Decided,
-    /// Who is asked no more for this page, as others can stand in: it failed, or said nothing for long.
+    /// The nodes that failed or timed out. They are skipped for the rest of the page, because
+    /// fallback nodes can replace them.
     away: BTreeSet<NodeId>,
-    /// How often its owners differed in a run of tombstones.
+    /// The number of times that the replicas disagreed on a tombstone run.
     doubts: u8,
 }
 
-/// What an owner is asked to send.
+/// The kind of data requested from a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rows {
     Digests,
     Whole,
 }
 
-/// What one quorum of owners told of one slice.
+/// The responses of one quorum for one slice.
 #[derive(Default)]
 struct Told {
-    /// What owners told.
+    /// The responses from replicas.
     answers: Vec<SliceRows>,
-    /// What nodes told that stand in for owners: only what they were given.
+    /// The responses from fallback nodes, which contain only hinted rows.
     guests: Vec<SliceRows>,
     whole: Option<NodeId>,
     digests: BTreeSet<NodeId>,
     failed: BTreeSet<NodeId>,
-    /// Who takes so long that somebody else is asked first.
+    /// The nodes that were slow, so that other candidates are tried first.
     slow: BTreeSet<NodeId>,
     reasons: Vec<String>,
 }
 
-/// How long an owner is waited for.
+/// How long to wait for a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Haste {
-    /// Somebody else can be asked instead, if it takes long.
+    /// Wait for the hedge delay, because another node can be queried instead.
     Hedged,
-    /// As long as requests wait at all.
+    /// Wait for the full timeout.
     Patient,
 }
 
-/// One request to an owner, about all slices for which it is asked alike.
+/// One request to a node. It covers all slices that need the same parameters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Call {
     owner: NodeId,
     rows: Rows,
     haste: Haste,
-    /// The epoch of their partitions.
+    /// The partition epoch of those slices.
     epoch: Epoch,
 }
 
-/// What was told of one position.
+/// The items that the responses contain for one position.
 #[derive(Default)]
 struct Group {
     items: Vec<ScanItem>,
-    /// How many of these owners told.
+    /// The number of items that came from replicas rather than fallback nodes.
     owners: usize,
 }
 
-/// Reads a row by itself, whatever decides it: a scan asks for those of which owners tell different things.
+/// A reader for single rows on either the quorum path or the Paxos path. A scan uses it for rows on
+/// which the replicas disagree.
 pub(in crate::replication) trait RowReader: Send + Sync {
-    /// The record of `row`, at the level that `query` asks for; `None` if there is none.
+    /// Reads the record of `row` at the consistency level of `query`. Returns `None` if the row
+    /// does not exist.
     fn read_row<'a>(
         &'a self,
         row: &'a RowKey,
@@ -162,7 +167,7 @@ pub(in crate::replication) trait RowReader: Send + Sync {
     ) -> BoxFuture<'a, Result<Option<Bytes>, ReplicationError>>;
 }
 
-/// A scan on its way to one page.
+/// The scan of one page.
 #[derive(Clone, Copy)]
 pub(super) struct Scanning<'a> {
     pub(super) stamps: &'a Stamps,
@@ -171,10 +176,10 @@ pub(super) struct Scanning<'a> {
 }
 
 impl Stamps {
-    /// Scans one page; `rows` reads what its owners do not agree on.
+    /// Scans one page. `rows` reads the rows on which the replicas disagree.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] if a slice has no quorum.
+    /// Returns [`ReplicationError::Unavailable`] if a slice cannot be read from a quorum.
     pub(in crate::replication) async fn scan(
         &self,
         query: &ScanQuery,
@@ -224,7 +229,8 @@ impl Scanning<'_> {
         Ok(page(decided, query.max, served))
     }
 
-    /// Asks for the next rows of some slices and decides them; tells whether an owner failed.
+    /// Fetches and resolves the next rows of the slices in `behind`. Returns whether service was
+    /// degraded.
     async fn extend(
         &self,
         slices: &mut [Slice],
@@ -251,7 +257,8 @@ impl Scanning<'_> {
         Ok(degraded)
     }
 
-    /// Whom to ask next, and for which slices; nobody once all have a quorum.
+    /// Returns the next requests and the slices that each covers. The result is empty once every
+    /// slice has a quorum.
     fn calls(
         &self,
         slices: &[Slice],
@@ -261,7 +268,8 @@ impl Scanning<'_> {
         let mut calls: BTreeMap<Call, Vec<usize>> = BTreeMap::new();
         for (&index, told) in told {
             let plan = &slices[index].plan;
-            // A stand-in knows only what it was given: it counts for an owner that is away.
+            // A fallback node holds only hinted rows, so it counts only in place of a replica that
+            // is down.
             let is_away = |owner: &&NodeId| {
                 told.failed.contains(*owner)
                     || (**owner != me && peers.liveness(**owner) == Liveness::Down)
@@ -275,7 +283,8 @@ impl Scanning<'_> {
                 .filter(|owner| !told.failed.contains(owner) && !told.heard(*owner))
                 .filter(|node| told.guests.len() < away || plan.is_owner(*node))
                 .collect();
-            // What stands in alone knows only what it was given: an owner must be among them.
+            // Fallback nodes hold only hinted rows, so the quorum must include at least one
+            // replica.
             if missing == 0 && told.answers.is_empty() {
                 missing = 1;
                 line.retain(|node| plan.is_owner(*node));
@@ -297,7 +306,7 @@ impl Scanning<'_> {
         Ok(calls)
     }
 
-    /// Makes these calls at once, and notes what comes of them.
+    /// Sends these requests concurrently and records their results.
     async fn ask(
         &self,
         slices: &[Slice],
@@ -314,7 +323,7 @@ impl Scanning<'_> {
                 Haste::Patient => {
                     let silent_from = self.stamps.silent_from(clock.monotonic());
                     let answer = timeout_at(clock, silent_from, asked).await;
-                    let silence = || Err(format!("{} says nothing", call.owner.short()));
+                    let silence = || Err(format!("{} did not respond in time", call.owner.short()));
                     Some(answer.unwrap_or_else(silence))
                 }
                 Haste::Hedged => {
@@ -362,22 +371,23 @@ impl Scanning<'_> {
         };
         let layout = epoch.0;
         if owner == stamps.site.node {
-            // A disk that hangs is an owner that does not answer.
+            // Treat a hung local disk like a replica that does not respond.
             let scanned = stamps.scan_here(layout, scan);
             let scanned = timeout_at(&*stamps.site.clock, stamps.deadline(), scanned).await;
-            let scanned = scanned.ok_or_else(|| "this node's disk hangs".to_owned())?;
+            let scanned =
+                scanned.ok_or_else(|| "this node's disk did not respond in time".to_owned())?;
             return scanned.map_err(|reply| reply.reason());
         }
         let request = ReplicaRequest::Scan { layout, scan };
         match stamps.ask(owner, &request, Bytes::new()).await {
             Ok((ReplicaReply::Rows, attachment)) => decode_slices(attachment, indexes.len())
-                .ok_or_else(|| format!("{}: malformed rows", owner.short())),
+                .ok_or_else(|| format!("{}: malformed scan response", owner.short())),
             Ok((other, _)) => Err(format!("{}: {}", owner.short(), other.reason())),
             Err(error) => Err(error.to_string()),
         }
     }
 
-    /// Decides the rows before the least key that all answers are complete to.
+    /// Resolves the rows in the key range that all responses cover.
     async fn decide(&self, slice: &mut Slice, mut told: Told) -> Result<(), ReplicationError> {
         if let Some(whole) = told.unanimous() {
             slice.decided.take(told.answers.swap_remove(whole));
@@ -425,12 +435,13 @@ impl Scanning<'_> {
 }
 
 impl Told {
-    /// Nothing yet, and nothing to come from these.
+    /// Creates an empty set of responses in which the nodes in `away` count as failed.
     fn without(away: &BTreeSet<NodeId>) -> Self {
         Self { failed: away.clone(), ..Self::default() }
     }
 
-    /// Which answer has the records, if all owners say the same, as they nearly always do.
+    /// Returns the index of the response with records if all replicas agree, which is the common
+    /// case.
     fn unanimous(&self) -> Option<usize> {
         let (first, others) = self.answers.split_first()?;
         if !self.guests.is_empty() || !others.iter().all(|other| other.agrees_with(first)) {
@@ -439,8 +450,8 @@ impl Told {
         self.answers.iter().position(SliceRows::is_whole)
     }
 
-    /// Where the first run of tombstones begins of which not all tell the same. Every answer has single rows before
-    /// its runs, so asking again from there gets further.
+    /// Returns the start of the first tombstone run on which the responses differ. Every response
+    /// lists individual rows before its runs, so a new request from that key makes progress.
     fn first_run_in_doubt(&self) -> Option<Bytes> {
         let all = self.answers.iter().chain(&self.guests);
         let mut runs: Vec<_> = all.map(SliceRows::runs).collect();
@@ -493,8 +504,8 @@ fn record_answers(
     }
 }
 
-/// What the owners say of one position, if all of them say the same: `Some(None)` for a key that
-/// is gone.
+/// Returns the entry for a position if all replicas agree on it. `Some(None)` means that they agree
+/// that the key is deleted.
 fn agreed(group: &Group, quorum: usize) -> Option<Option<ScanEntry>> {
     if group.owners != quorum {
         return None;

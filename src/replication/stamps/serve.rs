@@ -1,4 +1,4 @@
-//! The other side of the coordinator's requests: peers asking this node.
+//! Handlers for the requests that coordinators send to this node.
 
 use bytes::Bytes;
 
@@ -37,17 +37,17 @@ fn encoded<T: serde::Serialize>(reply: &T, attachment: Bytes) -> Result<Message,
 }
 
 impl Stamps {
-    /// Answers a peer's request to this node's replica.
+    /// Handles a peer's request to the local replica.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the message cannot be decoded.
     pub async fn serve_replica(&self, request: Message) -> Result<Message, HandlerError> {
         let Message { body, attachment } = request;
         let (reply, attachment) = self.answer(decoded(&body)?, attachment).await?;
         encoded(&reply, attachment)
     }
 
-    /// Answers a request to this node's replica, of a peer or of this node itself.
+    /// Handles a request to the local replica from a peer or from this node.
     pub(super) async fn answer(
         &self,
         request: ReplicaRequest,
@@ -121,17 +121,19 @@ impl Stamps {
         match self.replica.vote(voting).await {
             Ok(vote) => Ok((ReplicaReply::Voted { answer: Box::new(vote.answer) }, vote.inline)),
             Err(ReplicationError::Moved) => Ok((self.stale(table, partition), Bytes::new())),
-            // Whether it followed is not known: a failed sync, a damaged record.
+            // The outcome of the vote is unknown, for example after a failed sync or because of a
+            // corrupt record.
             Err(error) => Err(HandlerError::Failed(error.to_string())),
         }
     }
 
-    /// Merges a record that is written now.
+    /// Merges a record from a `Write` request.
     async fn take_in(&self, write: RowWrite<'_>) -> Result<ReplicaReply, HandlerError> {
         let (table, partition) = (write.row.table, write.partition);
         let written = self.replica.write(write).await;
-        // What was known here only, repair brings to the others. Of a newer write the coordinator hears, and
-        // mints above it.
+        // If this replica held data that the write lacked, schedule a repair to spread it. A newer
+        // version needs no repair, because the coordinator learns of it and assigns a higher
+        // version.
         let alone = |met: &Written| met.knew_more && met.newer.is_none();
         if written.as_ref().is_ok_and(alone) {
             self.parted.note(partition);
@@ -142,13 +144,15 @@ impl Stamps {
         write_reply(written.map(|met| met.newer), self.standing(partition))
     }
 
-    /// Merges rows that a peer hands over: hints, and what an exchange found.
+    /// Merges a batch of rows that a peer hands off, from hints or from an exchange.
     async fn take(&self, layout: u64, rows: Vec<HandedRow>, mut bytes: Bytes) -> ReplicaReply {
         let mut durable = Vec::with_capacity(rows.len());
         for handed in rows {
             let length = usize::try_from(handed.inline_length).unwrap_or(usize::MAX);
             if length > bytes.len() {
-                return ReplicaReply::Refused { reason: "inline bytes are missing".into() };
+                return ReplicaReply::Refused {
+                    reason: "the attachment is shorter than the rows' inline data".into(),
+                };
             }
             let (inline, record, n) = (bytes.split_to(length), handed.record, handed.n);
             let row = handed.row.key();
@@ -156,7 +160,7 @@ impl Stamps {
                 Err(reply) => return reply,
                 Ok(placed) => placed,
             };
-            // What comes late to this owner may have come to no other.
+            // A write that reaches this replica late may have reached no other replica.
             self.parted.note(partition);
             let counted = !self.is_rebuilding(partition);
             durable.push(async move {
@@ -165,13 +169,14 @@ impl Stamps {
                 let write = RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
                 let written = self.replica.write(write).await;
                 if let Err(error) = &written {
-                    tracing::debug!(%error, "a row that was handed over is not taken");
+                    tracing::debug!(%error, "failed to merge a handed-off row");
                 }
-                // Whoever hands it over may keep the only other copy.
+                // A replica that is being rebuilt must not confirm the row, because the sender may
+                // hold the only other copy.
                 written.is_ok() && counted
             });
         }
-        // All at once, so that they share a synced write.
+        // Write the rows concurrently, so that they share one sync.
         let durable = futures_util::future::join_all(durable).await;
         ReplicaReply::Taken { durable, pause_millis: self.replica.pause_millis() }
     }
@@ -183,7 +188,7 @@ impl Stamps {
         want: Want,
     ) -> (ReplicaReply, Bytes) {
         if self.is_rebuilding(partition) {
-            probe::sometimes("a copy that is being rebuilt does not count");
+            probe::sometimes("a replica that is being rebuilt declines a read");
             return (ReplicaReply::Rebuilding, Bytes::new());
         }
         if let Err(error) = self.trusted_in(row.table, &row.routing).await {
@@ -207,16 +212,17 @@ impl Stamps {
             Err(error) if error.is_damage() => {
                 (ReplicaReply::Damaged { reason: error.to_string() }, Bytes::new())
             }
-            // A disk that fails says nothing of the row.
+            // An I/O failure does not mean that the row is corrupt.
             Err(error) => (ReplicaReply::Refused { reason: error.to_string() }, Bytes::new()),
         }
     }
 
-    /// Waits until what this node holds of rows that rounds decide can be told: its folder may have been
-    /// set back to a state from before what it acknowledged last.
+    /// Waits until this node may serve rows that Paxos decides. Its data directory must first be
+    /// confirmed as current, because it may have been rolled back to a state before its last
+    /// acknowledgement.
     ///
     /// # Errors
-    /// [`ReplicationError::Busy`] if that is not known in time.
+    /// Returns [`ReplicationError::Busy`] if the confirmation does not arrive in time.
     async fn trusted_in(&self, table: TableId, routing: &[u8]) -> Result<(), ReplicationError> {
         let electorates = self.replica.electorates();
         let regime = || self.replica.regime(table, routing);
@@ -226,11 +232,11 @@ impl Stamps {
         {
             return Ok(());
         }
-        probe::sometimes("a read waits until a folder is trusted");
+        probe::sometimes("a read waits for the data directory to be confirmed as current");
         electorates.trusted(&*self.site.clock).await
     }
 
-    /// As [`Stamps::trusted_in`], of all that a scan shows.
+    /// Runs [`Stamps::trusted_in`] for every slice of a scan.
     async fn trusted_scan(&self, scan: &ScanRequest) -> Result<(), ReplicationError> {
         for slice in &scan.slices {
             self.trusted_in(scan.table, &slice.routing).await?;
@@ -238,7 +244,7 @@ impl Stamps {
         Ok(())
     }
 
-    /// What this node holds of several ranges; else what it answers instead.
+    /// Scans several ranges of the local replica. On failure, returns the reply to send instead.
     pub(super) async fn scan_here(
         &self,
         epoch: u64,
@@ -258,8 +264,8 @@ impl Stamps {
         scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
     }
 
-    /// The partition of rows that are routed so and who keeps them, if the sender knows the same `epoch` and this
-    /// node may hold them.
+    /// Returns the partition and replica set for a routing key. Fails if the sender's `epoch`
+    /// differs from this node's, or if this node may not store the rows.
     pub(super) fn placed(
         &self,
         epoch: u64,
@@ -277,13 +283,14 @@ impl Stamps {
         }
         if !keepers.may_hold(me) {
             let (me, partition) = (me.short(), partition.as_u32());
-            let reason = format!("node {me} is no owner of partition {partition}");
+            let reason = format!("node {me} is not a replica of partition {partition}");
             return Err(ReplicaReply::Refused { reason });
         }
         Ok((partition, keepers))
     }
 
-    /// What is answered to a request that came to its row when the owners had just changed.
+    /// Returns the reply for a request whose partition was reassigned before it acquired the row
+    /// lock.
     fn stale(&self, table: TableId, partition: Partition) -> ReplicaReply {
         let layout = self.layout.current();
         let keepers = layout.map(|layout| Keepers::of_rows(&layout, table, partition));
@@ -291,20 +298,21 @@ impl Stamps {
         ReplicaReply::StaleLayout { version: epoch.0 }
     }
 
-    /// The partition of a row, if this node is one of its `n` owners: nobody else votes.
+    /// Returns the partition of a row if this node is one of its `n` replicas. Only replicas may
+    /// vote.
     fn seated(&self, epoch: u64, row: &RowKey, n: u8) -> Result<Partition, ReplicaReply> {
         let (partition, keepers) = self.placed(epoch, row.table, &row.routing)?;
         if keepers.is_owner(self.site.node, usize::from(n)) && row.table.has_rounds() {
             return Ok(partition);
         }
-        let reason = format!("node {} has no vote on this row", self.site.node.short());
+        let reason = format!("node {} is not a voter for this row", self.site.node.short());
         Err(ReplicaReply::Refused { reason })
     }
 
-    /// Coordinates a write for `peer`, which owns no copy of its row.
+    /// Coordinates a write that `peer` has forwarded.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the message cannot be decoded.
     pub async fn serve_coordinate(
         &self,
         peer: NodeId,
@@ -314,7 +322,7 @@ impl Stamps {
         let CoordinateRequest { layout, row, record, n, level, begun, sent, patience_millis } =
             decoded(&body)?;
         if self.site.millis_since(peer, sent) > patience_millis {
-            let reason = "the write arrived after its sender gave it up".to_owned();
+            let reason = "the forwarded write arrived after its sender had timed out".to_owned();
             return encoded(&CoordinateReply::Refused { reason }, Bytes::new());
         }
         let row = row.key();
@@ -333,9 +341,13 @@ impl Stamps {
                         let write = NewWrite { record, inline: attachment, n, level, begun };
                         coordinate_reply(self.write_here(&plan, &row, &write).await)
                     }
-                    // Forwarding goes one step only, or two nodes could pass a write for ever.
+                    // A write is forwarded at most once. Otherwise two nodes could pass it back and
+                    // forth forever.
                     Ok(_) | Err(_) => CoordinateReply::Refused {
-                        reason: format!("{} asked a node that is no owner", peer.short()),
+                        reason: format!(
+                            "{} forwarded the write to a node that is not a replica",
+                            peer.short()
+                        ),
                     },
                 }
             }
@@ -363,7 +375,7 @@ fn write_reply(
         Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Contested)) => {
             Ok(ReplicaReply::Refused { reason: error.to_string() })
         }
-        // A failed sync does not tell whether the record will be found later.
+        // After a failed sync, the record may or may not be on disk.
         Err(error) => Err(HandlerError::Failed(error.to_string())),
     }
 }
@@ -380,7 +392,7 @@ fn coordinate_reply(written: Result<super::WriteReceipt, ReplicationError>) -> C
         Err(ReplicationError::ClockSkew(reason)) => CoordinateReply::ClockSkew { reason },
         Err(ReplicationError::Rejected(reason)) => CoordinateReply::Rejected { reason },
         Err(ReplicationError::TooLate(reason)) => CoordinateReply::TooLate { reason },
-        // Everything else was found out before the write was minted.
+        // All other errors occur before a version is assigned.
         Err(error) => CoordinateReply::Refused { reason: error.to_string() },
     }
 }

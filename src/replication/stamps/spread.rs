@@ -1,16 +1,18 @@
-//! Brings something to all owners of a partition at once, and to those who stand in for them, until enough
-//! have it (Dynamo §4.6): a minted record, or a small body.
+//! Write fan-out with sloppy quorums (Dynamo §4.6). A payload, either a versioned record or a small
+//! object body, is sent concurrently to all replicas of a partition and to their fallback nodes
+//! until a quorum has it.
 //!
-//! # What can go wrong, and what answers it
-//! - *An owner is known to be away.* The next living node of the preference list is asked at
-//!   once to keep it for that owner; the owner is not asked.
-//! - *An owner refuses or cannot be reached.* The next one is asked when that is heard.
-//! - *An owner is silent.* After a while somebody stands in for it; the owner may still answer, and what was
-//!   kept for it is then delivered in vain.
-//! - *A stand-in fails.* The next one is asked, until there is none.
-//! - *The quorum is reached before an owner fails.* The rest goes on behind the client's back,
-//!   stand-ins included, so that an owner that missed an acknowledged write is owed a hint.
-//! - *The gateway dies before that.* Then the owner is brought up by anti-entropy.
+//! # Failure handling
+//! - *A replica is known to be down.* It is skipped, and the next live node in the preference list
+//!   immediately receives the write as a hint.
+//! - *A replica rejects the write or is unreachable.* The next fallback node receives the write as
+//!   soon as the failure is known.
+//! - *A replica does not respond.* A fallback node receives the write after a timeout. If the
+//!   replica responds after all, the hint is delivered redundantly.
+//! - *A fallback node fails.* The next fallback node is tried, until none is left.
+//! - *A replica fails after the quorum is reached.* The fan-out continues in the background,
+//!   including fallback nodes, so a replica that missed an acknowledged write gets a hint.
+//! - *The gateway crashes before the fan-out ends.* Anti-entropy repairs the replica.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -31,76 +33,80 @@ use super::Stamps;
 use super::plan::ReplicaPlan;
 use super::tally::{Decision, WriteAnswer, WriteTally};
 
-/// What is brought to the owners.
+/// The data that a fan-out sends to the replicas.
 pub trait Cargo: Send + Sync + 'static {
-    /// What a node says besides its answer.
+    /// Additional information in a node's response.
     type Remark: Debug + Send + 'static;
 
-    /// Whether all answers are waited for once too few can come: they may show that nobody has it.
+    /// Whether to wait for all responses after the quorum has become unreachable. They may show
+    /// that no node has the write.
     const HEARS_ALL: bool;
 
-    /// Brings it to `node`, to be kept there for the owner `instead_of` if that is away.
+    /// Sends the payload to `node`. If `instead_of` is set, `node` is a fallback and stores the
+    /// payload as a hint for that replica.
     fn bring(
         &self,
         node: NodeId,
         instead_of: Option<NodeId>,
     ) -> BoxFuture<'static, Answered<Self::Remark>>;
 
-    /// Whether another node may take it where one did not and said this.
+    /// Returns whether a fallback node should be tried after a node failed with this remark.
     fn may_go_elsewhere(_remark: &Self::Remark) -> bool {
         true
     }
 }
 
-/// What one node made of it.
+/// One node's response to a write.
 #[derive(Debug)]
 pub struct Answered<R> {
-    /// Which node.
+    /// The responding node.
     pub node: NodeId,
-    /// Whether it has it.
+    /// Whether the node stored the write.
     pub answer: WriteAnswer,
-    /// What it says besides.
+    /// Additional information from the node.
     pub remark: Option<R>,
 }
 
-/// This node's own part, if that was begun already.
+/// A local write that was started before the fan-out.
 pub(super) struct OwnPart<R> {
-    /// What will come of it.
+    /// The pending result.
     pub(super) answer: BoxFuture<'static, Answered<R>>,
-    /// The owner for which this node keeps it, if it is none itself.
+    /// The replica for which this node stores a hint, if this node is a fallback.
     pub(super) instead_of: Option<NodeId>,
 }
 
-/// Why too few took it.
+/// The details of a write that did not reach its quorum.
 #[derive(Debug)]
 pub struct Refused<R> {
-    /// Whether somebody may have it.
+    /// Whether any node may have stored the write.
     pub outcome: Outcome,
-    /// All that was answered.
+    /// All responses received.
     pub answers: Vec<Answered<R>>,
 }
 
-/// Something on its way to the owners.
+/// A fan-out in progress.
 pub struct Spreading<C: Cargo> {
     stamps: Stamps,
     plan: ReplicaPlan,
     cargo: C,
     awaited: FuturesUnordered<BoxFuture<'static, Answered<C::Remark>>>,
     tally: WriteTally,
-    /// Living nodes that may be asked to stand in, best first.
+    /// The unused live fallback nodes, in preference order.
     spare: VecDeque<NodeId>,
-    /// When silent owners are given a stand-in.
+    /// The time at which unresponsive replicas are assigned a fallback node.
     impatient_at: Option<Monotonic>,
     answers: Vec<Answered<C::Remark>>,
 }
 
 impl<C: Cargo> Spreading<C> {
-    /// Asks everybody to whom it belongs; owners that say nothing for `silent` are given stand-ins.
+    /// Starts a fan-out to all replicas. A replica that does not respond within `silent` is
+    /// assigned a fallback node.
     pub fn begin(stamps: &Stamps, plan: &ReplicaPlan, cargo: C, silent: Duration) -> Self {
         Self::begin_beside(stamps, plan, cargo, silent, None)
     }
 
-    /// As [`Spreading::begin`], where this node takes part already.
+    /// Starts a fan-out like [`Spreading::begin`], with a local write that may already be in
+    /// progress.
     pub(super) fn begin_beside(
         stamps: &Stamps,
         plan: &ReplicaPlan,
@@ -135,13 +141,14 @@ impl<C: Cargo> Spreading<C> {
         spreading
     }
 
-    /// From now on only owners count, and a majority of them.
+    /// Requires a majority of the replicas from now on, and stops counting fallback nodes.
     pub(super) fn demand_owners(&mut self) {
         self.spare.clear();
         self.tally.demand_owners();
     }
 
-    /// Lets the next spare node stand in for `owner`; false if there is none, or somebody does.
+    /// Assigns the next fallback node to the replica `owner`, unless it already has one. Returns
+    /// false if it has none and none is left.
     fn replace(&mut self, owner: NodeId) -> bool {
         if self.tally.has_stand_in(owner) {
             return true;
@@ -152,7 +159,7 @@ impl<C: Cargo> Spreading<C> {
         true
     }
 
-    /// Waits until enough have it; false if too few can.
+    /// Waits for the quorum. Returns false if the quorum cannot be reached.
     pub async fn reached(&mut self) -> bool {
         loop {
             match self.tally.decision() {
@@ -167,7 +174,8 @@ impl<C: Cargo> Spreading<C> {
         }
     }
 
-    /// Takes one answer, or loses patience with those who are silent; false when all is heard.
+    /// Handles one response, or assigns fallback nodes when the timeout expires. Returns false when
+    /// no response is outstanding.
     async fn step(&mut self) -> bool {
         let answered = match self.impatient_at {
             None => self.awaited.next().await,
@@ -197,12 +205,12 @@ impl<C: Cargo> Spreading<C> {
         true
     }
 
-    /// What was answered so far.
+    /// Returns the responses received so far.
     pub(super) fn answers(&self) -> &[Answered<C::Remark>] {
         &self.answers
     }
 
-    /// Whether an owner is missing so far, or somebody stands in for one.
+    /// Returns whether a replica is down, has failed, or was replaced by a fallback node.
     pub(super) fn is_degraded(&self) -> bool {
         let me = self.stamps.site.node;
         let is_away =
@@ -210,12 +218,12 @@ impl<C: Cargo> Spreading<C> {
         !self.tally.complete_so_far() || self.plan.owners.iter().any(is_away)
     }
 
-    /// Lets late owners take it behind the client's back; each call has its deadline. What they are sent is
-    /// held for so long: where all `places` are taken they are given up, brought up by anti-entropy, and false
-    /// is returned.
+    /// Continues the fan-out in the background. Each request has a deadline, and the payload stays
+    /// in memory until all have finished. If `places` has no free permit, abandons the remaining
+    /// requests to anti-entropy and returns false.
     pub fn go_on_behind(mut self, places: &Arc<Semaphore>) -> bool {
         if self.awaited.is_empty() {
-            // A refusal may have come before the quorum was reached.
+            // A replica may have rejected the write before the quorum was reached.
             self.note_missed();
             return true;
         }
@@ -240,12 +248,12 @@ impl<C: Cargo> Spreading<C> {
         self.stamps.note_missed(self.plan.partition, &self.tally.unfilled());
     }
 
-    /// Gives it up, as too few can take it.
+    /// Abandons a write that cannot reach its quorum.
     #[must_use]
     pub fn refused(self) -> Refused<C::Remark> {
         let outcome = self.tally.outcome();
         if outcome == Outcome::Unknown {
-            // Some owner may have it.
+            // A replica may have stored the write.
             self.note_missed();
         }
         Refused { outcome, answers: self.answers }

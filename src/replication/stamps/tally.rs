@@ -1,9 +1,11 @@
-//! Counts the answers to one request until its outcome is certain (Dynamo §4.5). Pure.
+//! Quorum tallies, which count the responses to one request until its outcome is certain (Dynamo
+//! §4.5). This module performs no I/O.
 //!
 //! # Invariants
-//! 1. A decision is final: once reached or impossible, no later answer changes it.
-//! 2. A node counts once, whatever it sends and however often.
-//! 3. Only owners count; a tally is made from the plan's owners and ignores anybody else.
+//! 1. A decision is final. Once the quorum is reached or impossible, no later response changes
+//!    that.
+//! 2. Each node counts once, regardless of what it sends or how often.
+//! 3. A tally counts only the nodes of its plan and ignores all others.
 
 use std::collections::BTreeMap;
 
@@ -14,37 +16,37 @@ use crate::types::NodeId;
 
 use crate::replication::copy::error::Outcome;
 
-/// What one owner made of a write.
+/// The result of a write on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteAnswer {
-    /// It is on stable storage there.
+    /// The write is on stable storage.
     Durable,
-    /// It certainly did not happen there.
+    /// The write definitely did not take effect.
     NotDone,
-    /// It may have happened there.
+    /// The write may have taken effect.
     Uncertain,
 }
 
-/// What is certain of a request.
+/// The state of a write quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// More answers are needed.
+    /// More responses are needed.
     Pending,
-    /// Enough owners confirmed.
+    /// Enough replicas have confirmed.
     Reached,
-    /// Enough confirmations can no longer come.
+    /// The quorum can no longer be reached.
     Impossible,
 }
 
-/// The answers to one write that was sent to all owners, `needed` of which must confirm, or have
-/// somebody who stands in for them confirm.
+/// The responses to a write that was sent to all replicas. `needed` replicas must confirm, either
+/// directly or through a fallback node.
 #[derive(Debug)]
 pub struct WriteTally {
     slots: BTreeMap<NodeId, Slot>,
     needed: usize,
 }
 
-/// One owner's place among the copies, whoever fills it.
+/// One replica's slot in the quorum, which the replica or one of its fallback nodes can fill.
 #[derive(Clone, Debug, Default)]
 struct Slot {
     own: Option<WriteAnswer>,
@@ -60,7 +62,7 @@ impl Slot {
         self.answers().any(|answer| answer == Some(WriteAnswer::Durable))
     }
 
-    /// Whether nobody may fill it any more.
+    /// Returns whether the replica and all its fallback nodes have failed.
     fn has_failed(&self) -> bool {
         self.answers()
             .all(|answer| matches!(answer, Some(WriteAnswer::NotDone | WriteAnswer::Uncertain)))
@@ -68,29 +70,30 @@ impl Slot {
 }
 
 impl WriteTally {
-    /// Starts counting.
+    /// Creates a tally for the replicas `owners`.
     ///
     /// # Panics
-    /// If `needed` is zero or more than there are owners: a plan never asks that.
+    /// Panics if `needed` is zero or exceeds the number of replicas. A plan never produces such a
+    /// value.
     #[must_use]
     pub fn new(owners: &[NodeId], needed: usize) -> Self {
         let slots: BTreeMap<_, _> = owners.iter().map(|&node| (node, Slot::default())).collect();
-        assert!(needed > 0, "a write that nobody confirms is no write");
-        assert!(needed <= slots.len(), "the plan refuses an unreachable quorum");
+        assert!(needed > 0, "the write quorum must be at least one");
+        assert!(needed <= slots.len(), "the write quorum must not exceed the number of replicas");
         Self { slots, needed }
     }
 
-    /// Notes that `node` was asked to stand in for `owner`: each of them fills that place.
+    /// Registers `node` as a fallback for the replica `owner`. Either of them can fill the slot.
     pub fn stand_in(&mut self, owner: NodeId, node: NodeId) {
         if let Some(slot) = self.slots.get_mut(&owner) {
             slot.stand_ins.entry(node).or_insert(None);
         }
     }
 
-    /// Takes in one answer and tells what is now certain.
+    /// Records one response and returns the state of the quorum.
     pub fn record(&mut self, node: NodeId, answer: WriteAnswer) -> Decision {
-        // The first answer stands: a confirmation after a timeout must not overturn what the
-        // client may already have been told.
+        // Only the first response counts. A confirmation after a timeout must not contradict a
+        // result that the client may already have received.
         for (owner, slot) in &mut self.slots {
             let place =
                 if *owner == node { Some(&mut slot.own) } else { slot.stand_ins.get_mut(&node) };
@@ -101,7 +104,7 @@ impl WriteTally {
         self.decision()
     }
 
-    /// What is certain now.
+    /// Returns the state of the quorum.
     #[must_use]
     pub fn decision(&self) -> Decision {
         let failed = self.slots.values().filter(|slot| slot.has_failed()).count();
@@ -115,7 +118,7 @@ impl WriteTally {
         }
     }
 
-    /// Counts the owners themselves only, from now on, and a majority of them.
+    /// Requires at least a majority of the replicas from now on, and stops counting fallback nodes.
     pub fn demand_owners(&mut self) {
         for slot in self.slots.values_mut() {
             slot.stand_ins.clear();
@@ -123,8 +126,8 @@ impl WriteTally {
         self.needed = self.needed.max(majority(self.slots.len()));
     }
 
-    /// What may be said of a write that did not reach its quorum: `None` only if nobody who was
-    /// asked has it or may still get it.
+    /// Returns the outcome of a write that did not reach its quorum. It is `None` only if no
+    /// contacted node has the write or may still receive it.
     #[must_use]
     pub fn outcome(&self) -> Outcome {
         let mut answers = self.slots.values().flat_map(Slot::answers);
@@ -133,7 +136,7 @@ impl WriteTally {
         if not_done { Outcome::None } else { Outcome::Unknown }
     }
 
-    /// Whether every owner confirmed so far or may still do so.
+    /// Returns whether no replica has failed or been assigned a fallback node so far.
     #[must_use]
     pub fn complete_so_far(&self) -> bool {
         self.slots.values().all(|slot| {
@@ -141,14 +144,14 @@ impl WriteTally {
         })
     }
 
-    /// The owners whose place nobody has filled, and who have not answered or have failed.
+    /// Returns the replicas whose slots have no durable write yet.
     #[must_use]
     pub fn unfilled(&self) -> Vec<NodeId> {
         let unfilled = self.slots.iter().filter(|(_, slot)| !slot.is_durable());
         unfilled.map(|(owner, _)| *owner).collect()
     }
 
-    /// The owners whose place `node` was to fill, as long as nobody has filled it.
+    /// Returns the replicas whose slots `node` was meant to fill and that are still unfilled.
     #[must_use]
     pub fn lost_by(&self, node: NodeId) -> Vec<NodeId> {
         let concerned = |owner: &NodeId, slot: &Slot| {
@@ -158,7 +161,7 @@ impl WriteTally {
         lost.map(|(owner, _)| *owner).collect()
     }
 
-    /// Whether somebody was asked to stand in for `owner` whose answer is not a failure.
+    /// Returns whether the replica `owner` has a fallback node that has not failed.
     #[must_use]
     pub fn has_stand_in(&self, owner: NodeId) -> bool {
         self.slots.get(&owner).is_some_and(|slot| {
@@ -169,22 +172,23 @@ impl WriteTally {
     }
 }
 
-/// What a read knows so far.
+/// The state of a read quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadDecision {
-    /// More answers are needed.
+    /// More responses are needed.
     Pending,
-    /// Enough owners hold the same record, and one of them sent it whole.
+    /// A quorum holds the same record, and one node sent it in full.
     Agreed,
-    /// Enough owners answered and they differ, or nobody sent the record whole: these must.
+    /// A quorum responded, but some of the records are known only by digest. These nodes must send
+    /// their full records.
     Fetch(Vec<NodeId>),
-    /// Enough owners answered, and all that differ sent their record whole: merge them.
+    /// A quorum responded with differing records, and all of them are available to merge.
     Merge,
-    /// Enough answers can no longer come.
+    /// The quorum can no longer be reached.
     Impossible,
 }
 
-/// The answers to one read. `needed` owners must answer.
+/// The responses to one read. `needed` nodes must respond.
 #[derive(Debug)]
 pub struct ReadTally {
     answers: BTreeMap<NodeId, ReadState>,
@@ -200,16 +204,19 @@ enum ReadState {
 }
 
 impl ReadTally {
-    /// Starts counting over all owners that might be asked.
+    /// Creates a tally over all nodes that may be queried.
     #[must_use]
     pub fn new(owners: &[NodeId], needed: usize) -> Self {
         let answers: BTreeMap<_, _> =
             owners.iter().map(|&node| (node, ReadState::Unknown)).collect();
-        assert!(0 < needed && needed <= answers.len(), "the plan refuses an unreachable quorum");
+        assert!(
+            0 < needed && needed <= answers.len(),
+            "the read quorum must be between one and the number of candidates"
+        );
         Self { answers, needed }
     }
 
-    /// An owner sent its record, or said that it has none.
+    /// Records that a node sent its full record or reported that it has none.
     pub fn whole(&mut self, node: NodeId, digest: Digest) -> ReadDecision {
         if let Some(state) = self.answers.get_mut(&node) {
             *state = ReadState::Whole(digest);
@@ -217,11 +224,11 @@ impl ReadTally {
         self.decision()
     }
 
-    /// An owner sent a digest only.
+    /// Records that a node sent only a digest.
     pub fn digest(&mut self, node: NodeId, digest: Digest) -> ReadDecision {
         match self.answers.get_mut(&node) {
             Some(state @ (ReadState::Unknown | ReadState::Failed)) => {
-                // An owner without the record has told everything.
+                // A report that there is no record is a complete response.
                 *state = match digest {
                     None => ReadState::Whole(None),
                     Some(_) => ReadState::Digest(digest),
@@ -232,7 +239,7 @@ impl ReadTally {
         self.decision()
     }
 
-    /// An owner did not answer, or not in time.
+    /// Records that a node failed or timed out.
     pub fn failed(&mut self, node: NodeId) -> ReadDecision {
         if let Some(state @ (ReadState::Unknown | ReadState::Digest(_))) =
             self.answers.get_mut(&node)
@@ -242,7 +249,7 @@ impl ReadTally {
         self.decision()
     }
 
-    /// What is certain now.
+    /// Returns the state of the quorum.
     #[must_use]
     pub fn decision(&self) -> ReadDecision {
         let told: Vec<(NodeId, Digest, bool)> = self
@@ -264,7 +271,7 @@ impl ReadTally {
         let whole: Vec<Digest> = told.iter().filter(|t| t.2).map(|t| t.1).collect();
         let mut fetch = Vec::new();
         for (node, digest, is_whole) in &told {
-            // Equal digests are equal records: one of them is enough.
+            // Equal digests imply equal records, so fetch each digest only once.
             if !is_whole && !whole.contains(digest) {
                 let same_asked = told.iter().any(|t| fetch.contains(&t.0) && t.1 == *digest);
                 if !same_asked {
@@ -282,7 +289,7 @@ impl ReadTally {
         }
     }
 
-    /// What so many of them hold alike, if they do, and one of them sent it whole.
+    /// Returns a digest that at least `enough` nodes hold, if one of them sent the full record.
     #[must_use]
     pub fn held_by(&self, enough: usize) -> Option<Digest> {
         let told = |state: &ReadState| match state {
@@ -295,7 +302,7 @@ impl ReadTally {
         })
     }
 
-    /// The owners that answered with something else than `merged`: read repair brings it to them.
+    /// Returns the nodes whose record differs from `merged`, which are the targets of read repair.
     #[must_use]
     pub fn stale(&self, merged: Digest) -> Vec<NodeId> {
         self.answers

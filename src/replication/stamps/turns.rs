@@ -1,5 +1,6 @@
-//! Operations of one row that take several steps wait for each other on their gateway. Nothing rests on
-//! it: those of other gateways are told apart by rounds. It only saves all of them from beginning again.
+//! Gateway-local locks that serialize multi-step operations on a row. Correctness does not depend
+//! on them, because Paxos orders the operations of different gateways. They only avoid retries
+//! between operations on the same gateway.
 
 use std::sync::Arc;
 
@@ -8,10 +9,10 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use crate::env::{Clock, Monotonic, timeout_at};
 use crate::replication::RowKey;
 
-/// Two rows of one place merely wait for each other, too.
+/// The number of lock stripes. Rows that share a stripe wait for each other, which is harmless.
 const PLACES: usize = 1_024;
 
-/// Whose turn it is.
+/// A striped set of row locks.
 pub struct Turns(Vec<Arc<Mutex<()>>>);
 
 impl Default for Turns {
@@ -21,12 +22,12 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits until it is this operation's turn, however long it takes.
+    /// Acquires the lock for a row, without a timeout.
     pub async fn wait(&self, row: &RowKey) -> OwnedMutexGuard<()> {
         self.place(row).lock_owned().await
     }
 
-    /// The same, but `None` if it is not its turn in time.
+    /// Acquires the lock for a row, or returns `None` if the deadline `until` passes first.
     pub async fn wait_until(
         &self,
         row: &RowKey,
@@ -36,7 +37,7 @@ impl Turns {
         timeout_at(clock, until, self.wait(row)).await
     }
 
-    /// Whether it is somebody's turn now.
+    /// Returns whether the lock for a row is currently held.
     #[must_use]
     pub fn is_taken(&self, row: &RowKey) -> bool {
         self.place(row).try_lock().is_err()

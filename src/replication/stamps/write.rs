@@ -1,4 +1,5 @@
-//! Writes: minted by an owner under the key's lock, sent to all owners at once.
+//! Quorum writes. One replica assigns the version under the row lock, and the record is then sent
+//! to all replicas concurrently.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -29,73 +30,81 @@ use super::spread::{Answered, OwnPart, Spreading};
 use super::tally::WriteAnswer;
 
 static WRITES: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
-    metrics::counters("quorate_quorum_writes_total", "Replicated writes by outcome.", &["outcome"])
+    metrics::counters(
+        "quorate_quorum_writes_total",
+        "Number of writes on the quorum path. The outcome label is reached (quorum reached), \
+         none (no effect) or unknown.",
+        &["outcome"],
+    )
 });
 
 static REMINTED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_writes_minted_again_total",
-        "Writes that met a newer one at another owner and were minted again above it.",
+        "Number of writes that were assigned a higher version because another replica held a \
+         newer write.",
     )
 });
 
 static LATE_DROPPED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_late_writes_dropped_total",
-        "Acknowledged writes that a slow owner was not waited for, being too many.",
+        "Number of acknowledged writes that stopped waiting for a slow replica because too many \
+         were already waiting.",
     )
 });
 
-/// A record that a client writes; its version is not minted yet.
+/// A client write that has not been assigned a version yet.
 #[derive(Clone, Debug)]
 pub struct NewWrite {
-    /// The record.
+    /// The encoded record.
     pub record: Bytes,
-    /// The bytes beside it.
+    /// The inline bytes stored with the record.
     pub inline: Bytes,
-    /// Copies that there should be.
+    /// The replication factor.
     pub n: usize,
-    /// How many of them make it a success.
+    /// The consistency level.
     pub level: Level,
-    /// When the client's request began, before the first byte that belongs to it was stored.
+    /// The start time of the client request, taken before any of its bytes were stored.
     pub begun: HybridTime,
 }
 
-/// A write that reached its quorum.
+/// The result of a write that reached its quorum.
 #[derive(Clone, Debug)]
 pub struct WriteReceipt {
-    /// The record as it was minted.
+    /// The record with its assigned version.
     pub record: Bytes,
-    /// How it was served.
+    /// The consistency level achieved, and whether service was degraded.
     pub served: Served,
 }
 
-/// A write that this node mints.
+/// A write whose version this node assigns.
 #[derive(Clone, Copy)]
 struct OwnWrite<'a> {
     plan: &'a ReplicaPlan,
     row: &'a RowKey,
     write: &'a NewWrite,
-    /// As what this node takes part.
+    /// Whether this node stores the write as a replica or as a fallback node.
     purpose: Purpose,
-    /// What another owner is known to hold.
+    /// A version known to exist on another replica, which the write must supersede.
     above: Option<&'a Version>,
 }
 
-/// A minted record that enough owners have.
+/// A versioned record that has reached its quorum.
 struct Spread {
     record: Bytes,
     served: Served,
-    /// The latest write that one of them held before, if it is newer.
+    /// The highest version that a replica already held, if it is newer than this write.
     newer: Option<Version>,
 }
 
 impl Stamps {
-    /// Writes a record to the owners of `row`, or, at sloppy levels, to those who stand in for
-    /// owners that are away.
+    /// Writes a record to the replicas of `row`. At sloppy consistency levels, fallback nodes take
+    /// the place of unreachable replicas.
     ///
     /// # Errors
-    /// [`ReplicationError::Unavailable`] with what is known of the outcome.
+    /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
+    /// effect.
     pub(in crate::replication) async fn write(
         &self,
         row: &RowKey,
@@ -123,8 +132,8 @@ impl Stamps {
         result
     }
 
-    /// Lets the first who can mint the write: a dot is minted only where the key's record is, or
-    /// where it is kept for those who have it.
+    /// Tries each candidate in turn until one coordinates the write. Only a node that stores the
+    /// row, as a replica or as a fallback node, may assign a dot.
     async fn write_somewhere(
         &self,
         plan: &ReplicaPlan,
@@ -135,7 +144,7 @@ impl Stamps {
         let mut last = None;
         let mut candidates = plan.candidates(self.site.node, &*self.peers);
         if self.site.check_clock().is_err() || self.site.check_stamps().is_err() {
-            // Whoever has the right time stamps, if there is anybody.
+            // This node's clock is unreliable, so try it last.
             candidates.sort_by_key(|candidate| *candidate == self.site.node);
         }
         while !candidates.is_empty() {
@@ -154,7 +163,8 @@ impl Stamps {
                 Attempt::Done(receipt) => return Ok(receipt),
                 Attempt::AskAnother(error) => {
                     reasons.push(error.to_string());
-                    // Some node may have closed its past alone: it is too late only if all say so.
+                    // A single node may have a higher fence than the others. Report the write as
+                    // too late only if every candidate does.
                     let is_too_late = matches!(error, ReplicationError::TooLate(_));
                     last = last.filter(|_| is_too_late).or(Some(error));
                 }
@@ -171,13 +181,13 @@ impl Stamps {
         }
     }
 
-    /// Mints here, then asks all others at once; returns at the quorum and lets the rest finish
-    /// behind it.
+    /// Assigns the version locally, then sends the record to all other replicas concurrently.
+    /// Returns when the quorum is reached, and finishes the remaining requests in the background.
     ///
-    /// An owner that missed the last write of a key may have a slow clock and mint below it. The
-    /// quorum meets the last write's quorum in an owner that says so; then the write is minted
-    /// again, above what that owner holds. Whatever is newer still after that was written
-    /// meanwhile, and may win.
+    /// A replica that missed the last write to a key and has a slow clock may assign a version
+    /// below that write. The two quorums overlap in a replica that reports the newer version, and
+    /// the write is then versioned again above it. Any version that is still newer after that
+    /// belongs to a concurrent write and may win.
     pub(super) async fn write_here(
         &self,
         plan: &ReplicaPlan,
@@ -187,7 +197,7 @@ impl Stamps {
         if plan.level.is_sloppy() {
             self.site.check_clock()?;
         }
-        // Nobody else has to take what is stamped here for its only owner.
+        // With a single replica, no other node has to accept this node's timestamps.
         if plan.owners.len() > 1 {
             self.site.check_stamps()?;
         }
@@ -197,14 +207,15 @@ impl Stamps {
             let spread = self.spread_minted(plan, row, write, above.as_ref()).await;
             let Spread { record, served, newer } = match spread {
                 Ok(spread) => spread,
-                // The first attempt may be on some owners already.
+                // If the second attempt fails, the outcome is unknown, because some replicas may
+                // hold the first attempt.
                 Err(error) if first => return Err(error),
                 Err(error) => return Err(plan.unwritten(0, Outcome::Unknown, &error)),
             };
             match newer {
                 Some(newer) if first && !is_planted(Mutation::NotMintedAgain) => {
                     REMINTED.inc();
-                    probe::sometimes("a write is minted again above a newer one");
+                    probe::sometimes("a write is versioned again above a newer write");
                     above = Some(newer);
                 }
                 _ => return Ok(WriteReceipt { record, served }),
@@ -212,7 +223,7 @@ impl Stamps {
         }
     }
 
-    /// Mints a record above `above` and spreads it until its fate is certain.
+    /// Assigns a version above `above` and replicates the record until the outcome is known.
     async fn spread_minted(
         &self,
         plan: &ReplicaPlan,
@@ -238,7 +249,8 @@ impl Stamps {
         let (silent, mut anew) = (self.patience.silent, self.watch_owners());
         let mut may_be_had = false;
         let mut spreading = Spreading::begin_beside(self, plan, cargo(plan), silent, own);
-        // Whoever frees bytes asks the owners alone whether a head names them.
+        // Garbage collection asks only the replicas whether a record references an extent, so a
+        // fallback node is not enough.
         let is_for_owners =
             above.is_some() && self.replica.schema(row.table)?.facts(&record)?.names_extents;
         loop {
@@ -249,7 +261,7 @@ impl Stamps {
                 break;
             }
             let mut refused = spreading.refused();
-            // Whoever took it at an earlier try has it still.
+            // A replica that stored the write in an earlier attempt still has it.
             may_be_had |= refused.outcome == Outcome::Unknown;
             if may_be_had {
                 refused.outcome = Outcome::Unknown;
@@ -257,7 +269,7 @@ impl Stamps {
             if !self.may_begin_anew(&mut anew).await {
                 return Err(error_of(plan, refused));
             }
-            // It is the same write: those who have it already take nothing in twice.
+            // The retry sends the same version, so it is a no-op on replicas that already have it.
             let plan = ReplicaPlan::for_row(&self.layout, row, write.n, write.level)?;
             spreading = Spreading::begin(self, &plan, cargo(&plan), silent);
         }
@@ -270,11 +282,12 @@ impl Stamps {
         if !spreading.go_on_behind(&self.late) {
             LATE_DROPPED.inc();
         }
-        probe::crash_point("write at its quorum, not answered");
+        probe::crash_point("write reached its quorum, response not sent");
         Ok(Spread { record, served, newer })
     }
 
-    /// As what this node takes part in a write that it mints.
+    /// Returns whether this node stores a write that it versions as a replica or as a fallback
+    /// node.
     fn own_purpose(&self, plan: &ReplicaPlan, begun: HybridTime) -> Purpose {
         if plan.is_owner(self.site.node) {
             return Purpose::Client { begun };
@@ -287,7 +300,8 @@ impl Stamps {
         }
     }
 
-    /// Mints a record; as soon as it is minted it is returned, with the answer to come.
+    /// Assigns a version locally. Returns the versioned record immediately, together with a future
+    /// for the local commit.
     async fn mint_here(
         &self,
         own: OwnWrite<'_>,
@@ -309,9 +323,11 @@ impl Stamps {
                 let answer = local.map(move |result| local_answer(me, standing, result)).boxed();
                 Ok((record, answer))
             }
-            // The local copy refused before anything was minted, so nothing was done anywhere.
+            // The local replica rejected the write before assigning a version, so nothing was
+            // written anywhere.
             Either::Left((Err(_), local)) => Err(not_minted(local.await)),
-            // The local copy may be durable already; then its record is waiting.
+            // The local commit may have finished first, in which case the record is already in the
+            // channel.
             Either::Right((result, mut shown)) => match shown.try_recv() {
                 Ok(record) => {
                     let answer = local_answer(me, standing, result);
@@ -322,9 +338,10 @@ impl Stamps {
         }
     }
 
-    /// Mints in a task of its own. A client that hangs up drops its request: a mint that broke off
-    /// with it, after others had its dot, would end the stints of all keys. One that was not made yet is
-    /// not made any more: the client may have written again since.
+    /// Assigns the version and commits in a separate task. A client disconnect drops the request
+    /// future, and cancelling a commit after its dot was exposed would retire the actors of all
+    /// keys. If the request is dropped before the version is assigned, the write is abandoned,
+    /// because the client may have written again.
     fn local_mint(
         &self,
         OwnWrite { plan, row, write, purpose, above }: OwnWrite<'_>,
@@ -349,18 +366,19 @@ impl Stamps {
                 epoch,
             };
             let mint = stamps.replica.mint(write, above.as_ref(), minted);
-            // A disk that hangs is an owner that does not answer.
+            // Treat a hung local disk like a replica that does not respond.
             let ended = timeout_at(&*stamps.site.clock, stamps.deadline(), mint).await;
             let ended = ended.unwrap_or_else(|| {
                 Err(ReplicationError::Unavailable {
                     answered: 0,
                     needed: 1,
                     outcome: Outcome::Unknown,
-                    reason: "this node's disk did not answer in time".into(),
+                    reason: "this node's disk did not respond in time".into(),
                 })
             });
             if tell.send(ended).is_err() {
-                // Whoever was to bring it to the other owners is gone.
+                // The request that would have replicated the write was dropped, so schedule a
+                // repair.
                 stamps.parted.note(partition);
             }
         };
@@ -369,8 +387,8 @@ impl Stamps {
     }
 }
 
-/// Whether nothing was minted because of one node alone, so that others may do it: its disk, its clock, or
-/// a copy of the row that cannot be read.
+/// Returns whether a failure to assign a version is specific to one node, so that another node may
+/// succeed. Examples are a disk failure, a wrong clock and a corrupt local row.
 const fn is_of_one_node(error: &ReplicationError) -> bool {
     matches!(
         error,
@@ -392,7 +410,8 @@ fn local_answer(
     let (answer, remark) = match result {
         Ok(()) if standing == ReplicaStanding::Counted => (WriteAnswer::Durable, None),
         Ok(()) => (WriteAnswer::Uncertain, Some(rebuilding(node))),
-        // The batch was queued: a failed sync does not tell whether it will be found later.
+        // The batch was already queued, so after a failed sync the record may or may not be on
+        // disk.
         Err(error) => {
             let refusal = Refusal::Other(error.to_string());
             (WriteAnswer::Uncertain, Some(Remark::Refusal(refusal)))
@@ -401,10 +420,12 @@ fn local_answer(
     Answered { node, answer, remark }
 }
 
-/// The local copy refused before it minted anything.
+/// Returns the error for a local write that failed before a version was assigned.
 fn not_minted(result: Result<(), ReplicationError>) -> ReplicationError {
     match result {
-        Ok(()) => ReplicationError::Damaged("a write was stored without being minted".into()),
+        Ok(()) => {
+            ReplicationError::Damaged("a write was stored without being assigned a version".into())
+        }
         Err(ReplicationError::Store(StoreError::Full { path })) => {
             ReplicationError::Full(path.display().to_string())
         }
@@ -422,7 +443,7 @@ mod tests {
         let text = || "a value's bytes do not match their checksum".to_owned();
 
         assert!(is_of_one_node(&ReplicationError::Damaged(text())));
-        // All owners would say so.
+        // Every replica would return these errors.
         assert!(!is_of_one_node(&ReplicationError::Rejected(text())));
         assert!(!is_of_one_node(&ReplicationError::StaleBucket));
     }
