@@ -1,21 +1,25 @@
-//! Mends rows of this node that rotted, and looks for those with clients' bytes before somebody reads them.
+//! Repair of corrupt local rows, and a scrubber that finds corrupt client data in rows before a
+//! client reads it.
 //!
-//! # What can go wrong, and what answers it
-//! - *Another owner has the same record.* Its bytes are put beside the record here.
-//! - *Another owner has a newer one.* It is merged in, with its bytes.
-//! - *An owner is away.* It may be the one that has the bytes: the row stays as it is, unreadable
-//!   here, and is tried again.
-//! - *An owner is being rebuilt.* It waits for what it can get from here, so it is not waited for:
-//!   what it holds is as good as anybody's, and what it lost it can get from nobody else.
-//! - *All owners answer, and none has this record or a newer one.* A write that reached this disk
-//!   alone is lost: it was not acknowledged by a quorum. Its head without its bytes would stand
-//!   above what can be read, for ever and for everybody; so it goes, loudly, and the others' row
-//!   is exchanged for it.
-//! - *A round wrote it just now.* It may be on its way to the others: nothing goes before it must have
-//!   come.
-//! - *There is no other owner* (one copy). The row stays, and reading it says what is wrong.
-//! - *The record itself cannot be read.* Another owner's takes its place if that has all that was in it, or is of
-//!   the same round or a later one. It stays otherwise: nobody can say what would be lost with it.
+//! # Failure handling
+//! - *Another replica has the same record.* Its inline bytes replace the local ones.
+//! - *Another replica has a newer record.* That record is merged together with its inline bytes.
+//! - *A replica is unreachable.* It may be the only one with the data, so the local row stays
+//!   unreadable and the repair is retried.
+//! - *A replica is being rebuilt.* The repair does not wait for that rebuild, because the rebuild
+//!   waits for this node. The data that the replica already holds is valid, and no other node can
+//!   supply what it lost.
+//! - *All replicas respond, and none has this record or a newer one.* The write reached only this
+//!   disk and is lost. No quorum acknowledged it. Its record would permanently shadow the readable
+//!   value on every replica, so the row is erased, an error is logged, and anti-entropy restores
+//!   the other replicas' row.
+//! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
+//!   replicas, so it is not erased until it must have arrived.
+//! - *There is no other replica (replication factor 1).* The row remains, and reads report the
+//!   corruption.
+//! - *The record itself cannot be decoded.* Another replica's record replaces it if that record
+//!   covers all its writes or has the same or a higher ballot. Otherwise the record remains,
+//!   because erasing it could lose unknown data.
 
 use std::time::Duration;
 
@@ -41,23 +45,27 @@ use crate::replication::ballots::Coordinator;
 static MENDED: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
     metrics::counters(
         "quorate_inline_mended_total",
-        "Rows that rotted here, by what came of them: mended, or lost with a write that no other \
-         owner holds.",
+        "Number of corrupt rows handled on this node. The outcome label is mended (repaired) or \
+         lost (no other replica holds the write).",
         &["outcome"],
     )
 });
 
 static DAMAGED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
-    metrics::gauge("quorate_inline_damaged_rows", "Rows that rotted here, not mended yet.")
+    metrics::gauge(
+        "quorate_inline_damaged_rows",
+        "Number of corrupt rows on this node that await repair.",
+    )
 });
 
-/// Between two attempts to mend what could not be mended.
+/// The delay before a failed repair is retried.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
-/// Longer than any request to accept a value is under way.
+/// An upper bound on the time for which an `Accept` can be in flight.
 const DECISIONS_TRAVEL_MAX: Duration = Duration::from_secs(60);
 
-/// Rows with clients' bytes that are looked through: their table, where the bytes lie, and how they are read to be checked.
+/// The tables with client data that are scrubbed. Each entry gives the table, the column family
+/// that holds the data, and the kind of read that verifies it.
 const WITH_BYTES: [(TableId, Family, Want); 4] = [
     (TableId::Objects, Family::Inline, Want::RecordAndBytes),
     (TableId::Versions, Family::Versions, Want::Record),
@@ -65,26 +73,28 @@ const WITH_BYTES: [(TableId, Family, Want); 4] = [
     (TableId::Registers, Family::Registers, Want::Record),
 ];
 
-/// The first look through all rows begins after this part of the interval: many nodes never live through a whole one.
+/// The scrub interval divided by this number is the delay before the first scrub. Many nodes
+/// restart before a full interval has elapsed.
 const FIRST_PART: u32 = 16;
 
-/// Rows looked at in one go, and the pause after them.
+/// The number of rows per scrub page. The scrubber sleeps for at least `PAGE_PAUSE` after each
+/// page.
 const PAGE: usize = 256;
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
 
-/// What came of one row.
+/// The outcome of an attempt to repair a row.
 enum Mended {
-    /// It is whole.
+    /// The row is intact.
     Yes,
-    /// It was lost.
+    /// The write was lost, and the row was erased.
     Lost,
-    /// An owner that may have it is away, or there is none.
+    /// A replica that may have the data is unreachable, or there is no other replica.
     NotYet,
 }
 
 impl Coordinator {
-    /// What looks after the rows of this node; it looks through all of them once in each `interval`, unless
-    /// that is zero.
+    /// Returns the workers that maintain this node's rows. The scrubber checks all rows once per
+    /// `interval`, and a zero interval disables it.
     #[must_use]
     pub fn workers(&self, interval: Duration) -> Vec<Worker> {
         let mut workers = vec![self.mender(), self.settler()];
@@ -94,7 +104,7 @@ impl Coordinator {
         workers
     }
 
-    /// Mends what is found damaged on this node.
+    /// Returns the worker that repairs corrupt local rows.
     fn mender(&self) -> Worker {
         let step: Step<Self> = |coordinator| coordinator.mend_all().map(Some).boxed();
         Worker::new("mending", self.replica.damaged().once_noted(), self.clone(), step)
@@ -116,7 +126,7 @@ impl Coordinator {
             Ok(Mended::Lost) => "lost",
             Ok(Mended::NotYet) => return,
             Err(error) => {
-                tracing::debug!(%error, "a damaged row waits to be mended");
+                tracing::debug!(%error, "deferred the repair of a corrupt row");
                 return;
             }
         };
@@ -140,7 +150,7 @@ impl Coordinator {
         let (mut answered, all, mut refused) = (0, told.len(), None);
         for held in told.into_iter().flatten() {
             answered += 1;
-            // The next owner may have what this one lacks.
+            // Continue after an error, because the next replica may have the data.
             refused = self.take_over(row, &plan, &record, held).await.err().or(refused);
         }
         if self.replica.fetch(row, partition, Want::RecordAndBytes).await.is_ok() {
@@ -156,22 +166,22 @@ impl Coordinator {
         tracing::error!(
             partition = partition.as_u32(),
             key = %String::from_utf8_lossy(&row.sort),
-            "a write whose bytes rotted on this disk is lost: no other owner holds it"
+            "lost a write: its data is corrupt on this disk and no other replica holds it"
         );
         self.replica.erase(row, partition, Some(digest_of(&record))).await?;
         self.parted.note(partition);
         Ok(Mended::Lost)
     }
 
-    /// Whether a round wrote a record so lately that it may still be on its way to other owners: then
-    /// this node's acceptance counts.
+    /// Returns whether Paxos wrote the record so recently that it may still be in flight to other
+    /// replicas. This node's accept may then still count toward a majority.
     fn is_young_decision(&self, row: &RowKey, record: &Bytes) -> Result<bool, ReplicationError> {
         let facts = self.replica.schema(row.table)?.facts(record)?;
         let age = self.site.now().millis().saturating_sub(facts.ballot.time.millis());
         Ok(facts.lineage.is_some() && u128::from(age) < DECISIONS_TRAVEL_MAX.as_millis())
     }
 
-    /// What another owner holds, bytes included; `None` if that is not known.
+    /// Reads a row and its inline bytes from another replica. Returns `None` if the read fails.
     async fn ask_for_rescue(
         &self,
         owner: NodeId,
@@ -183,17 +193,18 @@ impl Coordinator {
         match asked {
             Ok((ReplicaReply::Row { record }, inline)) => Some(HeldRow { record, inline }),
             Ok((other, _)) => {
-                tracing::debug!(%owner, ?other, "it cannot help to mend a row");
+                tracing::debug!(%owner, ?other, "replica could not supply a row for repair");
                 None
             }
             Err(error) => {
-                tracing::debug!(%owner, %error, "it cannot help to mend a row");
+                tracing::debug!(%owner, %error, "replica could not supply a row for repair");
                 None
             }
         }
     }
 
-    /// Takes the bytes from another owner's copy of this record, or its newer record.
+    /// Restores the inline bytes from another replica's copy of the same record, or merges that
+    /// replica's newer record.
     async fn take_over(
         &self,
         row: &RowKey,
@@ -211,14 +222,14 @@ impl Coordinator {
         self.replica.write(write).await.map(drop)
     }
 
-    /// Looks through this node's small objects, their versions and its values, for the first
-    /// time a sixteenth of `interval` after its start, then once in each.
+    /// Returns the worker that scrubs this node's small objects, object versions and KV values. It
+    /// first runs one sixteenth of `interval` after startup, and then once per `interval`.
     fn row_scrubber(&self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration)> = |(coordinator, interval)| {
             async move {
                 let looked = coordinator.scrub_rows().await;
                 if let Err(error) = &looked {
-                    tracing::error!(%error, "looking through rows broke off");
+                    tracing::error!(%error, "row scrub failed");
                 }
                 Some(Next::after(*interval).telling(&looked))
             }
@@ -229,7 +240,7 @@ impl Coordinator {
     }
 
     async fn scrub_rows(&self) -> Result<(), ReplicationError> {
-        // Before the first layout there are no rows.
+        // A node without a layout has no rows.
         let Ok(layout) = self.layout() else { return Ok(()) };
         for partition in layout.partitions().iter() {
             for (table, family, want) in WITH_BYTES {
@@ -251,7 +262,7 @@ impl Coordinator {
             let look = move |meta: &dyn MetaStore| Ok(page(meta, table, family, partition, start));
             let (rows, next) = self.replica.rows().scan_with(look).await?;
             for row in rows {
-                // Damage is noted by the reading itself.
+                // The read itself queues a corrupt row for repair.
                 let _read = self.replica.tell(&row, partition, want).await;
             }
             from = next;
@@ -262,11 +273,11 @@ impl Coordinator {
     }
 }
 
-/// Rows, and the first key that was not looked at.
+/// A page of row keys, and the key at which the next page starts.
 type RowsPage = (Vec<RowKey>, Option<Vec<u8>>);
 
-/// A page of a partition's rows, and where the next begins. Rows behind a block of the tables that
-/// cannot be read are left out, up to the partition's end.
+/// Returns a page of a partition's row keys and the start of the next page. If a metadata store
+/// block is unreadable, the rest of the partition is skipped.
 fn page(
     meta: &dyn MetaStore,
     table: TableId,
@@ -286,7 +297,7 @@ fn page(
         Visit::Next
     });
     if let Err(error) = scanned {
-        tracing::error!(%partition, %error, "not all rows of a partition can be looked through");
+        tracing::error!(%partition, %error, "skipped the rest of a partition during a row scrub");
     }
     (rows, next)
 }

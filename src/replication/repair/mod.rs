@@ -1,4 +1,5 @@
-//! Brings owners together that have parted: what was kept for one that was away, what comparisons find, what rotted.
+//! Repair of diverged replicas through hinted handoff, anti-entropy, and the recovery of corrupt
+//! rows.
 
 pub(super) mod antientropy;
 pub(super) mod hints;

@@ -1,4 +1,5 @@
-//! Rows that a promise or a fence keeps from becoming what other owners hold: a round writes them anew.
+//! Resolution of contested rows. When a promise or a fence blocks the value that other replicas
+//! hold, a new Paxos round rewrites the row.
 
 use std::time::Duration;
 
@@ -12,11 +13,11 @@ use crate::replication::copy::noted_rows::Contested;
 use crate::replication::copy::regime::Regime;
 use crate::replication::copy::table::RowKey;
 
-/// Between two attempts to settle what could not be settled.
+/// The delay before a failed resolution is retried.
 const TRY_AGAIN: Duration = Duration::from_secs(2);
 
 impl Coordinator {
-    /// Settles what comparisons of the copies could not.
+    /// Returns the worker that resolves the rows that anti-entropy could not repair.
     pub(super) fn settler(&self) -> Worker {
         let step: Step<Self> = |coordinator| coordinator.settle_all().map(Some).boxed();
         Worker::new("settling", self.replica.contested.once_noted(), self.clone(), step)
@@ -30,7 +31,7 @@ impl Coordinator {
             match self.settle(&row, about).await {
                 Ok(()) => contested.forget(&row),
                 Err(error) => {
-                    tracing::debug!(%error, "a contested row waits");
+                    tracing::debug!(%error, "deferred the resolution of a contested row");
                     left = Err(error);
                 }
             }
@@ -42,12 +43,12 @@ impl Coordinator {
         if is_planted(Mutation::NeverSettled) {
             return Ok(());
         }
-        // Where no rounds decide any more, the next comparison brings it as in any other bucket.
+        // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.
         let regime = self.replica.regime(row.table, &row.routing);
         if matches!(regime, Regime::Unknown | Regime::Rounds(_)) {
             self.renew(row, usize::from(about.n), about.tombstone).await?;
         }
-        // What the round wrote comes to the rest by the next comparison.
+        // The next exchange delivers the rewritten value to the remaining replicas.
         self.parted.note(about.partition);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Which partition is proven next.
+//! Selection of the next partition to repair.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,16 +6,16 @@ use std::time::Duration;
 use crate::env::Monotonic;
 use crate::ring::Partition;
 
-/// The pause after a first failure, doubled with each further one.
+/// The delay after the first failure. It doubles with each further failure.
 const AGAIN: Duration = Duration::from_secs(2);
 const AGAIN_MAX: Duration = Duration::from_secs(120);
 
-/// What is known of a partition that this node drives.
+/// The verification state of a partition whose repair this node drives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Redundancy {
-    /// Copies that were proven last.
+    /// The number of replicas that were last verified to be in sync.
     pub(super) copies: usize,
-    /// How old the last proof is; `None` if there is none.
+    /// The age of the last verification, or `None` if there is none.
     pub(super) age: Option<Duration>,
 }
 
@@ -27,30 +27,31 @@ struct Entry {
     not_before: Option<Monotonic>,
 }
 
-/// Why a partition is due.
+/// The reason that a partition is due for repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Due {
-    /// It was never proven, or something happened to it.
+    /// The partition was never verified, or an event requires a new verification.
     Now,
-    /// Its proof is old.
+    /// The last verification is older than the repair interval.
     Routine,
 }
 
-/// Attempts and wishes; proofs are looked up where they are kept.
+/// The retry state and urgency of each partition. Verifications are stored elsewhere.
 #[derive(Debug, Default)]
 pub(super) struct Agenda {
     entries: BTreeMap<Partition, Entry>,
 }
 
 impl Agenda {
-    /// Proves a partition soon, whatever its age.
+    /// Makes a partition due immediately, regardless of the age of its verification.
     pub(super) fn hurry(&mut self, partition: Partition) {
         let entry = self.entries.entry(partition).or_default();
         (entry.urgent, entry.failures, entry.not_before) = (true, 0, None);
     }
 
-    /// The partition to prove next: fewest proven copies first, then the oldest proof. It counts
-    /// as under way until [`Agenda::ended`].
+    /// Returns the next partition to repair. Partitions with the fewest verified replicas come
+    /// first, then those with the oldest verification. The partition counts as in progress until
+    /// [`Agenda::ended`] is called.
     pub(super) fn next(
         &mut self,
         now: Monotonic,
@@ -80,7 +81,7 @@ impl Agenda {
         Some((partition, due))
     }
 
-    /// A tour of this partition ended; one that left something undone is tried again soon.
+    /// Records the end of a repair round. An incomplete round is retried after a backoff.
     pub(super) fn ended(&mut self, partition: Partition, now: Monotonic, outcome: Outcome) {
         let entry = self.entries.entry(partition).or_default();
         entry.under_way = false;
@@ -95,12 +96,12 @@ impl Agenda {
     }
 }
 
-/// How a tour ended.
+/// The outcome of a repair round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// All owners that are up agree.
+    /// All reachable replicas are in sync.
     Proven,
-    /// They do not, or are not known to.
+    /// The replicas differ, or they could not be verified.
     LeftUndone,
 }
 

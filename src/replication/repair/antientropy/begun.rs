@@ -1,5 +1,6 @@
-//! Exchanges that peers began with this node and have not ended, and how far each peer had purged then:
-//! two of one peer may go on at once, and it may purge more before they end.
+//! Tracking of the open exchanges that peers have started with this node, with each peer's purge
+//! watermark at the start. The watermark is stored per exchange, because a peer may run two
+//! exchanges at once and may purge again before they end.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,27 +8,27 @@ use crate::causality::HybridTime;
 use crate::ring::Partition;
 use crate::types::NodeId;
 
-/// Exchanges of a partition with one peer that are remembered; if there are more, the first were
-/// broken off.
+/// The maximum number of open exchanges per partition and peer. Beyond it, the oldest exchange is
+/// assumed to have been aborted.
 const REMEMBERED_MAX: usize = 4;
 
-/// How an exchange began.
+/// The state of an exchange at its start.
 #[derive(Clone, Copy, Debug)]
 struct Opening {
-    /// The peer's name for it.
+    /// The ID that the peer gave the exchange.
     exchange: HybridTime,
-    /// The purge floor of the peer's copy.
+    /// The peer's purge watermark.
     floor: HybridTime,
 }
 
-/// What was begun since this node was started.
+/// The exchanges that were opened since this node started and have not ended.
 #[derive(Default)]
 pub(super) struct Begun {
     openings: BTreeMap<(Partition, NodeId), VecDeque<Opening>>,
 }
 
 impl Begun {
-    /// Notes an exchange of a partition with a peer whose copy has this purge floor.
+    /// Records the start of an exchange with a peer whose purge watermark is `floor`.
     pub(super) fn note(
         &mut self,
         with: (Partition, NodeId),
@@ -41,8 +42,9 @@ impl Begun {
         openings.push_back(Opening { exchange, floor });
     }
 
-    /// Ends an exchange: the floor that it began with. `None` if it is not known here. Peers of an
-    /// older release name none: the first of theirs ends, whose floor is the lowest.
+    /// Ends an exchange and returns the watermark from its start, or `None` if the exchange is
+    /// unknown. Peers on an older release send no exchange ID. Their oldest exchange is ended,
+    /// which has the lowest watermark.
     pub(super) fn end(
         &mut self,
         with: (Partition, NodeId),
@@ -75,7 +77,7 @@ mod tests {
         begun.note(WITH, second, HybridTime(20));
 
         assert_eq!(begun.end(WITH, first), Some(HybridTime(10)));
-        assert_eq!(begun.end(WITH, first), None, "it has ended");
+        assert_eq!(begun.end(WITH, first), None, "the exchange has already ended");
         assert_eq!(begun.end(WITH, second), Some(HybridTime(20)));
         assert!(begun.openings.is_empty());
     }

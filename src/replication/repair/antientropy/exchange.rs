@@ -1,28 +1,28 @@
-//! The steps of an exchange, without anybody to talk to: which rows to ask for, which to give.
+//! The comparison step of an exchange, without I/O. It compares two pages of row digests and
+//! determines which rows to pull and which to push.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// What one replica tells of one row.
+/// One replica's summary of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RowDigest {
-    /// Routing and sort key, as they are stored.
+    /// The routing key and sort key in their stored form.
     pub(crate) key: Bytes,
-    /// The digest of its record.
+    /// The digest of the record.
     pub(crate) digest: [u8; 16],
-    /// Whether bytes that belong to it are not there.
+    /// Whether data that the row refers to is missing on the replica.
     pub(crate) missing: bool,
 }
 
-/// The rows of some leaves between two keys, in key order.
+/// The rows of a set of Merkle leaves within a key range, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RowPage {
-    /// The rows.
     pub(crate) rows: Vec<RowDigest>,
-    /// The first key that was not looked at; `None` if all were.
+    /// The key at which the next page starts, or `None` if this is the last page.
     pub(crate) next: Option<Bytes>,
 }
 
-/// A row that both replicas hold, each in another state.
+/// A row for which the two replicas hold different records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Conflict {
     pub(crate) key: Bytes,
@@ -30,29 +30,29 @@ pub(crate) struct Conflict {
     pub(crate) theirs: [u8; 16],
 }
 
-/// What two pages differ in, as far as both reach.
+/// The differences between two pages, within the key range that both cover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Differences {
-    /// Rows that the peer has and this node has not.
+    /// The rows that only the peer has.
     pub(crate) theirs: Vec<Bytes>,
-    /// Rows that differ.
+    /// The rows that both replicas have with different records.
     pub(crate) both: Vec<Conflict>,
-    /// Rows that this node has and the peer has not.
+    /// The rows that only this node has.
     pub(crate) mine: Vec<RowDigest>,
-    /// Rows with equal records whose bytes are missing at one side only.
+    /// The number of rows with equal records whose data is missing on only one side.
     pub(crate) half_missing: usize,
-    /// Where the next pages begin; `None` if all was compared.
+    /// The key at which the next pages start, or `None` if the comparison is complete.
     pub(crate) next: Option<Bytes>,
 }
 
 impl Differences {
-    /// What two replicas' pages, begun at the same key, differ in.
+    /// Compares two replicas' pages, which must start at the same key.
     pub(crate) fn between(mine: &RowPage, theirs: &RowPage) -> Self {
         let next = match (&mine.next, &theirs.next) {
             (Some(mine), Some(theirs)) => Some(mine.min(theirs).clone()),
             (next, None) | (None, next) => next.clone(),
         };
-        // Beyond the shorter page nothing is known of one side.
+        // Ignore rows beyond the end of the shorter page, where only one side is known.
         let seen = |row: &&RowDigest| next.as_ref().is_none_or(|next| row.key < *next);
         let mut differences = Self { next: next.clone(), ..Self::default() };
         let mut theirs = theirs.rows.iter().filter(seen).peekable();
@@ -65,7 +65,7 @@ impl Differences {
                 Some(other) if other.digest != row.digest => {
                     differences.both.push(Conflict { key: row.key.clone(), theirs: other.digest });
                 }
-                // Bytes that are missing at one side are fetched there, not pushed from here.
+                // A replica fetches its own missing data, so there is nothing to push.
                 Some(other) if other.missing != row.missing => differences.half_missing += 1,
                 Some(_) => {}
             }
@@ -74,35 +74,35 @@ impl Differences {
         differences
     }
 
-    /// Whether no record differs.
+    /// Returns whether all records are equal.
     pub(crate) fn is_empty(&self) -> bool {
         self.theirs.is_empty() && self.both.is_empty() && self.mine.is_empty()
     }
 
-    /// The keys of the rows that the peer is asked for.
+    /// Returns the keys of the rows to pull from the peer.
     pub(crate) fn wanted(&self) -> Vec<Bytes> {
         let both = self.both.iter().map(|conflict| &conflict.key);
         self.theirs.iter().chain(both).cloned().collect()
     }
 }
 
-/// Bytes of a row beside its key.
+/// The encoded size of a row excluding its key, in bytes.
 const ROW_BYTES: usize = 2 + 16 + 1;
 const MISSING: u8 = 1;
 
 impl RowDigest {
-    /// What it takes on the wire.
+    /// Returns the encoded size in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.key.len() + ROW_BYTES
     }
 }
 
 impl RowPage {
-    /// The rows, as they travel.
+    /// Encodes the rows for the wire.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(self.rows.iter().map(RowDigest::weight).sum());
         for row in &self.rows {
-            // Keys are bounded far below 64 KiB where they are made.
+            // Keys are limited to far less than 64 KiB when they are created.
             bytes.put_u16_le(u16::try_from(row.key.len()).unwrap_or(u16::MAX));
             bytes.put_slice(&row.key);
             bytes.put_slice(&row.digest);
@@ -111,8 +111,8 @@ impl RowPage {
         bytes.freeze()
     }
 
-    /// A page of what [`RowPage::encode`] made; `None` if the bytes are something else or the
-    /// rows are not in order.
+    /// Decodes the output of [`RowPage::encode`]. Returns `None` if the input is malformed or the
+    /// rows are out of order.
     pub(crate) fn decode(mut bytes: Bytes, next: Option<Bytes>) -> Option<Self> {
         let mut rows: Vec<RowDigest> = Vec::new();
         while bytes.has_remaining() {
@@ -151,7 +151,7 @@ mod tests {
         Bytes::copy_from_slice(&[b'k', number])
     }
 
-    /// What a replica with these rows tells from `from` on, at most `limit` rows.
+    /// Returns a page of at most `limit` rows, starting at `from`.
     fn page(rows: &Rows, from: Option<&Bytes>, limit: usize) -> RowPage {
         let mut told: Vec<RowDigest> = rows
             .iter()
@@ -167,7 +167,7 @@ mod tests {
         RowPage { rows: told, next }
     }
 
-    /// Exchanges as the driver does: pull, merge (the greater value wins), push.
+    /// Simulates an exchange: pull, merge (the greater value wins), then push.
     fn exchange(a: &mut Rows, b: &mut Rows, limits: (usize, usize)) -> usize {
         let (mut from, mut moved) = (None, 0);
         loop {

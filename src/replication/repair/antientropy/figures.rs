@@ -1,4 +1,4 @@
-//! What `/metrics` says about repair.
+//! Prometheus metrics for anti-entropy.
 
 use std::sync::LazyLock;
 
@@ -6,70 +6,71 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge};
 
 use crate::env::metrics;
 
-/// Bytes of messages sent to compare and repair copies.
 pub(super) static BYTES_SENT: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_repair_bytes_sent_total", "Bytes of repair messages sent to peers.")
+    metrics::counter(
+        "quorate_repair_bytes_sent_total",
+        "Bytes of anti-entropy messages sent to peers.",
+    )
 });
 
-/// Rows that exchanges moved or erased.
 pub(super) static ROWS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_repair_rows_total",
-        "Rows that exchanges with other owners pulled, pushed or erased.",
+        "Number of rows that anti-entropy exchanges transferred or removed. The how label is \
+         pulled, pushed or erased.",
         &["how"],
     )
 });
 
-/// Exchanges between two owners.
 pub(super) static EXCHANGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_repair_exchanges_total",
-        "Exchanges of a partition with another owner, by how they ended.",
+        "Number of anti-entropy exchanges that this node started with another replica. The \
+         outcome label is complete, incomplete or failed.",
         &["outcome"],
     )
 });
 
-/// Tours that this node drove.
 pub(super) static TOURS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_repair_rounds_total",
-        "Rounds of a partition that this node drove, by how they ended.",
+        "Number of repair rounds that this node drove. The outcome label is 'proven' (all \
+         replicas in sync), 'owners away' (all reachable replicas in sync) or 'left undone' \
+         (incomplete).",
         &["outcome"],
     )
 });
 
-/// Sums that did not match their rows.
 pub(super) static CORRECTED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_repair_leaves_corrected_total",
-        "Sums of Merkle leaves that did not match the rows below them, and were corrected.",
+        "Number of Merkle leaf sums that did not match their rows and were corrected.",
     )
 });
 
-/// Tombstones erased.
-pub(super) static PURGED: LazyLock<IntCounter> =
-    LazyLock::new(|| metrics::counter("quorate_tombstones_purged_total", "Tombstones purged."));
+pub(super) static PURGED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_tombstones_purged_total", "Number of tombstones purged.")
+});
 
-/// Partitions that this node knows to be fully proven, and freshly.
 pub(super) static PROVEN: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_partitions_proven",
-        "Partitions among whose owners this node is, with a fresh proof that all copies agree.",
+        "Number of this node's partitions whose replicas were all recently verified to be in sync.",
     )
 });
 
-/// The age of the oldest of those proofs.
 pub(super) static OLDEST: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_repair_oldest_proof_seconds",
-        "Age of the oldest full proof of a partition of this node; -1 if one has none.",
+        "Age in seconds of the oldest full verification among this node's partitions, or -1 if a \
+         partition has none.",
     )
 });
 
-/// Whether tombstones could not be purged when that was last tried.
 pub(super) static BLOCKED: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_repair_purge_blocked",
-        "1 if tombstones wait for a node that is away, as of the last round.",
+        "1 if the last attempt to purge tombstones was blocked, for example by a node that is \
+         down, and 0 otherwise.",
     )
 });

@@ -1,4 +1,5 @@
-//! The redundancy inventory: of each partition, how many copies were proven, and when.
+//! The redundancy inventory, which reports how many replicas of each partition were verified to be
+//! in sync, and when.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,24 +10,25 @@ use crate::causality::HybridTime;
 use crate::ring::Partition;
 use crate::types::NodeId;
 
-/// One partition, as one node knows it.
+/// One node's report on one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownPartition(
-    /// Its number.
+    /// The partition.
     pub(crate) Partition,
-    /// When its last proof was begun.
+    /// The start time of the last verification.
     pub(crate) HybridTime,
-    /// When its last proof of all copies was begun.
+    /// The start time of the last verification that covered all replicas.
     pub(crate) Option<HybridTime>,
-    /// Copies proven last, copies wanted.
+    /// The number of replicas in sync at the last verification, and the expected number of
+    /// replicas.
     pub(crate) (u8, u8),
-    /// Rows that lacked bytes when it was proven last.
+    /// The number of rows with missing data at the last verification.
     pub(crate) u64,
-    /// Rows that lack bytes at the answering node now.
+    /// The number of rows whose data is currently missing on the reporting node.
     pub(crate) u64,
 );
 
-/// What a node knows.
+/// One node's report on all partitions and on its own repair activity.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Known {
     #[serde(rename = "p")]
@@ -35,89 +37,93 @@ pub(crate) struct Known {
     pub(crate) repair: NodeRepair,
 }
 
-/// How repair goes on one node.
+/// The repair status of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeRepair {
-    /// When it was started: what it missed before shows in no older proof.
+    /// The time at which the node started. Older verifications do not reflect the writes that it
+    /// missed while it was down.
     #[serde(default)]
     pub awake_since: HybridTime,
-    /// Whether it was told to pause.
+    /// Whether an operator has paused repair.
     pub paused: bool,
-    /// Whether its trees are still being built from its rows.
+    /// Whether the node is still building its Merkle trees from its rows.
     pub building: bool,
-    /// When an operator last asked it to prove everything.
+    /// The time at which an operator last requested a repair.
     pub started: Option<HybridTime>,
-    /// Tours under way.
+    /// The number of repair rounds in progress.
     pub rounds_under_way: u64,
-    /// Rows that exchanges brought it, since its start.
+    /// The number of rows received in exchanges since the node started.
     pub rows_pulled: u64,
-    /// Rows that it gave to others in exchanges.
+    /// The number of rows sent in exchanges since the node started.
     pub rows_pushed: u64,
-    /// Tombstones that it purged.
+    /// The number of tombstones purged since the node started.
     pub tombstones_purged: u64,
-    /// Sums of leaves that were found wrong and corrected.
+    /// The number of Merkle leaf sums corrected since the node started.
     pub leaves_corrected: u64,
-    /// Bytes of repair messages that it sent.
+    /// The bytes of repair messages sent since the node started.
     pub bytes_sent: u64,
-    /// Why tombstones are not purged, if they are not.
+    /// The reason that tombstone purging is blocked, if it is.
     pub purge_blocked: Option<String>,
 }
 
-/// One partition, as all nodes together know it.
+/// The redundancy of one partition, combined from the reports of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionRedundancy {
-    /// Its number.
+    /// The partition.
     pub partition: Partition,
-    /// When its last proof was begun; `None` if there is none.
+    /// The start time of the last verification, or `None` if there is none.
     pub proven_at: Option<HybridTime>,
-    /// When its last proof of all copies was begun, if none of its owners was started since.
+    /// The start time of the last verification that covered all replicas, unless a replica has
+    /// restarted since.
     pub fully_proven_at: Option<HybridTime>,
-    /// Whether all its copies were ever proven.
+    /// Whether any verification has ever covered all replicas.
     pub ever_proven: bool,
-    /// Copies that the last proof is about.
+    /// The number of replicas in sync at the last verification.
     pub copies: u8,
-    /// Copies that there should be.
+    /// The expected number of replicas.
     pub wanted: u8,
-    /// Rows whose bytes are missing at some owner.
+    /// The number of rows whose data is missing on a replica.
     pub rows_missing: u64,
 }
 
-/// What all nodes together know.
+/// The combined reports of all nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Inventory {
-    /// Every partition of the layout.
+    /// The redundancy of every partition in the layout.
     pub partitions: Vec<PartitionRedundancy>,
-    /// How repair goes on each node that answered.
+    /// The repair status of each node that responded.
     pub nodes: BTreeMap<NodeId, NodeRepair>,
 }
 
-/// The inventory in a few numbers.
+/// Cluster-wide totals of an [`Inventory`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RedundancySummary {
-    /// Partitions of the ring.
+    /// The number of partitions in the ring.
     pub partitions: u32,
-    /// Partitions with a fresh proof that all copies agree and are whole.
+    /// The number of partitions whose replicas were all recently verified to be in sync and have no
+    /// missing data.
     pub proven: u32,
-    /// Partitions without any such proof.
+    /// The number of partitions that have never had a full verification.
     pub never_proven: u32,
-    /// Partitions whose last proof is about fewer copies than there should be.
+    /// The number of partitions whose last verification covered fewer replicas than expected.
     pub short: u32,
-    /// Rows whose bytes are missing at some owner.
+    /// The number of rows whose data is missing on a replica.
     pub rows_missing: u64,
-    /// The age of the oldest full proof in seconds; `None` if some partition has none.
+    /// The age of the oldest full verification in seconds, or `None` if a partition has none.
     pub oldest_proof_seconds: Option<u64>,
 }
 
 impl Inventory {
-    /// Puts together what nodes told: of each partition, the latest proof counts. `expected` is
-    /// every partition with its owners.
+    /// Combines the nodes' reports, using the latest verification of each partition. `expected`
+    /// lists every partition with its replicas.
     pub(crate) fn assemble(
         expected: impl Iterator<Item = (Partition, BTreeSet<NodeId>)>,
         told: BTreeMap<NodeId, Known>,
     ) -> Self {
         let mut latest: BTreeMap<Partition, KnownPartition> = BTreeMap::new();
         let mut missing: BTreeMap<Partition, u64> = BTreeMap::new();
-        // A node that has just started may record a partial proof that is newer than the other replicas' full one.
+        // A node that has just started may record a partial verification that is newer than the
+        // other replicas' full one.
         let mut full_proofs: BTreeMap<(Partition, u8), Option<HybridTime>> = BTreeMap::new();
         let mut answered = BTreeSet::new();
         let mut nodes = BTreeMap::new();
@@ -138,7 +144,8 @@ impl Inventory {
         let partitions = expected.map(|(partition, owners)| {
             let wanted = u8::try_from(owners.len()).unwrap_or(u8::MAX);
             let known = latest.get(&partition).filter(|known| known.3.1 == wanted);
-            // What owners that are away lack is known from the last proof alone.
+            // For a replica that did not respond, only the last verification shows how much data is
+            // missing.
             let away = !owners.is_subset(&answered);
             let then = known.map_or(0, |known| if away { known.4 } else { 0 });
             let now = missing.get(&partition).copied().unwrap_or(0);
@@ -158,7 +165,8 @@ impl Inventory {
         Self { partitions: partitions.collect(), nodes }
     }
 
-    /// The inventory in a few numbers. A proof is fresh if it is not older than `fresh`.
+    /// Computes the cluster-wide totals. A verification counts as recent if it is no older than
+    /// `fresh`.
     #[must_use]
     pub fn summary(&self, now_millis: u64, fresh: Duration) -> RedundancySummary {
         let age = |at: HybridTime| now_millis.saturating_sub(at.millis());

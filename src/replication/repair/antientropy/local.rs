@@ -1,4 +1,5 @@
-//! This node's side of an exchange: its trees, its rows, and whether the two agree. Blocks.
+//! Local reads for anti-entropy: the Merkle trees, the rows, and the check that the two match. All
+//! functions block.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -17,30 +18,31 @@ use crate::store::{Family, KeyRange, MetaStore, StoreError, Visit, lacks_unflagg
 use super::exchange::{RowDigest, RowPage};
 use super::message::TreeName;
 
-/// Bytes of one page of rows, and rows that it may pass.
+/// The maximum size of a page in bytes. The next constant limits the rows visited for one page.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 const PAGE_ROWS_PASSED_MAX: usize = 50_000;
 
-/// The most copies that a stored row can name.
+/// The highest replication factor that the flags of a stored row can encode.
 const COPIES_MAX: u8 = 31;
 
-/// A partition's trees on this node, from one consistent view.
+/// A consistent snapshot of a partition's local Merkle trees.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Trees {
-    /// The leaves of each tree that has rows.
+    /// The leaves of each non-empty tree.
     pub(super) sums: BTreeMap<TreeName, LeafSums>,
-    /// Rows whose bytes are not here.
+    /// The number of rows whose data is missing on this node.
     pub(super) missing: u64,
-    /// Rows that say that their key is gone.
+    /// The number of tombstones.
     pub(super) gone: u64,
 }
 
-/// A count that was added to and subtracted from; one below zero is wrong, and counts as zero.
+/// Converts a wrapping counter to a row count. A negative counter is invalid and is treated as
+/// zero.
 fn counted(sum: u128) -> u64 {
     u64::try_from(sum).unwrap_or(0)
 }
 
-/// Reads the trees of a partition.
+/// Reads the Merkle trees of a partition.
 pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<Trees, StoreError> {
     let mut trees = Trees { missing: lacks_unflagged(meta)?.into(), ..Trees::default() };
     let everything = KeyRange { start: Vec::new(), end: None };
@@ -69,7 +71,7 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
     Ok(trees)
 }
 
-/// How many rows of a partition lack bytes here.
+/// Returns the number of rows in a partition whose data is missing on this node.
 pub(super) fn read_missing(meta: &dyn MetaStore, partition: Partition) -> Result<u64, StoreError> {
     let mut missing = u64::from(lacks_unflagged(meta)?);
     for n in 1..=COPIES_MAX {
@@ -85,7 +87,7 @@ fn rows_of(partition: Partition, from: &[u8]) -> KeyRange {
     KeyRange { start: [&prefix[..], from].concat(), end: next_prefix(&prefix) }
 }
 
-/// Reads the rows of some leaves from a key on.
+/// Reads a page of the rows in `leaves`, starting at the key `from`.
 pub(super) fn read_page(
     meta: &dyn MetaStore,
     partition: Partition,
@@ -123,9 +125,9 @@ fn hash_of(table: TableId, key: &[u8]) -> Option<RowHash> {
     Some(RowHash::of(routing, sort))
 }
 
-/// What must be added to the stored sums of a table's partition to make them those of its rows,
-/// from one consistent view: every change of a row changes both alike, so this stays right
-/// whatever is written meanwhile.
+/// Returns the corrections to add to the stored Merkle sums of a table's partition so that they
+/// match its rows. The corrections come from one snapshot. They remain valid under concurrent
+/// writes, because each write changes a row and its sums together.
 pub(super) fn recount(
     meta: &dyn MetaStore,
     partition: Partition,
@@ -159,10 +161,11 @@ pub(super) fn recount(
     Ok(keyed.map(|((n, sum), amount)| (sum_key(table, n, partition, sum), amount)).collect())
 }
 
-/// Some rows to be purged, with their records, and where to go on.
+/// A page of purgeable rows with their records, and the key at which to continue.
 pub(super) type Graves = (Vec<(RowKey, Bytes)>, Option<Bytes>);
 
-/// Reads rows of a partition that say that their key is gone, or that are abandoned, from a key on.
+/// Reads a page of a partition's tombstones and of rows that belong to deleted buckets, starting at
+/// the key `from`.
 pub(super) fn read_gone(
     meta: &dyn MetaStore,
     (partition, table): (Partition, TableId),
@@ -172,7 +175,7 @@ pub(super) fn read_gone(
     const ROWS_MAX: usize = 512;
     let (mut graves, mut next) = (Vec::new(), None);
     let mut passed = 0;
-    // Rows of a bucket stand together.
+    // The rows of a bucket are adjacent, so cache the last lookup.
     let mut last = (Bytes::new(), false);
     let mut is_abandoned = |key: &Bytes| {
         let length = table.routing_length(key.len()).unwrap_or_default();

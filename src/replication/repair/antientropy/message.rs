@@ -1,4 +1,4 @@
-//! What owners say to each other when they compare their copies.
+//! Wire messages of the anti-entropy service.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -15,20 +15,20 @@ use crate::types::NodeId;
 
 use super::proof::Proof;
 
-/// Requests between owners that compare their copies.
+/// The service ID for anti-entropy requests.
 pub const REPAIR_SERVICE: ServiceId = ServiceId(9);
 
-/// One tree of a partition.
+/// The identifier of one Merkle tree within a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct TreeName {
     #[serde(rename = "t")]
     pub(crate) table: TableId,
-    /// Copies of its rows that there should be.
+    /// The replication factor of the tree's rows.
     #[serde(rename = "n")]
     pub(crate) n: u8,
 }
 
-/// The root of a tree.
+/// The root hash of a Merkle tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TreeRoot {
     #[serde(rename = "t")]
@@ -37,124 +37,129 @@ pub(crate) struct TreeRoot {
     pub(crate) root: Root,
 }
 
-/// A request, always about one partition of the sender's layout.
+/// An anti-entropy request. It always refers to one partition in the sender's layout.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RepairRequest {
     #[serde(rename = "l")]
     pub(crate) layout: u64,
     #[serde(rename = "p")]
     pub(crate) partition: Partition,
-    /// The purge floor of the sender's copy: what it holds below was never purged.
+    /// The sender's purge watermark. Any older record that the sender still holds has survived its
+    /// purge.
     #[serde(rename = "f", default)]
     pub(crate) floor: HybridTime,
-    /// Whether the sender's copy counts.
+    /// Whether the sender's replica counts toward quorums.
     #[serde(rename = "s", default = "counted")]
     pub(crate) standing: ReplicaStanding,
     #[serde(rename = "a")]
     pub(crate) ask: Ask,
 }
 
-/// Of a sender that does not say.
+/// Returns the default for senders that omit their quorum status.
 const fn counted() -> ReplicaStanding {
     ReplicaStanding::Counted
 }
 
-/// What is asked.
+/// The operation that a request asks for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
-    /// Which trees have another root than these; trees without rows are left out.
+    /// Returns the trees whose roots differ from these. Empty trees are omitted from `roots`.
     Compare {
         roots: Vec<TreeRoot>,
-        /// The sender's name for this exchange: no other of its exchanges has it.
+        /// The exchange ID, which is unique among the sender's exchanges.
         #[serde(default)]
         exchange: HybridTime,
     },
-    /// The leaves of a tree.
+    /// Returns the leaves of a tree.
     Leaves { tree: TreeName },
-    /// The rows of these leaves from a key on.
+    /// Returns the row digests in these leaves, starting at the key `from`.
     Keys { tree: TreeName, leaves: ByteBuf, from: Bytes },
-    /// The records of these rows, as many as one answer holds.
+    /// Returns the records of these rows, as many as fit in one response.
     Records { tree: TreeName, keys: Vec<Bytes> },
-    /// Merge these records, with their inline bytes in the attachment.
+    /// Merges these records. The attachment holds their inline bytes.
     Push { rows: Vec<HandedRow> },
-    /// Erase these rows, whose stamps are not above the sender's floor and which it has not.
+    /// Erases these rows, which the sender has purged: it lacks them, and they are at or below its
+    /// watermark.
     Outlived { tree: TreeName, rows: Vec<(Bytes, ByteArray<16>)> },
-    /// Count this tree again: its leaves differ from the sender's and its rows do not.
+    /// Recomputes this tree, because its leaves differ from the sender's although its rows do not.
     Recount { tree: TreeName },
-    /// The exchange is over; `complete` if each side now has what the other had.
+    /// Ends the exchange. `complete` is true if each side now has everything that the other had.
     Finish {
         complete: bool,
         #[serde(default)]
         exchange: HybridTime,
     },
-    /// Exchange with that peer and tell how it went.
+    /// Runs an exchange with `peer` and reports the result.
     Meet { peer: NodeId },
-    /// Remember this proof.
+    /// Stores this verification.
     Proven { proof: Proof },
-    /// Refuse client's writes not above this floor, durably, and tell of the oldest hint.
+    /// Durably raises the fence against client writes, and returns the time of the oldest hint.
     Fence { fence: HybridTime },
-    /// Erase tombstones not above this floor, and let nothing of that age in again.
+    /// Raises the purge watermark to this time and erases the tombstones at or below it.
     Purge { purge: HybridTime },
-    /// Look at the partitions that are shared with the sender soon: it was away.
+    /// Announces that the sender has restarted, so the partitions shared with it should be repaired
+    /// soon.
     Returned,
-    /// The owners of the partition may have parted: prove it soon.
+    /// Requests an early repair round, because the partition's replicas may have diverged.
     Hurry,
-    /// What is known of all partitions.
+    /// Returns the node's report on all partitions.
     Inventory,
-    /// The operator's word to this node.
+    /// Applies an operator command.
     Control { command: Command },
-    /// What was promised in the partition, from a key on: the sender is to be an owner.
+    /// Returns the Paxos promises in the partition, starting at the key `from`. The sender is a
+    /// joining replica.
     Promises { from: Bytes },
 }
 
-/// What an operator may tell the repair of a node.
+/// An operator command for a node's anti-entropy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Prove this partition now, or all of them.
+    /// Repair one partition, or all partitions, now.
     Start {
-        /// Which; all if not given.
+        /// The partition to repair, or `None` for all partitions.
         partition: Option<Partition>,
-        /// When this was said.
+        /// The time at which the command was issued.
         since: HybridTime,
     },
-    /// Begin no more tours.
+    /// Stop starting repair rounds.
     Pause,
-    /// Go on.
+    /// Resume repair rounds.
     Resume,
-    /// Nothing: only tell how it goes.
+    /// Report the status without changing anything.
     Tell,
 }
 
-/// How an exchange went, for the node that drives the tour.
+/// The result of an exchange, for the node that drives the repair round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PairReport {
-    /// Whether each side now has what the other had when it began.
+    /// Whether each side now has everything that the other had at the start.
     pub(crate) complete: bool,
-    /// Rows of the asking side whose bytes are missing there.
+    /// The number of rows whose data is missing on the initiator.
     pub(crate) missing_here: u64,
-    /// Rows of the other side whose bytes are missing there.
+    /// The number of rows whose data is missing on the responder.
     pub(crate) missing_there: u64,
-    /// Rows that came.
+    /// The number of rows that the initiator received.
     pub(crate) pulled: u64,
-    /// Rows that went.
+    /// The number of rows that the initiator sent.
     pub(crate) pushed: u64,
-    /// Rows that were erased at either side because they had been purged.
+    /// The number of rows erased on either side because the other side had purged them.
     pub(crate) erased: u64,
 }
 
-/// What came of meeting another owner.
+/// The result of a complete exchange with another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Met {
-    /// Whether its copy counts.
+    /// Whether the other replica counts toward quorums.
     pub standing: ReplicaStanding,
-    /// Rows that came from it.
+    /// The number of rows received from the other replica.
     pub pulled: u64,
 }
 
-/// An answer.
+/// The response to an anti-entropy request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum RepairReply {
-    /// These trees differ. `missing` rows of the partition lack bytes here.
+    /// The trees that differ. `missing` is the number of rows in the partition whose data is
+    /// missing on the responder.
     Compared {
         floor: HybridTime,
         missing: u64,
@@ -162,38 +167,41 @@ pub(crate) enum RepairReply {
         #[serde(default = "counted")]
         standing: ReplicaStanding,
     },
-    /// The leaves ride as the attachment.
+    /// The attachment holds the leaves.
     Leaves,
-    /// The rows ride as the attachment; `next` is the first key that was not looked at. If it is `unflagged`, a disk
-    /// is out, and rows that do not say so may lack their bytes, too.
+    /// The attachment holds the row digests, and `next` is the start of the next page. If
+    /// `unflagged` is set, a disk has failed, and rows not yet flagged as missing may also lack
+    /// their data.
     Keys {
         next: Option<Bytes>,
         #[serde(default)]
         unflagged: bool,
     },
-    /// The records of the first `looked` keys, with their inline bytes in the attachment; those
-    /// that are gone since are left out, and so are `damaged` ones.
+    /// The records for the first `looked` keys, with their inline bytes in the attachment. Rows
+    /// that no longer exist are omitted. Corrupt rows are omitted too, and `damaged` counts them.
     Records { rows: Vec<HandedRow>, looked: u32, damaged: u32 },
-    /// For each row, whether it is durable here; and how long the sender should pause.
+    /// Whether each row is now durable, and how long the sender should pause.
     Pushed { durable: Vec<bool>, pause_millis: u32 },
-    /// So many rows were erased.
+    /// The number of rows erased.
     Erased { rows: u64 },
-    /// Noted; so many rows of the partition lack bytes here.
+    /// The exchange has ended. `missing` is the number of rows whose data is missing on the
+    /// responder.
     Finished { missing: u64 },
-    /// How the exchange with the third went.
+    /// The result of the requested exchange with a third node.
     Met { report: PairReport },
-    /// The fence stands; the oldest write that is kept here for somebody else.
+    /// The fence is in place. `oldest` is the start time of the oldest hinted write on the
+    /// responder.
     Fenced { oldest: Option<HybridTime> },
-    /// Done.
+    /// The request succeeded.
     Done,
-    /// What this node knows; see [`super::inventory`].
+    /// The responder's report (see [`super::inventory`]).
     Inventory { known: super::inventory::Known },
-    /// Promises, and whether the copy that they belong to counts.
+    /// A page of promises, and whether the responder's replica counts toward quorums.
     Promises { told: ToldVotes, standing: ReplicaStanding },
-    /// This node is being rebuilt in the partition.
+    /// The responder is rebuilding the partition.
     Rebuilding,
-    /// Another layout is in force here.
+    /// The responder uses a different layout.
     StaleLayout { version: u64 },
-    /// Not now, or not like this.
+    /// The request was rejected.
     Refused { reason: String },
 }

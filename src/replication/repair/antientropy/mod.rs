@@ -1,43 +1,47 @@
-//! Merkle anti-entropy: owners compare their copies, exchange what differs, and prove that they
-//! agree (Dynamo §4.7). The exchanges of every two owners of a partition are one *tour* of it.
+//! Anti-entropy with Merkle trees (Dynamo §4.7). Replicas compare their data, transfer the
+//! differences, and verify that they are in sync. An *exchange* synchronizes two replicas of a
+//! partition. A *repair round* consists of one exchange for every pair of replicas.
 //!
 //! # Invariants
-//! 1. A partition counts as proven at a time only if every two of its owners completed an
-//!    exchange that began after it, in both directions, for every table, bytes included. For a
-//!    purge the rows are enough: bytes may be lost for good.
-//! 2. An exchange merges records as any other write does; it erases only what its peer is proven
-//!    to have purged.
-//! 3. Two owners in sync exchange one small message each way, whatever they hold.
-//! 4. The leaves of a tree are the sums of its rows at every moment: both change in one batch.
-//!    Where they are found not to be, the difference is added, which stays right whatever is
-//!    written meanwhile.
+//! 1. A partition is verified as of time T only if every pair of its replicas completed an exchange
+//!    that started after T. The exchange must cover both directions, every table, and the object
+//!    data. A purge requires only the rows to be in sync, because object data may be permanently
+//!    lost.
+//! 2. An exchange merges records like any other write. It erases a row only if the peer is known to
+//!    have purged it.
+//! 3. Two replicas that are in sync exchange one small message in each direction, regardless of how
+//!    much data they hold.
+//! 4. Each Merkle leaf always equals the sum of its rows, because both change in the same batch. If
+//!    a leaf is found to be wrong, the difference is added to it, which is correct even with
+//!    concurrent writes.
 //!
-//! # What can go wrong, and what answers it
-//! - *Rows change while they are compared.* A proof speaks of its beginning: each side read its
-//!   leaves after that, and what came later is a matter of later tours.
-//! - *An owner dies in the middle.* Every record that was merged stays merged; the exchange is
-//!   not complete, the tour proves fewer copies, and is tried again after a pause that grows.
-//! - *Leaves differ and rows do not.* A write was on its way when one side read its leaves; or some sum
-//!   is wrong, if nobody wrote to a leaf since: then both sides count theirs again. A leaf that is
-//!   written to all the time waits for a calmer moment; until then its rows are compared each time.
-//! - *Both sides' leaves are equal and wrong.* Each node counts its leaves again after a start.
-//! - *A disk comes from a release without leaves.* A marker is missing: all leaves are counted
-//!   before the first exchange, which is refused until then.
-//! - *A row's bytes are missing at both owners.* Their roots agree; each counts such rows beside
-//!   its trees, and a partition with any is not proven.
-//! - *A row is damaged here.* It is left out and the exchange is not complete; the peer's copy
-//!   replaces it where their digests differ.
-//! - *Millions of rows differ.* Keys come in pages, records in batches of a mebibyte, each
-//!   followed by a pause as long as the busier side asks for.
-//! - *Two nodes think that they drive a tour.* Both do; merging twice is merging once, and of
-//!   two proofs the later counts.
-//! - *A peer purges in the middle of an exchange.* The other takes over the floor that it began with:
-//!   what was purged since was not compared.
-//! - *A clock was ahead and is set right.* What it dated is still to come, and proves nothing: such
-//!   partitions are due at once, and any other proof takes its place.
-//! - *The layout changes in the middle.* Messages carry its version; the tour ends.
-//! - *A peer sends rows of another partition, or garbage.* They are refused; each record is
-//!   checked as a client's is.
+//! # Failure handling
+//! - *Rows change during an exchange.* A verification applies to its start time, and each side
+//!   reads its leaves after that time. Later repair rounds cover later writes.
+//! - *A replica crashes during an exchange.* Records that were merged stay merged. The exchange is
+//!   incomplete, so the round verifies fewer replicas and is retried with exponential backoff.
+//! - *The leaves differ but the rows do not.* Either a write was in flight when one side read its
+//!   leaves, or a sum is wrong. If the leaf has not been written since, both sides recompute it. A
+//!   leaf that is written constantly is recomputed when it becomes idle, and until then every
+//!   exchange compares its rows.
+//! - *Both sides have the same wrong leaves.* Each node recomputes its leaves after it starts.
+//! - *A disk was written by a release without Merkle leaves.* A marker is then missing, so the node
+//!   computes all leaves and rejects exchanges until it has finished.
+//! - *A row's data is missing on both replicas.* Their roots match, but each replica also counts
+//!   such rows, and a partition with any such row is not verified.
+//! - *A local row is corrupt.* The row is skipped and the exchange is incomplete. The peer's copy
+//!   replaces the row if their digests differ.
+//! - *Millions of rows differ.* Keys are sent in pages and records in batches of 1 MiB. Each batch
+//!   is followed by the pause that the busier side requests.
+//! - *Two nodes both drive a repair round.* This is harmless, because merges are idempotent and the
+//!   later verification wins.
+//! - *A peer purges during an exchange.* The other replica adopts the watermark that the peer had
+//!   at the start, because rows purged after that were not compared.
+//! - *A clock was ahead and is corrected.* A verification dated in the future is ignored. The
+//!   partition is due immediately, and any other verification replaces the future one.
+//! - *The layout changes during a round.* Messages carry the layout version, so the round ends.
+//! - *A peer sends rows of another partition, or invalid data.* They are rejected. Each record is
+//!   validated like a client write.
 
 mod agenda;
 mod begun;

@@ -1,4 +1,5 @@
-//! An exchange with one other owner: roots, leaves, keys, records.
+//! The initiator's side of an exchange with one other replica. It compares Merkle roots, then
+//! leaves, then row digests, and finally transfers the records that differ.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,31 +23,32 @@ use super::message::{Ask, Met, PairReport, RepairReply, TreeName, TreeRoot};
 use super::service::{ANSWER, Asking, Repair, Scope, unavailable, unexpected};
 use super::{figures, local};
 
-/// Rows that one message asks for or brings, and their bytes.
+/// The maximum number of rows in one message. The next constant limits their size in bytes.
 pub(super) const BATCH_ROWS: usize = 256;
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
-/// The least pause between two batches.
+/// The minimum pause between two batches.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// An exchange under way.
+/// An exchange in progress.
 struct Meeting<'a> {
     repair: &'a Repair,
     scope: Scope,
     peer: NodeId,
-    /// Its name: no other exchange of this node has it.
+    /// The exchange ID, which is unique on this node.
     exchange: HybridTime,
-    /// The purge floors of the two copies when it began.
+    /// The local purge watermark at the start of the exchange. The next field is the peer's.
     my_floor: HybridTime,
     their_floor: HybridTime,
     report: PairReport,
 }
 
 impl Repair {
-    /// Exchanges a partition with another owner of it.
+    /// Runs an exchange of a partition with another replica.
     ///
     /// # Errors
-    /// If the peer does not answer or storage fails; what was exchanged until then stays.
+    /// Returns an error if the peer does not respond or storage fails. Rows that were already
+    /// transferred are retained.
     pub(super) async fn exchange(
         &self,
         scope: &Scope,
@@ -55,12 +57,13 @@ impl Repair {
         self.drive(scope, peer).await.map(|(report, _)| report)
     }
 
-    /// Exchanges a partition with another owner of it: all that `peer` holds when this is called is here
-    /// when it returns. An exchange that `peer` drives does not show that: it reads its leaves before it
-    /// asks. `None` if something could not be exchanged.
+    /// Runs an exchange of a partition with `peer`. On success, this node has everything that
+    /// `peer` held when the call started. An exchange that `peer` initiates gives no such
+    /// guarantee, because `peer` reads its leaves before it sends its first request. Returns `None`
+    /// if the exchange was incomplete.
     ///
     /// # Errors
-    /// If the peer does not answer or storage fails.
+    /// Returns an error if the peer does not respond or storage fails.
     pub async fn meet(
         &self,
         partition: Partition,
@@ -84,7 +87,7 @@ impl Repair {
             Err(_) => "failed",
         };
         figures::EXCHANGES.with_label_values(&[outcome]).inc();
-        tracing::trace!(partition = %scope.partition, %peer, ?done, "copies were compared");
+        tracing::trace!(partition = %scope.partition, %peer, ?done, "exchange ended");
         done
     }
 
@@ -94,10 +97,12 @@ impl Repair {
         peer: NodeId,
     ) -> Result<(PairReport, ReplicaStanding), ReplicationError> {
         if !self.built.load(Ordering::Acquire) {
-            return Err(unavailable("this node's leaves are being built".to_owned()));
+            return Err(unavailable("this node is still building its Merkle trees".to_owned()));
         }
         let least = self.shared_from(scope, peer);
-        let least = least.ok_or_else(|| unavailable("they share no rows".to_owned()))?;
+        let least = least.ok_or_else(|| {
+            unavailable("the two nodes share no rows in this partition".to_owned())
+        })?;
         let exchange = self.site().now();
         let my_floor = self.purged(scope.partition);
         let partition = scope.partition;
@@ -111,8 +116,10 @@ impl Repair {
             return Err(unexpected(&reply));
         };
         if self.purged(partition) != my_floor {
-            // The peer was told another floor than that of the leaves that it compared.
-            return Err(unavailable("this node purged the partition meanwhile".to_owned()));
+            // The watermark sent to the peer no longer matches the roots that it compared.
+            return Err(unavailable(
+                "this node purged the partition during the exchange".to_owned(),
+            ));
         }
         let mut meeting = Meeting {
             repair: self,
@@ -149,12 +156,13 @@ impl Meeting<'_> {
         ask: Ask,
         attachment: Bytes,
     ) -> Result<(RepairReply, Bytes), ReplicationError> {
-        // Rows that were read before a purge are told as of before it: the peer trusts them no further.
+        // Always send the watermark from the start of the exchange. A later watermark would make
+        // the peer trust rows that were read before a purge.
         let asking = Asking { ask, attachment, floor: self.my_floor, patience: ANSWER };
         self.repair.ask_as_of(&self.scope, self.peer, asking).await
     }
 
-    /// Exchanges the rows of one tree.
+    /// Synchronizes the rows of one tree.
     async fn tree(&mut self, tree: TreeName, mine: &LeafSums) -> Result<(), ReplicationError> {
         let theirs = self.leaves(tree).await?;
         let leaves = mine.differing(&theirs);
@@ -171,7 +179,7 @@ impl Meeting<'_> {
             from = found.next;
         }
         if !explained && self.are_sums_wrong(tree, &leaves, (mine, &theirs)).await? {
-            probe::sometimes("leaves are counted again");
+            probe::sometimes("Merkle leaves are recomputed");
             self.ask(Ask::Recount { tree }, Bytes::new()).await?;
             self.repair.check(self.scope.partition, tree.table).await?;
             self.report.complete = false;
@@ -179,15 +187,17 @@ impl Meeting<'_> {
         Ok(())
     }
 
-    /// The peer's leaves of a tree.
+    /// Fetches the peer's leaves of a tree.
     async fn leaves(&self, tree: TreeName) -> Result<LeafSums, ReplicationError> {
         let (reply, bytes) = self.ask(Ask::Leaves { tree }, Bytes::new()).await?;
         let RepairReply::Leaves = reply else { return Err(unexpected(&reply)) };
-        LeafSums::decode(&bytes).ok_or_else(|| unavailable("its leaves cannot be read".to_owned()))
+        LeafSums::decode(&bytes)
+            .ok_or_else(|| unavailable("the peer sent malformed Merkle leaves".to_owned()))
     }
 
-    /// Whether one side's sums are wrong, as these leaves differed and their rows do not. Where
-    /// somebody wrote to a leaf since, one side had read it before a write came and the other after.
+    /// Returns whether one side's sums are wrong, given that these leaves differed but their rows
+    /// did not. A leaf that has changed since is no evidence, because the two sides may have read
+    /// it before and after the same write.
     async fn are_sums_wrong(
         &self,
         tree: TreeName,
@@ -219,13 +229,17 @@ impl Meeting<'_> {
         let ask = Ask::Keys { tree, leaves: ByteBuf::from(leaves.encode()), from: from.clone() };
         let (reply, bytes) = self.ask(ask, Bytes::new()).await?;
         let RepairReply::Keys { next, .. } = reply else { return Err(unexpected(&reply)) };
-        // A page that does not go forward would be asked for, for ever.
+        // Reject a page that makes no progress, because it would be requested forever.
         let forward = next.as_ref().is_none_or(|next| *next > from);
         let theirs = RowPage::decode(bytes, next).filter(|_| forward);
-        Ok((mine, theirs.ok_or_else(|| unavailable("its rows cannot be read".to_owned()))?))
+        Ok((
+            mine,
+            theirs
+                .ok_or_else(|| unavailable("the peer sent a malformed page of rows".to_owned()))?,
+        ))
     }
 
-    /// Merges the peer's records of these keys.
+    /// Fetches and merges the peer's records for these keys.
     async fn pull(&mut self, tree: TreeName, keys: Vec<Bytes>) -> Result<(), ReplicationError> {
         let mut rest = &keys[..];
         while !rest.is_empty() {
@@ -236,7 +250,7 @@ impl Meeting<'_> {
             };
             let looked = usize::try_from(looked).unwrap_or(0).min(rest.len());
             if looked == 0 {
-                return Err(unavailable("it gives no rows".to_owned()));
+                return Err(unavailable("the peer returned none of the requested rows".to_owned()));
             }
             rest = &rest[looked..];
             self.report.complete &= damaged == 0;
@@ -277,7 +291,7 @@ impl Meeting<'_> {
             match written {
                 Ok(_) => self.report.pulled += 1,
                 Err(error) => {
-                    tracing::debug!(%error, "a row that a peer holds is not taken");
+                    tracing::debug!(%error, "failed to merge a row pulled from a peer");
                     self.report.complete = false;
                 }
             }
@@ -291,7 +305,8 @@ impl Meeting<'_> {
         Ok(())
     }
 
-    /// Gives the peer what it has not, or has in an older state, after what it had was merged.
+    /// Sends the rows that the peer lacks or holds in an older state. The peer's records must
+    /// already be merged locally.
     async fn push(&mut self, tree: TreeName, found: &Differences) -> Result<(), ReplicationError> {
         let unseen = found.mine.iter().map(|row| (&row.key, None));
         let older = found.both.iter().map(|conflict| (&conflict.key, Some(conflict.theirs)));
@@ -312,7 +327,8 @@ impl Meeting<'_> {
         self.send(batch, bytes).await
     }
 
-    /// The row as it is handed over; `None` if the peer needs it not, or must not have it.
+    /// Reads a row for a push. Returns `None` if the peer does not need the row or must not receive
+    /// it.
     async fn handed(
         &mut self,
         tree: TreeName,
@@ -324,7 +340,10 @@ impl Meeting<'_> {
         let held = match replica.fetch(&row, partition, Want::RecordAndBytes).await {
             Ok(held) => held,
             Err(error) => {
-                tracing::error!(%error, "a row that a peer lacks is damaged here");
+                tracing::error!(
+                    %error,
+                    "skipped a row that a peer needs because the local copy is corrupt"
+                );
                 self.report.complete = false;
                 return Ok(None);
             }
@@ -337,10 +356,11 @@ impl Meeting<'_> {
         let stamp = replica.stamp_of(tree.table, &record)?.time;
         let lower = self.my_floor < self.their_floor;
         if lower && theirs.is_none() && stamp <= self.their_floor {
-            // The peer held this once, and all owners agreed that it is gone.
+            // The peer once held this row and has purged it, after all replicas agreed that it was
+            // deleted.
             let erased = replica.erase(&row, partition, Some(digest)).await?;
             self.report.erased += u64::from(erased);
-            probe::sometimes("an exchange erases what was purged elsewhere");
+            probe::sometimes("an exchange erases a row that the peer purged");
             return Ok(None);
         }
         bytes.extend_from_slice(&held.inline);
@@ -369,8 +389,8 @@ impl Meeting<'_> {
         Ok(())
     }
 
-    /// Tells the peer how it went; the lower of the two floors is raised, if both hold all the same
-    /// now.
+    /// Reports the result to the peer. If the exchange is complete, the side with the lower purge
+    /// watermark adopts the higher one.
     async fn finish(&mut self) -> Result<(), ReplicationError> {
         let (repair, partition) = (self.repair, self.scope.partition);
         let ask = Ask::Finish { complete: self.report.complete, exchange: self.exchange };
@@ -392,8 +412,9 @@ impl Meeting<'_> {
     }
 }
 
-/// The trees of `mine` whose roots differ from those that a peer told, and those that it has and
-/// this node has not; rows with fewer copies than `least` are not shared with it.
+/// Returns the trees whose local root differs from the peer's, including trees that exist on only
+/// one side. Trees with a replication factor below `least` are skipped, because the two nodes do
+/// not share them.
 pub(super) fn differing(
     mine: &std::collections::BTreeMap<TreeName, Root>,
     told: &[TreeRoot],

@@ -1,4 +1,5 @@
-//! Proofs: which owners of a partition were shown to hold the same, and when.
+//! Verification records, which state which replicas of a partition were found to be in sync, and
+//! when.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,43 +15,44 @@ use crate::types::NodeId;
 
 const PREFIX: &[u8] = b"proof|";
 
-/// That these owners held all that any of them held at that time, bytes included.
+/// A verification that each of a set of replicas has everything that any of them held at a given
+/// time, including object data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proof {
-    /// When the first exchange began.
+    /// The time at which the first exchange started.
     #[serde(rename = "t")]
     pub at: HybridTime,
-    /// The owners that were shown to agree.
+    /// The replicas that were verified to be in sync.
     #[serde(rename = "c")]
     pub copies: BTreeSet<NodeId>,
-    /// The owners that there are.
+    /// All replicas of the partition.
     #[serde(rename = "w")]
     pub owners: BTreeSet<NodeId>,
-    /// Rows whose bytes were missing at one of the owners.
+    /// The number of rows whose data was missing on a replica.
     #[serde(rename = "m", default)]
     pub missing: u64,
 }
 
 impl Proof {
-    /// Whether it is about all owners.
+    /// Returns whether the verification covers all replicas.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.copies == self.owners
     }
 
-    /// Whether the proof was made for exactly these replicas.
+    /// Returns whether the verification was made for exactly these replicas.
     pub(super) fn is_about(&self, replicas: &[NodeId]) -> bool {
         replicas.len() == self.owners.len() && replicas.iter().all(|it| self.owners.contains(it))
     }
 }
 
-/// What a node remembers of a partition's proofs.
+/// The verification state that a node stores for a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proven {
-    /// The last.
+    /// The most recent verification.
     #[serde(rename = "l")]
     pub last: Proof,
-    /// When the last one was begun that was about all owners of the last.
+    /// The start time of the most recent full verification for the same replica set as `last`.
     #[serde(rename = "f")]
     pub full: Option<HybridTime>,
 }
@@ -61,7 +63,7 @@ impl Format for Proven {
 }
 
 impl Proven {
-    /// What is known after `proof`, if `before` was known.
+    /// Returns the state that results from applying `proof` to `before`.
     fn after(before: Option<&Self>, proof: Proof) -> Self {
         let same = before.filter(|before| before.last.owners == proof.owners);
         let full = match proof.is_full() {
@@ -72,8 +74,8 @@ impl Proven {
     }
 }
 
-/// The owners that agree, of those that were compared: each of them completed an exchange with
-/// each other of them, and lacks no bytes.
+/// Returns a set of replicas that are in sync. Every pair in the set completed an exchange, and no
+/// replica in it has missing data.
 pub(super) fn agreeing(
     owners: &[NodeId],
     complete: &BTreeSet<(NodeId, NodeId)>,
@@ -89,41 +91,41 @@ pub(super) fn agreeing(
     agreeing
 }
 
-/// Whether every two of these owners completed an exchange: then each has each row of the others,
-/// whatever bytes they lack.
+/// Returns whether every pair of these replicas completed an exchange. If so, they all have the
+/// same rows, although object data may be missing.
 pub(super) fn all_met(owners: &[NodeId], complete: &BTreeSet<(NodeId, NodeId)>) -> bool {
     let mut places = owners.iter().enumerate();
     places.all(|(place, one)| owners[..place].iter().all(|other| met(complete, *one, *other)))
 }
 
-/// Whether two owners completed an exchange, whichever of them began it.
+/// Returns whether two replicas completed an exchange in either direction.
 fn met(complete: &BTreeSet<(NodeId, NodeId)>, one: NodeId, other: NodeId) -> bool {
     complete.contains(&(one, other)) || complete.contains(&(other, one))
 }
 
-/// The proofs that this node knows, and their durable copies.
+/// The durable store of verifications, with an in-memory cache.
 pub(super) struct Proofs {
     rows: Rows,
     known: Mutex<BTreeMap<Partition, Proven>>,
 }
 
 impl Proofs {
-    /// Reads what was proven before.
+    /// Loads the stored verifications.
     pub(super) fn open(rows: Rows) -> Result<Self, ReplicationError> {
         let mut known = BTreeMap::new();
         rows.meta().scan(Family::Local, &KeyRange::prefix(PREFIX), &mut |key, value| {
             let partition = key.last_chunk::<4>().copied().map(Partition::from_be_bytes);
             match (partition, decode_format::<Proven>(value)) {
                 (Some(partition), Ok(proven)) => drop(known.insert(partition, proven)),
-                // A proof that cannot be read is none: the next tour makes another.
-                _ => tracing::warn!("a proof cannot be read"),
+                // Ignore a corrupt verification. The next repair round replaces it.
+                _ => tracing::warn!("ignored a corrupt partition verification record"),
             }
             Visit::Next
         })?;
         Ok(Self { rows, known: Mutex::new(known) })
     }
 
-    /// Shows `look` what is known of a partition.
+    /// Calls `look` with the verification state of a partition.
     pub(super) fn look<T>(
         &self,
         partition: Partition,
@@ -132,17 +134,18 @@ impl Proofs {
         look(self.known.lock().get(&partition))
     }
 
-    /// What is known of all partitions.
+    /// Returns the verification state of all partitions.
     pub(super) fn all(&self) -> BTreeMap<Partition, Proven> {
         self.known.lock().clone()
     }
 
-    /// Forgets proofs that were begun at such a time, so that any other takes their place.
+    /// Drops the verifications whose start time satisfies `is_wrong`, so that any other
+    /// verification can replace them.
     pub(super) fn forget(&self, is_wrong: impl Fn(HybridTime) -> bool) {
         self.known.lock().retain(|_, proven| !is_wrong(proven.last.at));
     }
 
-    /// Remembers a proof, durably, unless a later one is known.
+    /// Stores a verification durably, unless a later one is already known.
     pub(super) async fn note(
         &self,
         partition: Partition,

@@ -1,4 +1,5 @@
-//! Counts leaves from their rows: after an upgrade, after each start, and on suspicion.
+//! Recomputation of Merkle leaves from their rows. It runs after an upgrade, after each start, and
+//! when an exchange suggests that a leaf is wrong.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,20 +14,21 @@ use super::figures;
 use super::local;
 use super::service::Repair;
 
-/// The row of this node's own facts that says in which form its leaves were built.
+/// The node-local key that stores the format in which the leaves were built.
 const BUILT_KEY: &[u8] = b"leaves|built";
 const BUILT: &[u8] = &[1];
 
-/// The pause between two partitions that are counted for nothing but certainty.
+/// The pause between partitions during a routine check.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Whether leaves were ever built from these rows.
+/// Returns whether the Merkle leaves have been built on this node.
 pub(super) fn is_built(rows: &Rows) -> Result<bool, StoreError> {
     Ok(rows.get(Family::Local, BUILT_KEY)?.as_deref() == Some(BUILT))
 }
 
 impl Repair {
-    /// Counts the leaves of a table's partition from its rows, and corrects those that are wrong.
+    /// Recomputes the leaves of a table's partition from its rows and corrects those that are
+    /// wrong. Returns the number of corrections.
     pub(super) async fn recount(
         &self,
         partition: Partition,
@@ -46,7 +48,7 @@ impl Repair {
         Ok(count)
     }
 
-    /// As [`Repair::recount`], where nothing should be wrong.
+    /// Runs [`Repair::recount`] on leaves that should be correct, and logs any correction.
     pub(super) async fn check(
         &self,
         partition: Partition,
@@ -54,15 +56,20 @@ impl Repair {
     ) -> Result<(), ReplicationError> {
         let wrong = self.recount(partition, table).await?;
         if wrong > 0 {
-            tracing::warn!(%partition, ?table, wrong, "leaves did not match their rows");
+            tracing::warn!(
+                %partition,
+                ?table,
+                wrong,
+                "corrected Merkle leaves that did not match their rows"
+            );
             figures::CORRECTED.inc_by(wrong as u64);
             self.tallies.corrected.fetch_add(wrong as u64, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// As [`Repair::check`], unless rows or leaves cannot be read or written: then the next comparison
-    /// that finds them wrong counts them again.
+    /// Runs [`Repair::check`], but only logs storage errors. The next exchange that finds a wrong
+    /// leaf recomputes it.
     async fn check_if_possible(
         &self,
         partition: Partition,
@@ -70,16 +77,21 @@ impl Repair {
     ) -> Result<(), ReplicationError> {
         match self.check(partition, table).await {
             Err(ReplicationError::Store(error)) if !matches!(error, StoreError::Stopping) => {
-                tracing::error!(%partition, ?table, %error, "leaves of a partition cannot be counted");
+                tracing::error!(
+                    %partition,
+                    ?table,
+                    %error,
+                    "failed to check the Merkle leaves of a partition"
+                );
                 Ok(())
             }
             checked => checked,
         }
     }
 
-    /// Builds all leaves if that was never done, and fails if some cannot be: nothing may be compared
-    /// without them. Else looks whether they are right, wherever that is possible. Before the first
-    /// layout there are no rows.
+    /// Builds all leaves if they were never built. Any failure is then an error, because no
+    /// exchange may run without them. If the leaves exist, checks as many as possible. A node
+    /// without a layout has no rows to check.
     pub(super) async fn count_all(self: Arc<Self>) -> Result<(), ReplicationError> {
         let upgrade = !self.built.load(Ordering::Acquire);
         if let Ok(layout) = self.coordinator.layout() {

@@ -1,6 +1,6 @@
-//! Roots that were computed before. A tour compares every partition with every other owner, and
-//! most trees are as they were: a root over all leaves costs some two thousand hashes, to see
-//! that nothing changed costs one.
+//! A cache of Merkle roots. A repair round compares each partition with every other replica, and
+//! most trees are unchanged between rounds. Computing a root takes about two thousand hashes,
+//! whereas checking that the leaves are unchanged takes one.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use crate::ring::Partition;
 
 use super::message::TreeName;
 
-/// The last root of each tree, and of which leaves it is the root.
+/// The last root of each tree, with a fingerprint of the leaves that produced it.
 #[derive(Default)]
 pub(super) struct Roots {
     known: Mutex<BTreeMap<(Partition, TreeName), (Fingerprint, Root)>>,
 }
 
 impl Roots {
-    /// The roots of a partition's trees.
+    /// Returns the roots of a partition's trees.
     pub(super) fn of(
         &self,
         partition: Partition,

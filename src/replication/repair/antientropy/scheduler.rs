@@ -1,4 +1,5 @@
-//! Begins tours: always on, spread over the interval, out of the way of clients.
+//! The repair scheduler. It runs continuously, spreads repair rounds over the repair interval, and
+//! yields to client traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -22,30 +23,30 @@ use super::message::{Ask, Command, RepairReply};
 use super::proof::Proof;
 use super::service::{Repair, Scope, unexpected};
 
-/// Tours that one node drives at once.
+/// The maximum number of repair rounds that one node drives concurrently.
 const TOURS_MAX: u64 = 4;
 
-/// How often the agenda is looked at when nothing calls.
+/// The interval at which the schedule is checked when nothing wakes the worker.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Before leaves that could not be counted are counted again.
+/// The delay before a failed computation of the Merkle leaves is retried.
 const COUNT_AGAIN: Duration = Duration::from_secs(30);
 
-/// The longest pause between two tours of routine.
+/// The maximum pause between two routine repair rounds.
 const SPREAD_MAX: Duration = Duration::from_secs(2);
 
-/// How long nothing more must have come to a partition before it is compared.
+/// The time for which a diverged partition must receive no further marks before it is repaired.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// How long a proof that omits replicas is accepted while all replicas are up.
+/// The time for which a partial verification is accepted while all replicas are up.
 const PARTIAL_PROOF_MAX_AGE: Duration = Duration::from_secs(10);
 
-/// How long the others may take to tell what they know.
+/// The timeout for a peer's inventory report.
 const INVENTORY_PATIENCE: Duration = Duration::from_secs(1);
 
 impl Repair {
-    /// What compares the copies, and what counts their leaves if they cannot be relied on, as long as there is
-    /// this.
+    /// Returns two workers. One schedules repair rounds, and the other builds or checks the Merkle
+    /// leaves. Both stop when this service is dropped.
     pub fn workers(self: &Arc<Self>) -> [Worker; 2] {
         let tours: Step<(Weak<Self>, Seen)> =
             |(repair, seen)| async move { Some(repair.upgrade()?.begin_what_is_due(seen)) }.boxed();
@@ -53,7 +54,7 @@ impl Repair {
             async move {
                 let counted = repair.upgrade()?.count_all().await;
                 let error = counted.as_ref().err()?;
-                tracing::error!(%error, "leaves cannot be counted");
+                tracing::error!(%error, "failed to compute the Merkle leaves");
                 Some(Next::after(COUNT_AGAIN).telling(&counted))
             }
             .boxed()
@@ -75,7 +76,8 @@ impl Repair {
         Next::called(&self.wake).within(LOOK_AGAIN)
     }
 
-    /// The partitions whose tours this node drives: it is the first of their owners that is up.
+    /// Returns the partitions whose repair rounds this node drives, which are those where it is the
+    /// first live replica.
     fn driven<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
         let copies = self.most_copies();
         layout.partitions().iter().filter(move |partition| {
@@ -87,7 +89,8 @@ impl Repair {
 
     fn redundancy(&self, partition: Partition, now_millis: u64) -> Redundancy {
         let age = |at: HybridTime| Duration::from_millis(now_millis.saturating_sub(at.millis()));
-        // Another replica may have run a round without a node that this one never saw down. No return announces that.
+        // Another replica may have run a round without a node that this node never saw go down. No
+        // restart announcement reports that case.
         let is_outdated = |proof: &Proof| {
             !proof.is_full()
                 && age(proof.at) >= PARTIAL_PROOF_MAX_AGE
@@ -99,7 +102,8 @@ impl Repair {
         })
     }
 
-    /// Begins the next tour, if one is due; how long to wait before the next.
+    /// Starts the next repair round if one is due. Returns the delay before another round may
+    /// start.
     fn begin_next(self: &Arc<Self>) -> Option<Duration> {
         let paused = self.paused.load(Ordering::Acquire) || !self.built.load(Ordering::Acquire);
         if paused || self.tallies.under_way.load(Ordering::Acquire) >= TOURS_MAX {
@@ -116,7 +120,7 @@ impl Repair {
         let tour = async move {
             let Some(repair) = repair.upgrade() else { return };
             let outcome = repair.prove(partition).await.unwrap_or_else(|error| {
-                tracing::debug!(%partition, %error, "a round failed");
+                tracing::debug!(%partition, %error, "repair round failed");
                 Outcome::LeftUndone
             });
             let now = repair.site().clock.monotonic();
@@ -130,7 +134,7 @@ impl Repair {
         Some(if due == Due::Routine { spread } else { Duration::ZERO }.max(self.strain()))
     }
 
-    /// Proves everything soon that is shared with `peer`.
+    /// Schedules an early repair of all partitions shared with `peer`.
     pub(super) fn hurry_with(&self, peer: NodeId) {
         let Ok(layout) = self.coordinator.layout() else { return };
         let copies = self.most_copies();
@@ -145,13 +149,13 @@ impl Repair {
         self.wake.notify_one();
     }
 
-    /// Proves a partition soon.
+    /// Schedules an early repair of one partition.
     pub(super) fn hurry_one(&self, partition: Partition) {
         self.agenda.lock().hurry(partition);
         self.wake.notify_one();
     }
 
-    /// Has those partitions proven soon whose owners are known to have parted.
+    /// Schedules an early repair of the partitions that are marked as diverged.
     fn hurry_parted(self: &Arc<Self>, layout: &Arc<Layout>) {
         for partition in self.coordinator.parted.take_quiet(QUIET) {
             let keepers = Keepers::of(layout, partition);
@@ -168,7 +172,8 @@ impl Repair {
                 let Some(repair) = repair.upgrade() else { return };
                 let scope = Scope { layout, partition };
                 if repair.ask(&scope, driver, Ask::Hurry, Bytes::new()).await.is_err() {
-                    // Somebody else may drive it by then.
+                    // Mark the partition again, because another node may be the driver at the next
+                    // attempt.
                     repair.coordinator.parted.note(partition);
                 }
             };
@@ -176,7 +181,7 @@ impl Repair {
         }
     }
 
-    /// Proves a partition soon, or all of them.
+    /// Schedules an early repair of one partition, or of all partitions if `partition` is `None`.
     pub(super) fn hurry(
         &self,
         partition: Option<Partition>,
@@ -194,11 +199,11 @@ impl Repair {
         Ok(())
     }
 
-    /// Closes these partitions on this node up to `fence`: no client's write and no round from before
-    /// is taken in any more.
+    /// Raises the local fence of these partitions to `fence`, so that older client writes and Paxos
+    /// rounds are rejected.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the fence cannot be stored.
     pub async fn fence_own(
         &self,
         partitions: &[Partition],
@@ -209,7 +214,7 @@ impl Repair {
         futures_util::future::try_join_all(raised).await.map(drop)
     }
 
-    /// Tells every member that is up that this node has started: it may have missed writes.
+    /// Notifies all other members that this node has started and may have missed writes.
     fn say_returned(self: &Arc<Self>, layout: &Arc<Layout>) {
         for member in layout.members().iter().filter(|member| member.node != self.me()) {
             let (repair, peer) = (Arc::downgrade(self), member.node);
@@ -217,7 +222,11 @@ impl Repair {
             let say = async move {
                 let Some(repair) = repair.upgrade() else { return };
                 if let Err(error) = repair.ask(&scope, peer, Ask::Returned, Bytes::new()).await {
-                    tracing::debug!(%peer, %error, "a peer does not know that this node is back");
+                    tracing::debug!(
+                        %peer,
+                        %error,
+                        "failed to announce this node's restart to a peer"
+                    );
                 }
             };
             self.site().tasks.spawn("repair hello", say.boxed()).detach();
@@ -225,7 +234,7 @@ impl Repair {
         self.hurry_with(self.me());
     }
 
-    /// Shows what this node knows of its own partitions.
+    /// Updates the verification gauges for this node's partitions.
     fn show(&self) {
         let Ok(layout) = self.coordinator.layout() else { return };
         let copies = self.most_copies();
@@ -243,8 +252,9 @@ impl Repair {
         figures::OLDEST.set(seconds.unwrap_or(-1));
     }
 
-    /// The command as others take it, whose proofs are to be later: this node's stamps may be far
-    /// ahead of its clock.
+    /// Replaces a future timestamp in a command with the current time. Peers must produce
+    /// verifications later than that timestamp, and this node's HLC may be far ahead of its wall
+    /// clock.
     fn dated(&self, command: Command) -> Command {
         match command {
             Command::Start { partition, since } if self.is_to_come(since) => {
@@ -254,11 +264,12 @@ impl Repair {
         }
     }
 
-    /// What all members that are up know of all partitions; those that do not answer within a
-    /// second are left out. Before that, tells them `command`.
+    /// Sends `command` to all live members and returns their combined inventory. Members that do
+    /// not respond within one second are omitted.
     ///
     /// # Errors
-    /// [`ReplicationError::NoLayout`] before `cluster init`; or if this node's storage fails.
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`, or an error if local storage
+    /// fails.
     pub async fn inventory(&self, command: Command) -> Result<Inventory, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let command = self.dated(command);
@@ -291,15 +302,15 @@ impl Repair {
         Ok(Inventory::assemble(expected, told))
     }
 
-    /// Whether all owners of all partitions were shown to hold the same rows since that time; the bytes that
-    /// belong to some may be lost.
+    /// Returns whether the replicas of every partition were verified to hold the same rows after
+    /// `time`. The object data of some rows may still be lost.
     ///
     /// # Errors
-    /// As [`Repair::inventory`].
+    /// Returns the errors of [`Repair::inventory`].
     pub async fn is_proven_since(&self, time: HybridTime) -> Result<bool, ReplicationError> {
         let known = self.inventory(Command::Tell).await?;
         let is_proven = |partition: &PartitionRedundancy| {
-            // What was purged since is a proof of rows too, whatever bytes are lost.
+            // A purge also verifies the rows up to its watermark, even if object data is lost.
             let purged = self.purged(partition.partition);
             partition.fully_proven_at.max(Some(purged)) > Some(time)
         };
@@ -307,19 +318,21 @@ impl Repair {
     }
 }
 
-/// What was seen of the others.
+/// The cluster state that the scheduler observed on its previous run.
 #[derive(Default)]
 struct Seen {
     greeted: bool,
     up: BTreeMap<NodeId, bool>,
-    /// The layout version and the widest replication factor for which the proofs were last checked.
+    /// The layout version and the highest replication factor for which the verifications were last
+    /// checked.
     checked: Option<(LayoutVersion, usize)>,
-    /// The partitions that were moving in that version.
+    /// The partitions that were being reassigned in that layout version.
     moving: BTreeSet<Partition>,
 }
 
 impl Repair {
-    /// Says once that this node is back, and hurries for others that are.
+    /// Reacts to cluster events. Announces this node's start once, and schedules early repairs for
+    /// diverged or reassigned partitions and for peers that have returned.
     fn look_around(self: &Arc<Self>, seen: &mut Seen) {
         self.forget_what_is_to_come();
         let Ok(layout) = self.coordinator.layout() else { return };
@@ -336,8 +349,9 @@ impl Repair {
         }
     }
 
-    /// Schedules the partitions whose move has just ended, or whose last proof is about other replicas. Without this
-    /// they would stay unproven until the next routine round.
+    /// Schedules the partitions whose reassignment has just ended, or whose last verification is
+    /// for a different replica set. They would otherwise stay unverified until the next routine
+    /// round.
     fn hurry_reassigned(&self, layout: &Layout, seen: &mut Seen) {
         let copies = self.most_copies();
         if seen.checked.replace((layout.version(), copies)) == Some((layout.version(), copies)) {
@@ -357,8 +371,8 @@ impl Repair {
         }
     }
 
-    /// Lets go of proofs and wishes that a clock dated which was ahead: they would be the latest
-    /// for as long.
+    /// Drops verifications and repair requests that are dated in the future by a clock that was
+    /// ahead. They would otherwise count as the latest until that time arrives.
     fn forget_what_is_to_come(&self) {
         self.proofs.forget(|at| self.is_to_come(at));
         self.started.lock().take_if(|asked| self.is_to_come(*asked));

@@ -1,4 +1,4 @@
-//! The other side of an exchange: peers asking this node.
+//! The responder's side of anti-entropy, which handles requests from peers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ use super::message::{Ask, Command, RepairReply, RepairRequest, TreeName, TreeRoo
 use super::pair::{BATCH_BYTES, BATCH_ROWS, differing};
 use super::service::{Paused, Repair, Scope};
 
-/// A row that came whole.
+/// A received row with its inline bytes.
 pub(super) struct Unpacked {
     pub(super) row: RowKey,
     pub(super) n: u8,
@@ -33,7 +33,8 @@ pub(super) struct Unpacked {
     pub(super) inline: Bytes,
 }
 
-/// Takes rows and their inline bytes apart; refuses what is not of this partition.
+/// Splits the attachment into the inline bytes of each row. Returns an error if a row belongs to
+/// another partition.
 pub(super) fn unpack(
     scope: &Scope,
     rows: Vec<HandedRow>,
@@ -43,18 +44,18 @@ pub(super) fn unpack(
         let HandedRow { row, n, record, inline_length } = handed;
         let length = usize::try_from(inline_length).unwrap_or(usize::MAX);
         if length > bytes.len() {
-            return Err("inline bytes are missing".to_owned());
+            return Err("the attachment is shorter than the rows' inline data".to_owned());
         }
         let row = row.key();
         if row.table.is_full_copy() || row.partition(&scope.layout) != scope.partition {
-            return Err("a row belongs elsewhere".to_owned());
+            return Err("a row does not belong to the requested partition".to_owned());
         }
         Ok(Unpacked { row, n, record, inline: bytes.split_to(length) })
     });
     unpacked.collect()
 }
 
-/// Who asks, and what is known of its copy.
+/// The sender of a request, with its purge watermark and quorum status.
 #[derive(Clone, Copy)]
 struct Sender {
     node: NodeId,
@@ -62,7 +63,7 @@ struct Sender {
     standing: ReplicaStanding,
 }
 
-/// Whether an exchange came to its end.
+/// Whether an exchange transferred everything.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Completed {
     Yes,
@@ -76,10 +77,10 @@ fn plain(reply: RepairReply) -> Answer {
 }
 
 impl Repair {
-    /// Answers a peer.
+    /// Handles an anti-entropy request from a peer.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the message cannot be decoded.
     pub async fn serve(
         self: &Arc<Self>,
         peer: NodeId,
@@ -117,11 +118,14 @@ impl Repair {
         }
         if is_of_rows && !self.standings().tenures.is_settled(epoch) {
             let reason =
-                "it is still committing writes from before the partition was reassigned".to_owned();
+                "the replica is still committing writes from before the partition was reassigned"
+                    .to_owned();
             return plain(RepairReply::Refused { reason });
         }
         if scope.layout.member(peer).is_none() {
-            return plain(RepairReply::Refused { reason: "the sender is no member".to_owned() });
+            return plain(RepairReply::Refused {
+                reason: "the sender is not a cluster member".to_owned(),
+            });
         }
         let floor = request.floor;
         let sender = Sender { node: peer, floor, standing: request.standing };
@@ -158,7 +162,8 @@ impl Repair {
         }
     }
 
-    /// Answers the driver of a tour, or an operator's node.
+    /// Handles a request from the driver of a repair round or from a node that relays an operator
+    /// command.
     async fn answer_driver(self: &Arc<Self>, scope: &Scope, peer: NodeId, ask: Ask) -> Answer {
         match ask {
             Ask::Proven { proof } => {
@@ -176,10 +181,12 @@ impl Repair {
                 plain(RepairReply::Fenced { oldest })
             }
             Ask::Purge { purge } => {
-                // What was compared since the fence may have been another disk than this one.
+                // If this node has restarted since the fence, the exchanges may have compared a
+                // different disk.
                 let fenced = self.fenced.lock().get(&scope.partition).copied();
                 if fenced < Some(purge) && !is_planted(Mutation::PurgeUnseen) {
-                    let reason = "this node was started again since the round's fence".to_owned();
+                    let reason = "this node has restarted since the repair round raised its fence"
+                        .to_owned();
                     return plain(RepairReply::Refused { reason });
                 }
                 let rows = self.purge(scope.partition, purge).await?;
@@ -210,11 +217,13 @@ impl Repair {
     ) -> Answer {
         let Sender { node: peer, floor, standing } = sender;
         if !self.built.load(Ordering::Acquire) {
-            let reason = "its leaves are being built".to_owned();
+            let reason = "the replica is still building its Merkle trees".to_owned();
             return plain(RepairReply::Refused { reason });
         }
         let Some(least) = self.shared_from(scope, peer) else {
-            return plain(RepairReply::Refused { reason: "they share no rows".to_owned() });
+            return plain(RepairReply::Refused {
+                reason: "the two nodes share no rows in this partition".to_owned(),
+            });
         };
         let partition = scope.partition;
         let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
@@ -240,10 +249,12 @@ impl Repair {
 
     async fn keys(&self, scope: &Scope, tree: TreeName, leaves: &[u8], from: Bytes) -> Answer {
         let Some(leaves) = LeafSet::decode(leaves) else {
-            return plain(RepairReply::Refused { reason: "no set of leaves".to_owned() });
+            return plain(RepairReply::Refused {
+                reason: "the request contains a malformed leaf set".to_owned(),
+            });
         };
         let Ok(_place) = self.scans.acquire().await else {
-            return plain(RepairReply::Refused { reason: "this node is stopping".to_owned() });
+            return plain(RepairReply::Refused { reason: "this node is shutting down".to_owned() });
         };
         let partition = scope.partition;
         let page = self.rows().scan_with(move |meta| {
@@ -266,7 +277,10 @@ impl Repair {
             let held = match replica.fetch(&row, scope.partition, Want::RecordAndBytes).await {
                 Ok(held) => held,
                 Err(error) => {
-                    tracing::error!(%error, "a row that a peer lacks is damaged here");
+                    tracing::error!(
+                        %error,
+                        "skipped a row that a peer needs because the local copy is corrupt"
+                    );
                     damaged += 1;
                     continue;
                 }
@@ -284,7 +298,7 @@ impl Repair {
         Ok((RepairReply::Records { rows, looked, damaged }, bytes.freeze()))
     }
 
-    /// Merges what another owner holds.
+    /// Merges rows pushed by another replica.
     async fn take(
         &self,
         scope: &Scope,
@@ -302,10 +316,10 @@ impl Repair {
             let (row, record, inline, n) = (&handed.row, &handed.record, &handed.inline, handed.n);
             replica.write(RowWrite { row, partition, n, purpose, record, inline, epoch: None })
         });
-        // All at once, so that they share a synced write.
+        // Write the rows concurrently, so that they share one sync.
         let written = futures_util::future::join_all(writes).await;
         for error in written.iter().filter_map(|written| written.as_ref().err()) {
-            tracing::debug!(%partition, %error, "a row that a peer brings is not taken");
+            tracing::debug!(%partition, %error, "failed to merge a row pushed by a peer");
         }
         let durable: Vec<bool> = written.iter().map(Result::is_ok).collect();
         let taken = durable.iter().filter(|durable| **durable).count() as u64;
@@ -313,7 +327,7 @@ impl Repair {
         plain(RepairReply::Pushed { durable, pause_millis: replica.pause_millis() })
     }
 
-    /// Erases rows that the sender, whose floor is `floor`, holds no more.
+    /// Erases rows that the sender has purged. `floor` is the sender's purge watermark.
     async fn outlived(
         &self,
         scope: &Scope,
@@ -334,7 +348,8 @@ impl Repair {
         plain(RepairReply::Erased { rows: erased })
     }
 
-    /// An exchange is over; if it is complete, each side has what the other had.
+    /// Handles the end of an exchange. After a complete exchange, each side has everything that the
+    /// other had.
     async fn finished(
         &self,
         scope: &Scope,
@@ -344,7 +359,8 @@ impl Repair {
     ) -> Answer {
         let Sender { node: peer, floor: floor_now, standing } = sender;
         let partition = scope.partition;
-        // Who was started again meanwhile may have been put back to an older state.
+        // Ignore an exchange that started before this node restarted, because the disk may have
+        // been rolled back since.
         let begun = self.begun.lock().end((partition, peer), exchange);
         let unseen = is_planted(Mutation::PurgeUnseen).then_some(floor_now);
         if let (Completed::Yes, Some(floor)) = (complete, begun.or(unseen))
@@ -360,7 +376,7 @@ impl Repair {
         plain(RepairReply::Finished { missing })
     }
 
-    /// What this node knows of all partitions.
+    /// Builds this node's report on all partitions.
     pub(super) async fn known(&self) -> Result<Known, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let copies = self.most_copies();
@@ -377,7 +393,7 @@ impl Repair {
         let partitions = layout.partitions().iter().filter_map(|partition| {
             let missing =
                 lacking.get(&partition).map(|rows| self.hints.referenced(partition, *rows));
-            // A proof for former replicas says nothing about the current ones.
+            // A verification of a former replica set does not apply to the current one.
             let keepers = Keepers::of(&layout, partition);
             let proven =
                 proofs.get(&partition).filter(|it| it.last.is_about(keepers.owners(copies)));
@@ -400,7 +416,7 @@ impl Repair {
         Ok(Known { partitions: partitions.collect(), repair: self.progress() })
     }
 
-    /// Does what an operator says.
+    /// Applies an operator command.
     pub(super) async fn obey(&self, command: Command) -> Result<(), ReplicationError> {
         match command {
             Command::Pause => self.set_paused(Paused::Yes).await,

@@ -1,4 +1,4 @@
-//! The repair of one node: what its parts share.
+//! The anti-entropy service of a node: its settings, its shared state, and its requests to peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,21 +34,22 @@ use super::message::{Ask, REPAIR_SERVICE, RepairReply, RepairRequest};
 use super::proof::Proofs;
 use super::roots::Roots;
 
-/// The row of this node's own facts that says that repair is paused.
+/// The node-local key that is present while repair is paused.
 const PAUSED_KEY: &[u8] = b"repair|paused";
 
-/// How long a peer may take to answer anything but an exchange.
+/// The timeout for every request except a delegated exchange.
 pub(super) const ANSWER: Duration = Duration::from_secs(10);
 
-/// Scans for peers under way at once.
+/// The maximum number of concurrent scans on behalf of peers.
 const SCANS_MAX: usize = 2;
 
-/// How repair goes about.
+/// Settings for anti-entropy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairSettings {
-    /// How often each partition is proven. Default 10 min.
+    /// The interval at which each partition is verified. The default is 10 minutes.
     pub interval: Duration,
-    /// How old a tombstone must be before it is purged; no request may take longer. Default 1 h.
+    /// The minimum age of a tombstone before it is purged. No request may take longer than this.
+    /// The default is 1 hour.
     pub purge_lag: Duration,
 }
 
@@ -59,23 +60,24 @@ impl Default for RepairSettings {
 }
 
 impl RepairSettings {
-    /// How old the last proof of a partition may be for the cluster to be called healthy.
+    /// Returns the maximum age of a partition's last verification for the cluster to count as
+    /// healthy.
     #[must_use]
     pub const fn fresh(&self) -> Duration {
         self.interval.saturating_mul(3)
     }
 }
 
-/// How many copies the rows of the buckets in use are to have.
+/// The range of replication factors among existing buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopiesInUse {
-    /// Of the bucket with the fewest.
+    /// The lowest replication factor.
     pub least: usize,
-    /// Of the bucket with the most.
+    /// The highest replication factor.
     pub most: usize,
 }
 
-/// Counters since the start.
+/// Counters since the node started.
 #[derive(Default)]
 pub(super) struct Tallies {
     pub(super) pulled: AtomicU64,
@@ -86,7 +88,8 @@ pub(super) struct Tallies {
     pub(super) under_way: AtomicU64,
 }
 
-/// Compares, exchanges, proves and purges, with the other owners.
+/// The anti-entropy service. It compares partitions with other replicas, transfers differences,
+/// records verifications and purges tombstones.
 pub struct Repair {
     pub(super) coordinator: Coordinator,
     pub(super) hints: Arc<Hints>,
@@ -97,26 +100,27 @@ pub struct Repair {
     pub(super) wake: Arc<Notify>,
     pub(super) scans: Semaphore,
     pub(super) paused: AtomicBool,
-    /// Whether leaves can be relied on.
+    /// Whether the Merkle leaves have been built.
     pub(super) built: AtomicBool,
-    /// One count of leaves at a time: two would both add the difference.
+    /// Serializes leaf recomputation, because two concurrent runs would both add the same
+    /// correction.
     pub(super) counting: tokio::sync::Mutex<()>,
     pub(super) tallies: Tallies,
-    /// When this node was started.
+    /// The time at which this node started.
     awake_since: HybridTime,
     pub(super) started: Mutex<Option<HybridTime>>,
     pub(super) blocked: Mutex<Option<String>>,
-    /// How many copies rows are to have.
+    /// Returns the replication factors in use.
     copies: Box<dyn Fn() -> CopiesInUse + Send + Sync>,
-    /// Whether the other's copy counted at the last complete exchange, or was itself being rebuilt.
+    /// The quorum status of each peer at the last complete exchange of a partition.
     exchanged: Mutex<BTreeMap<(Partition, NodeId), ReplicaStanding>>,
-    /// Exchanges that peers began and have not finished.
+    /// The open exchanges that peers have started.
     pub(super) begun: Mutex<Begun>,
-    /// The fences that drivers of tours raised here since this start.
+    /// The fences that repair rounds have raised on this node since it started.
     pub(super) fenced: Mutex<BTreeMap<Partition, HybridTime>>,
 }
 
-/// A partition in the layout in force, for one piece of work.
+/// A partition and the layout that is pinned for one repair operation.
 #[derive(Clone)]
 pub(super) struct Scope {
     pub(super) layout: Arc<Layout>,
@@ -124,12 +128,12 @@ pub(super) struct Scope {
 }
 
 impl Scope {
-    /// Who keeps the partition.
+    /// Returns the replica set, including incoming and outgoing replicas.
     pub(super) fn keepers(&self) -> Keepers {
         Keepers::with_guests(&self.layout, self.partition)
     }
 
-    /// The epoch that they are in.
+    /// Returns the epoch of the replica set.
     pub(super) fn epoch(&self) -> Epoch {
         match self.partition {
             EVERYBODY => self.layout.deciders().shift.epoch,
@@ -138,22 +142,22 @@ impl Scope {
     }
 }
 
-/// What a peer is asked.
+/// An outgoing request and its options.
 pub(super) struct Asking {
     pub(super) ask: Ask,
     pub(super) attachment: Bytes,
-    /// The partition's purge floor when the attached rows were read.
+    /// The partition's purge watermark at the time when the attached rows were read.
     pub(super) floor: HybridTime,
-    /// How long the answer may take.
+    /// The response timeout.
     pub(super) patience: Duration,
 }
 
 impl Repair {
-    /// The repair of this node's copies; [`Repair::workers`] do it. `copies` tells how
-    /// many copies the buckets' rows are to have.
+    /// Opens the anti-entropy service. [`Repair::workers`] returns the workers that run it.
+    /// `copies` returns the replication factors in use.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if storage fails.
     pub fn open(
         coordinator: Coordinator,
         hints: Arc<Hints>,
@@ -186,25 +190,25 @@ impl Repair {
         }))
     }
 
-    /// What it was told.
+    /// Returns the settings.
     #[must_use]
     pub fn settings(&self) -> RepairSettings {
         self.settings
     }
 
-    /// What this node's copies are worth.
+    /// Returns the status of the local partitions.
     pub(super) fn standings(&self) -> &OwnStandings {
         self.coordinator.replica().standings()
     }
 
-    /// Up to where this node has purged a partition.
+    /// Returns the local purge watermark of a partition.
     #[must_use]
     pub fn purged(&self, partition: Partition) -> HybridTime {
         self.standings().of(partition).ground.purged
     }
 
-    /// The other owners with which a partition was completely exchanged since this start, and whether
-    /// their copies counted the last time, or were themselves being rebuilt.
+    /// Returns the replicas with which this node has completed an exchange of a partition since it
+    /// started. Each entry has the replica's quorum status at the last such exchange.
     #[must_use]
     pub fn exchanged(&self, partition: Partition) -> BTreeMap<NodeId, ReplicaStanding> {
         let low = NodeId::from_bytes([0; 16]);
@@ -235,7 +239,8 @@ impl Repair {
         self.coordinator.replica().rows()
     }
 
-    /// The number of a partition's rows that lack their bytes here, without those that no object refers to.
+    /// Returns the number of rows in a partition whose data is missing on this node, excluding rows
+    /// that no object refers to.
     pub(super) async fn missing_rows(&self, partition: Partition) -> Result<u64, ReplicationError> {
         let missing =
             self.rows().scan_with(move |meta| super::local::read_missing(meta, partition));
@@ -250,28 +255,30 @@ impl Repair {
         node == self.me() || self.coordinator.peers().liveness(node) == Liveness::Up
     }
 
-    /// The owners of a partition, for the rows with the most copies.
+    /// Returns the replicas of a partition at the highest replication factor in use.
     pub(super) fn owners(&self, scope: &Scope) -> Vec<NodeId> {
         scope.keepers().owners(self.most_copies()).to_vec()
     }
 
-    /// The most copies that any row is to have.
+    /// Returns the highest replication factor in use.
     pub(super) fn most_copies(&self) -> usize {
         (self.copies)().most.max(1)
     }
 
-    /// The fewest copies of rows that `peer` and this node own; `None` if one of them owns none.
+    /// Returns the lowest replication factor at which both this node and `peer` are replicas, or
+    /// `None` if there is none.
     pub(super) fn shared_from(&self, scope: &Scope, peer: NodeId) -> Option<u8> {
         u8::try_from(scope.keepers().shared_from(self.me(), peer)?).ok()
     }
 
-    /// Whether an exchange with `other` shows `adopter` all rows that it owns. One that did not may not take the
-    /// other's purge floor: it would call rows purged that it has just not been brought.
+    /// Returns whether an exchange with `other` covers every row that `adopter` replicates. Only
+    /// then may `adopter` take over the purge watermark of `other`. Otherwise it would treat rows
+    /// that it never received as purged.
     pub(super) fn shares_all(&self, scope: &Scope, adopter: NodeId, other: NodeId) -> bool {
         scope.keepers().owns_all_of(other, adopter, (self.copies)().least.max(1))
     }
 
-    /// How long to pause so that clients do not feel the next step.
+    /// Returns the pause before the next step that protects client latency.
     pub(super) fn strain(&self) -> Duration {
         Duration::from_millis(u64::from(self.coordinator.replica().pause_millis()))
     }
@@ -305,7 +312,7 @@ impl Repair {
         self.ask_as_of(scope, peer, Asking { ask, attachment, floor, patience }).await
     }
 
-    /// As [`Repair::ask_for`], with all that is told of it.
+    /// Sends a request like [`Repair::ask_for`], but with an explicit purge watermark.
     pub(super) async fn ask_as_of(
         &self,
         scope: &Scope,
@@ -333,11 +340,12 @@ impl Repair {
         match decode_message::<RepairReply>(&answer.body) {
             Ok(RepairReply::Refused { reason }) => Err(unavailable(reason)),
             Ok(RepairReply::Rebuilding) => {
-                Err(unavailable("it is joining or being rebuilt".to_owned()))
+                Err(unavailable("the replica is joining or being rebuilt".to_owned()))
             }
-            Ok(RepairReply::StaleLayout { version }) => {
-                Err(unavailable(format!("it uses layout v{}", Epoch(version).version().0)))
-            }
+            Ok(RepairReply::StaleLayout { version }) => Err(unavailable(format!(
+                "the replica uses layout version {}",
+                Epoch(version).version().0
+            ))),
             Ok(reply) => Ok((reply, answer.attachment)),
             Err(error) => Err(ReplicationError::Damaged(error.to_string())),
         }
@@ -348,19 +356,20 @@ impl Repair {
         self.tallies.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// When this node was started, by the clock that it has now: it may have been set right since.
+    /// Returns this node's start time. The time is recomputed if the wall clock was ahead at the
+    /// start and has since been corrected.
     fn awake_since(&self) -> HybridTime {
         if !self.is_to_come(self.awake_since) {
             return self.awake_since;
         }
-        // A node's monotonic clock begins with it.
+        // The monotonic clock starts at zero when the node starts.
         let clock = &self.site().clock;
         let Monotonic(awake) = clock.monotonic();
         let awake = u64::try_from(awake.as_millis()).unwrap_or(u64::MAX);
         HybridTime::from_millis(clock.wall().0.saturating_sub(awake))
     }
 
-    /// How repair goes on this node.
+    /// Returns this node's repair status.
     #[must_use]
     pub fn progress(&self) -> NodeRepair {
         let read = |tally: &AtomicU64| tally.load(Ordering::Relaxed);
@@ -379,7 +388,8 @@ impl Repair {
         }
     }
 
-    /// Pauses or resumes the tours that this node drives, across starts.
+    /// Pauses or resumes the repair rounds that this node drives. The setting persists across
+    /// restarts.
     pub(super) async fn set_paused(&self, paused: Paused) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         match paused {
@@ -393,14 +403,14 @@ impl Repair {
     }
 }
 
-/// Whether tours are begun.
+/// Whether repair rounds are paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Paused {
     Yes,
     No,
 }
 
-/// A peer that was needed did not do its part.
+/// Returns the error for a required peer that failed.
 pub(super) fn unavailable(reason: String) -> ReplicationError {
     ReplicationError::Unavailable {
         answered: 0,
@@ -410,7 +420,7 @@ pub(super) fn unavailable(reason: String) -> ReplicationError {
     }
 }
 
-/// A peer answered something else than it was asked.
+/// Returns the error for a response that does not match its request.
 pub(super) fn unexpected(reply: &RepairReply) -> ReplicationError {
-    unavailable(format!("an answer to another question: {reply:?}"))
+    unavailable(format!("unexpected response from the peer: {reply:?}"))
 }

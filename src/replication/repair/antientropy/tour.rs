@@ -1,4 +1,5 @@
-//! A tour of one partition: fence, exchanges of every two owners, proof, purge.
+//! A repair round for one partition. The round raises the fence, runs an exchange for every pair of
+//! replicas, records the verification, and purges old tombstones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,11 +21,11 @@ use super::message::{Ask, PairReport, RepairReply};
 use super::proof::{Proof, agreeing, all_met};
 use super::service::{Repair, Scope, unavailable, unexpected};
 
-/// How long two other owners may exchange before their tour goes on without them. What they
-/// exchanged stays exchanged.
+/// The timeout for an exchange between two other replicas. After it, the round continues without
+/// that exchange, and the rows already transferred are retained.
 const MEETING: Duration = Duration::from_secs(300);
 
-/// What the exchanges of a tour came to.
+/// The combined results of a round's exchanges.
 #[derive(Default)]
 struct Exchanges {
     complete: BTreeSet<(NodeId, NodeId)>,
@@ -42,7 +43,7 @@ impl Exchanges {
         let report = match met {
             Ok(report) => report,
             Err(error) => {
-                tracing::debug!(%partition, %one, %other, %error, "an exchange failed");
+                tracing::debug!(%partition, %one, %other, %error, "exchange failed");
                 self.failed = true;
                 return;
             }
@@ -56,15 +57,16 @@ impl Exchanges {
 }
 
 impl Repair {
-    /// Whether nothing can be of this time yet, because whoever told it had a clock that was ahead.
-    /// A clock that is not known to be right says nothing of that.
+    /// Returns whether `time` is in the future, which means that it came from a clock that was
+    /// ahead. Always returns false unless this node's clock is known to be correct.
     pub(super) fn is_to_come(&self, time: HybridTime) -> bool {
         let ahead = time.millis().saturating_sub(self.site().clock.wall().0);
         u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.site().has_right_time()
     }
 
-    /// The time, for proofs and fences. This node's stamps stay ahead for as long as its clock was
-    /// before it was set right; a proof of such a time would look fresh for hours.
+    /// Returns the current time for verifications and fences. The HLC stays ahead after a fast wall
+    /// clock is corrected, and a verification with such a time would look recent for hours, so the
+    /// wall clock is used in that case.
     pub fn present(&self) -> HybridTime {
         let now = self.site().now();
         match self.is_to_come(now) {
@@ -73,8 +75,8 @@ impl Repair {
         }
     }
 
-    /// Proves a partition among those of its owners that are up, and purges its old tombstones
-    /// if all are.
+    /// Runs a repair round among the live replicas of a partition. If all replicas are up, also
+    /// purges old tombstones.
     pub(super) async fn prove(&self, partition: Partition) -> Result<Outcome, ReplicationError> {
         let scope = self.scope(partition)?;
         let mut owners = self.owners(&scope);
@@ -90,11 +92,11 @@ impl Repair {
             true => self.wanted_fence(partition).await?,
             false => self.fence_if_met(&scope, &living, owners.len()).await?,
         };
-        probe::crash_point("fenced, not yet proven");
-        // Everything that was admitted below the fences is durable, and every exchange begins
-        // after this moment.
+        probe::crash_point("fence raised, partition not verified yet");
+        // All writes admitted below the fences are durable, and every exchange starts after this
+        // point.
         let asked = self.started.lock().unwrap_or_default();
-        // Whoever asked for it did so before, whatever the clocks say.
+        // The verification must not predate the operator's request, regardless of clock skew.
         let at = self.present().max(asked);
         let exchanges = self.exchange_pairs(&scope, &living).await?;
         let copies = agreeing(&living, &exchanges.complete, &exchanges.missing);
@@ -106,9 +108,9 @@ impl Repair {
         };
         let (full, agreed) = (proof.is_full(), proof.copies.len() == living.len());
         self.tell(&scope, proof).await?;
-        probe::crash_point("proven, not yet purged");
-        // Tombstones wait for rows, not for bytes: some may be lost for good, and the orphans
-        // among them are freed only when the floor rises.
+        probe::crash_point("partition verified, tombstones not purged yet");
+        // A purge requires equal rows but not complete object data. Some data may be permanently
+        // lost, and orphaned extents are freed only when the watermark rises.
         let same_rows = living.len() == owners.len() && all_met(&living, &exchanges.complete);
         if let (true, Some(fence)) = (same_rows || by_age, fence) {
             self.purge_all(&scope, &owners, fence).await;
@@ -124,9 +126,9 @@ impl Repair {
         Ok(outcome)
     }
 
-    /// The first step of a purge, if there is one to be made. Who was away longer than the past stays
-    /// open gets what it missed before that is closed: a strong row below a fence needs a round of its
-    /// own.
+    /// Raises the fence if a purge is due, which is the first step of the purge. The replicas are
+    /// synchronized first, so that a replica that was down for longer than the purge lag catches
+    /// up. Once a strong row is below the fence, repairing it requires a Paxos round of its own.
     async fn fence_if_met(
         &self,
         scope: &Scope,
@@ -136,7 +138,7 @@ impl Repair {
         if living.len() == owners && self.wanted_fence(scope.partition).await?.is_some() {
             let exchanges = self.exchange_pairs(scope, living).await?;
             if !all_met(living, &exchanges.complete) {
-                probe::sometimes("owners that differ keep the past open");
+                probe::sometimes("diverged replicas delay the fence");
                 return Ok(None);
             }
         }
@@ -181,7 +183,8 @@ impl Repair {
         }
     }
 
-    /// Stores a proof, here and at the other owners. They may miss it: a later one comes.
+    /// Stores a verification locally and on the other live replicas. Remote failures are ignored,
+    /// because a later round sends a new verification.
     async fn tell(&self, scope: &Scope, proof: Proof) -> Result<(), ReplicationError> {
         let others = proof.owners.iter().copied().filter(|owner| *owner != self.me());
         let others: Vec<NodeId> = others.filter(|owner| self.is_up(*owner)).collect();
@@ -195,7 +198,7 @@ impl Repair {
         noted
     }
 
-    /// Raises this node's fence; what it keeps for others that began before everything else.
+    /// Raises the local fence. Returns the start time of the oldest hinted write in the partition.
     pub(super) async fn fence(
         &self,
         partition: Partition,
@@ -205,8 +208,9 @@ impl Repair {
         self.hints.oldest(partition).await
     }
 
-    /// Raises the fence on every member, if there is something to purge and all are there and
-    /// keep nothing older for anybody: the first step of a purge. `None` if not now.
+    /// Raises the fence on every member, which is the first step of a purge. Returns `None` if
+    /// there is nothing to purge, if a member is down, or if a member has a hint older than the
+    /// fence.
     async fn fence_all(&self, scope: &Scope) -> Option<HybridTime> {
         match self.try_fence_all(scope).await {
             Ok(fence) => {
@@ -232,13 +236,13 @@ impl Repair {
         let members = scope.layout.members().iter().map(|member| member.node);
         let members: Vec<NodeId> = members.collect();
         if let Some(away) = members.iter().find(|member| !self.is_up(**member)) {
-            return Err(unavailable(format!("node {} is away", away.short())));
+            return Err(unavailable(format!("node {} is down", away.short())));
         }
         let margin = u64::try_from(CLOCK_DRIFT_MAX.as_millis()).unwrap_or(u64::MAX);
         let safe = HybridTime::from_millis(fence.millis().saturating_add(margin));
-        // Whoever has the slowest clock is the first, and this node the last. If the clocks of some are
-        // ahead, the first refuses, and they have not closed a time that is still to come, in which they
-        // would take nothing in.
+        // Fence the member with the slowest clock first and this node last. If some clocks are
+        // ahead, the first member rejects the fence. No member then ends up with a fence in the
+        // future, which would make it reject all writes.
         let me = self.me();
         let (mut others, own): (Vec<NodeId>, Vec<NodeId>) =
             members.into_iter().partition(|member| *member != me);
@@ -251,7 +255,7 @@ impl Repair {
                 let named = |what: String| unavailable(format!("node {}: {what}", member.short()));
                 let oldest = oldest.map_err(|error| named(error.to_string()))?;
                 if oldest.is_some_and(|oldest| oldest <= safe) {
-                    let why = "it keeps an older write for an owner that was away";
+                    let why = "it still holds an older hint for a replica that was down";
                     return Err(named(why.to_owned()));
                 }
             }
@@ -274,8 +278,8 @@ impl Repair {
         }
     }
 
-    /// The floor up to which a purge is worth while now: there are tombstones, or the floor is
-    /// so old that orphaned bytes wait for it.
+    /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
+    /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it.
     async fn wanted_fence(
         &self,
         partition: Partition,
@@ -283,14 +287,14 @@ impl Repair {
         let layout = self.coordinator.layout()?;
         let is_moving = !layout.shift(partition).is_none_or(Shift::is_over);
         if is_moving {
-            // Somebody who left, or is about to be an owner, may not have heard of the deletes.
+            // An outgoing or incoming replica may not have received the deletes.
             return Ok(None);
         }
         let lag = u64::try_from(self.settings.purge_lag.as_millis()).unwrap_or(u64::MAX);
         let now = self.present().millis().min(self.site().clock.wall().0);
         let fence = HybridTime::from_millis(now.saturating_sub(lag));
         let floor = self.standings().of(partition).ground;
-        // A first proof is not kept waiting for a purge.
+        // Do not delay the first verification with a purge.
         let first = self.proofs.look(partition, |proven| proven.is_none());
         if first || fence <= floor.purged || fence <= floor.fence {
             return Ok(None);
@@ -300,8 +304,8 @@ impl Repair {
         Ok((old || trees.await?.gone > 0).then_some(fence))
     }
 
-    /// The last step of a purge: every owner raises its floor and erases what lies below. One
-    /// that cannot now takes the floor over in its next exchange.
+    /// Makes every replica raise its watermark and erase the tombstones below it, which is the last
+    /// step of a purge. A replica that fails adopts the watermark in its next exchange.
     async fn purge_all(&self, scope: &Scope, owners: &[NodeId], floor: HybridTime) {
         let purging = owners.iter().map(|owner| async move {
             if *owner == self.me() {
@@ -312,13 +316,17 @@ impl Repair {
         for purged in futures_util::future::join_all(purging).await {
             if let Err(error) = purged {
                 let partition = scope.partition;
-                tracing::warn!(%partition, %error, "an owner takes a purge later");
+                tracing::warn!(
+                    %partition,
+                    %error,
+                    "purge failed on a replica; it will catch up in its next exchange"
+                );
             }
         }
     }
 }
 
-/// The report as the other side would give it.
+/// Returns the report from the other replica's point of view.
 fn turned(report: PairReport) -> PairReport {
     PairReport { missing_here: report.missing_there, missing_there: report.missing_here, ..report }
 }

@@ -1,4 +1,4 @@
-//! Counts what is kept for whom. Blocks.
+//! Counting of the stored hints for each target replica. All functions block.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,9 @@ use crate::types::NodeId;
 use crate::replication::copy::hint::{HintName, HintRow};
 use crate::replication::copy::hint_ledger::HintFigures;
 
-/// Counts what is kept for an owner, or for all; the rows of the hints in `damaged` cannot be read. What
-/// a hint stands for is as long as it says: the rows themselves may be a gibibyte.
+/// Counts the hints for the replica `of`, or for all replicas if it is `None`. `damaged` holds the
+/// keys of hints whose rows are corrupt. Sizes are taken from the hints, because reading the rows
+/// could mean reading a gibibyte.
 pub(super) fn count(
     meta: &dyn MetaStore,
     of: Option<NodeId>,
@@ -25,7 +26,7 @@ pub(super) fn count(
         let Some(name) = HintName::parse(key) else { return Visit::Next };
         let hint = HintRow::decode(value).ok();
         let weight = hint.and_then(|hint| hint.bytes);
-        // One that cannot be read itself is no better than one whose row cannot.
+        // A hint that cannot be decoded counts as corrupt, like a hint whose row is corrupt.
         let whole = hint.filter(|_| !damaged.contains(key));
         let figures = HintFigures {
             rows: 1,
@@ -45,11 +46,12 @@ pub(super) fn count(
     Ok(counted)
 }
 
-/// What a hint stands for that an earlier release wrote: those do not say it.
+/// Reads the size of a hinted row. This is needed for hints from earlier releases, which do not
+/// store the size.
 fn weighed(meta: &dyn MetaStore, name: &HintName) -> u64 {
     let key = name.row.stored(name.partition);
     let length = |family| {
-        // A row that cannot be read counts for nothing, and keeps nobody from counting the others.
+        // An unreadable row counts as zero bytes, so that it does not abort the count.
         let value = meta.get(family, &key).ok().flatten();
         value.map_or(0, |value| value.len() as u64)
     };
@@ -57,7 +59,8 @@ fn weighed(meta: &dyn MetaStore, name: &HintName) -> u64 {
     length(name.row.table.family()) + beside
 }
 
-/// The first hint for each owner: for whom something is kept, until all of it is counted.
+/// Returns statistics based on only the first hint of each target. They show which replicas have
+/// hints until a full count has run.
 pub(super) fn first_of_each(
     meta: &dyn MetaStore,
 ) -> Result<BTreeMap<NodeId, HintFigures>, StoreError> {
@@ -97,7 +100,7 @@ mod tests {
         RowKey { table: TableId::Objects, routing, sort: sort.into() }
     }
 
-    /// The key of a hint for a row of that name.
+    /// Returns the key of the hint for the row with this sort key.
     fn key(sort: &'static str) -> Bytes {
         HintName { owner: OWNER, partition: PARTITION, row: row(sort) }.key()
     }
@@ -107,7 +110,7 @@ mod tests {
         encode_format(&hint).unwrap().into()
     }
 
-    /// Hints without the rows that they stand for.
+    /// Returns a store that holds these hints but not their rows.
     fn kept<const N: usize>(hints: [(Bytes, Bytes); N]) -> ReadOnlyMeta {
         ReadOnlyMeta(hints.map(|(key, hint)| ((Family::Hints, key), Ok(hint))).into())
     }
@@ -133,7 +136,7 @@ mod tests {
             kept.0.insert((family, row("a").stored(PARTITION)), Ok(vec![0; length].into()));
         }
 
-        // The record, and the bytes beside it.
+        // The size includes both the record and its inline bytes.
         assert_eq!(counted(&kept, &[]).bytes, 200 + key("a").len() as u64);
     }
 

@@ -1,4 +1,5 @@
-//! Hints whose rows cannot be read here: looked at seldom, and in nobody's way.
+//! Backoff for hints whose rows are corrupt, so that they are retried rarely and do not delay other
+//! hints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use crate::env::Monotonic;
 use crate::types::NodeId;
 
-/// The pause after a row was found damaged, doubled each time that it is found so again.
+/// The delay after a row is first found corrupt. It doubles with each further failure.
 const AGAIN: Duration = Duration::from_secs(5);
 const AGAIN_MAX: Duration = Duration::from_secs(3600);
 
@@ -18,14 +19,14 @@ struct Attempts {
     not_before: Monotonic,
 }
 
-/// Such hints, by the keys that they are stored under: those of one owner begin with its id.
+/// The hints with corrupt rows, by stored key. Each key starts with the ID of the target replica.
 #[derive(Debug, Default)]
 pub(super) struct DamagedHints {
     hints: BTreeMap<Bytes, Attempts>,
 }
 
 impl DamagedHints {
-    /// Notes that the row of a hint cannot be read.
+    /// Records that the row of a hint is corrupt.
     pub(super) fn note(&mut self, key: Bytes, now: Monotonic) {
         let failures = self.hints.get(&key).map_or(0, |attempts| attempts.failures);
         let pause = AGAIN.saturating_mul(1 << failures.min(10)).min(AGAIN_MAX);
@@ -33,18 +34,18 @@ impl DamagedHints {
         self.hints.insert(key, attempts);
     }
 
-    /// The row can be read again, or the hint is gone.
+    /// Clears the backoff of a hint that was deleted or whose row is readable again.
     pub(super) fn forget(&mut self, key: &[u8]) {
         self.hints.remove(key);
     }
 
-    /// Whether a hint is left alone for now.
+    /// Returns whether a hint is still in its backoff period.
     pub(super) fn rests(&self, key: &[u8], now: Monotonic) -> bool {
         self.hints.get(key).is_some_and(|attempts| now < attempts.not_before)
     }
 
-    /// Those of `owner` are looked at again at once: what was kept while it was away may have taken the
-    /// place of what was damaged.
+    /// Makes the hints for `owner` due immediately. Writes stored while it was down may have
+    /// replaced the corrupt rows.
     pub(super) fn wake(&mut self, owner: NodeId) {
         for (key, attempts) in &mut self.hints {
             if key.starts_with(owner.as_bytes()) {
@@ -53,13 +54,13 @@ impl DamagedHints {
         }
     }
 
-    /// Whether one that is kept for `owner` is to be looked at again.
+    /// Returns whether any corrupt hint for `owner` is due for a retry.
     pub(super) fn is_due(&self, owner: NodeId, now: Monotonic) -> bool {
         let mut hints = self.hints.iter();
         hints.any(|(key, attempts)| key.starts_with(owner.as_bytes()) && now >= attempts.not_before)
     }
 
-    /// All of them.
+    /// Returns the keys of all corrupt hints.
     pub(super) fn keys(&self) -> BTreeSet<Bytes> {
         self.hints.keys().cloned().collect()
     }

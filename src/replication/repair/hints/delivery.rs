@@ -1,4 +1,4 @@
-//! Brings what is kept for owners to them.
+//! Delivery of hinted rows to their target replicas.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -34,24 +34,27 @@ use super::pace::{Pace, Pass};
 use crate::replication::copy::hint::{HintName, HintRow};
 use crate::replication::copy::hint_ledger::{HintFigures, HintLedger};
 
-/// Rows of one message, and their bytes.
+/// The maximum number of rows in one message. The next constant limits their size in bytes.
 const BATCH_ROWS: usize = 64;
 const BATCH_BYTES: usize = 1 << 20;
-/// How often hints are looked through.
+/// The interval at which the worker checks for deliverable hints.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// How often they are counted.
+/// The number of checks between two full counts of the hints.
 const COUNT_AGAIN: u32 = 30;
-/// The shortest pause between two batches for one owner.
+/// The minimum pause between two batches to the same replica.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_hints_delivered_total", "Rows that were brought to their owners.")
+    metrics::counter(
+        "quorate_hints_delivered_total",
+        "Number of hinted rows delivered to their target replicas.",
+    )
 });
 
-/// Brings the bytes of an extent to a peer that owns it.
+/// The transfer of an extent's data to a replica of that extent.
 pub trait BytesPusher: Send + Sync {
-    /// Resolves once the peer has the bytes that `record`, a row of [`TableId::Extents`], names on
-    /// stable storage, or once it is clear that there are none to bring.
+    /// Sends the data that `record`, a row of [`TableId::Extents`], refers to. Completes when the
+    /// data is on the peer's stable storage, or when it is clear that there is no data to send.
     fn push(
         &self,
         owner: NodeId,
@@ -59,13 +62,13 @@ pub trait BytesPusher: Send + Sync {
         record: Bytes,
     ) -> BoxFuture<'static, Result<(), String>>;
 
-    /// The number of a partition's rows that lack their bytes on this node, and that no object refers to.
+    /// Returns the number of unreferenced rows in a partition whose data is missing locally.
     fn unreferenced_rows(&self, _partition: Partition) -> u64 {
         0
     }
 }
 
-/// One hint with its row, on its way.
+/// A hint and its row, ready for delivery.
 struct Parcel {
     name: HintName,
     hint: HintRow,
@@ -73,37 +76,38 @@ struct Parcel {
     inline: Bytes,
 }
 
-/// What one message brings of a page of hints.
+/// The part of a page of hints that fits in one message.
 struct Load {
     parcels: Vec<Parcel>,
-    /// The last hint of it, if the message was full before the page was through.
+    /// The key of the last included hint, if the message filled up before the end of the page.
     full_at: Option<Bytes>,
-    /// Hints that were left out because their rows cannot be read.
+    /// The hints that were skipped because their rows are corrupt.
     damaged: Vec<(HintName, HintRow)>,
 }
 
-/// What this node keeps for others.
+/// The hinted handoff service of a node.
 pub struct Hints {
     coordinator: Coordinator,
     ledger: Arc<HintLedger>,
     pusher: Arc<dyn BytesPusher>,
-    /// When which owner is given its rows.
+    /// The delivery backoff for each target replica.
     pace: Mutex<Pace>,
-    /// Hints whose rows cannot be read.
+    /// The hints whose rows are corrupt.
     damaged: Mutex<DamagedHints>,
-    /// One count at a time: the ledger tells what came during one, not during which.
+    /// Serializes counts, because the ledger can track the additions during only one count.
     counting: tokio::sync::Mutex<()>,
 }
 
 impl Hints {
-    /// The hints of this node's replica; [`Hints::worker`] delivers them, and `pusher` the bytes of extents.
+    /// Creates the service. [`Hints::worker`] returns the worker that delivers hints, and `pusher`
+    /// transfers the data of extents.
     #[must_use]
     pub fn new(coordinator: Coordinator, pusher: Arc<dyn BytesPusher>) -> Arc<Self> {
         let ledger = Arc::clone(coordinator.kept());
         let rows = coordinator.replica().rows();
         let found = first_of_each(&**rows.meta()).unwrap_or_else(|error| {
-            tracing::error!(%error, "hints cannot be looked through");
-            // Until they are counted, whoever asks whether there are any is not told that none are.
+            tracing::error!(%error, "failed to scan the stored hints");
+            // Report a placeholder hint until the first count, so that the total is not zero.
             let unknown = HintFigures { rows: 1, ..HintFigures::default() };
             BTreeMap::from([(coordinator.site().node, unknown)])
         });
@@ -118,7 +122,7 @@ impl Hints {
         })
     }
 
-    /// Delivers hints, as long as there is this.
+    /// Returns the worker that delivers hints. It stops when this service is dropped.
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, u32)> = |(hints, round)| {
             async move {
@@ -128,7 +132,7 @@ impl Hints {
                     counted = hints.count(None).await;
                 }
                 if let Err(error) = &counted {
-                    tracing::error!(%error, "hints cannot be counted");
+                    tracing::error!(%error, "failed to count the stored hints");
                 }
                 hints.look();
                 *round = round.wrapping_add(1);
@@ -140,22 +144,22 @@ impl Hints {
             .counting("rows", || DELIVERED.get())
     }
 
-    /// What is kept for each owner, near enough; never nothing while there is a hint.
+    /// Returns approximate statistics per target replica, never empty while a hint exists.
     #[must_use]
     pub fn figures(&self) -> BTreeMap<NodeId, HintFigures> {
         self.ledger.figures()
     }
 
-    /// When the oldest write began that is kept for any owner of `partition`; `None` if nothing
-    /// is. Exact: it is what a purge of tombstones relies on.
+    /// Returns the start time of the oldest hinted write in `partition`, or `None` if there is
+    /// none. The result is exact, because tombstone purging relies on it.
     ///
     /// # Errors
-    /// If storage fails or a hint is damaged.
+    /// Returns an error if storage fails or a hint is corrupt.
     pub async fn oldest(
         &self,
         partition: Partition,
     ) -> Result<Option<HybridTime>, ReplicationError> {
-        // What was decided before this call is seen by the scan.
+        // Wait for pending commits, so that the scan sees every write admitted before this call.
         self.coordinator.replica().rows().barrier().await?;
         let mut oldest = None;
         let mut damaged = None;
@@ -165,11 +169,11 @@ impl Hints {
                 let (name, hint) = match (HintName::parse(key), HintRow::decode(value)) {
                     (Some(name), Ok(hint)) => (name, hint),
                     _ => {
-                        damaged = Some("a hint cannot be read".to_owned());
+                        damaged = Some("a stored hint is corrupt".to_owned());
                         return Visit::Next;
                     }
                 };
-                // Each owner's hints are in the order of their partitions.
+                // The hints of each target are sorted by partition.
                 let owner = name.owner.as_bytes();
                 match name.partition.cmp(&partition) {
                     Ordering::Less => Visit::Seek([&owner[..], &partition.to_be_bytes()].concat()),
@@ -190,12 +194,12 @@ impl Hints {
         }
     }
 
-    /// Counts what is kept for an owner, or for all.
+    /// Counts the hints for the replica `of`, or for all replicas if it is `None`.
     async fn count(&self, of: Option<NodeId>) -> Result<(), ReplicationError> {
         let _one_at_a_time = self.counting.lock().await;
         let rows = self.coordinator.replica().rows();
         self.ledger.begin_count();
-        // What was noted before that is seen by the scan.
+        // Wait for pending commits, so that the scan sees every hint added so far.
         rows.barrier().await?;
         let damaged = self.damaged.lock().keys();
         let counted = rows.scan_with(move |meta| count(meta, of, &damaged));
@@ -203,7 +207,7 @@ impl Hints {
         Ok(())
     }
 
-    /// Begins to deliver to every owner that is there and is owed something.
+    /// Starts a delivery for every target that has hints due.
     fn look(self: &Arc<Self>) {
         let clock = &self.coordinator.site().clock;
         for (owner, figures) in self.ledger.figures() {
@@ -214,7 +218,7 @@ impl Hints {
             let now = clock.monotonic();
             let aged = self.ledger.is_aged(owner) || self.ledger.is_full();
             let is_due = liveness == Liveness::Up || aged || !self.is_member(owner);
-            // What cannot be read is no reason to look through the others again and again.
+            // If only corrupt hints remain, do not scan them again until one is due.
             let is_owed = figures.rows > figures.damaged
                 || (figures.damaged > 0 && self.damaged.lock().is_due(owner, now));
             if !is_due || !is_owed || !self.pace.lock().begin(owner, now) {
@@ -223,7 +227,7 @@ impl Hints {
             let (hints, clock) = (Arc::clone(self), Arc::clone(clock));
             let work = async move {
                 let pass = hints.deliver(owner).await.unwrap_or_else(|error| {
-                    tracing::debug!(%owner, %error, "hints wait to be delivered");
+                    tracing::debug!(%owner, %error, "deferred hint delivery");
                     Pass::LeftUndone
                 });
                 hints.pace.lock().ended(owner, clock.monotonic(), pass);
@@ -233,19 +237,19 @@ impl Hints {
         }
     }
 
-    /// Brings an owner all that is kept for it, batch by batch.
+    /// Delivers all hints for a replica in batches.
     async fn deliver(&self, owner: NodeId) -> Result<Pass, ReplicationError> {
         let clock = Arc::clone(&self.coordinator.site().clock);
         let mut from = owner.as_bytes().to_vec();
         let mut pass = Pass::Complete;
-        // What came before the disk stopped, and behind this pass, is owed still.
+        // Check first, because a pass during which the disk stops may miss some hints.
         let had_stopped = self.has_stopped();
         loop {
             let (names, more) = self.page(owner, from).await?;
             let Some(last) = names.last().map(|(name, _)| name.key()) else { break };
             let Load { parcels, full_at, damaged } = self.pack(names).await?;
             let up = self.coordinator.peers().liveness(owner) == Liveness::Up;
-            // What was kept for a node that is no owner any more is for those who are.
+            // If the target is down or is no longer a replica, its hints go to the other replicas.
             let (own, others): (Vec<_>, Vec<_>) =
                 parcels.into_iter().partition(|parcel| up && self.is_owed(parcel));
             let (mut taken, pause) = self.hand_over(owner, own).await?;
@@ -253,7 +257,7 @@ impl Hints {
             if !taken {
                 pass = Pass::LeftUndone;
             }
-            // One that cannot be asked cannot say what it holds.
+            // Corrupt hints can be resolved only by querying the target, so it must be up.
             if up {
                 self.see_to_damaged(damaged).await?;
             }
@@ -266,10 +270,14 @@ impl Hints {
             }
         }
         if pass == Pass::Complete && had_stopped {
-            tracing::warn!(%owner, "all that was kept for a node and can be read is handed on; the hints stay");
+            tracing::warn!(
+                %owner,
+                "delivered all readable hints for a node, but could not delete them because the \
+                 local disk has stopped"
+            );
             return Ok(Pass::Stuck);
         }
-        // What was left is owed still, and so is what came meanwhile.
+        // Recount, to include both the undelivered hints and those added during the pass.
         self.count(Some(owner)).await?;
         Ok(pass)
     }
@@ -278,14 +286,14 @@ impl Hints {
         self.coordinator.layout().is_ok_and(|layout| layout.member(node).is_some())
     }
 
-    /// Whether the node for which a row is kept owns it still.
+    /// Returns whether the target of a hint is still a replica of its row.
     fn is_owed(&self, parcel: &Parcel) -> bool {
         let (partition, n) = (parcel.name.partition, usize::from(parcel.hint.n));
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| Keepers::of(&layout, partition).is_owner(parcel.name.owner, n))
     }
 
-    /// The next hints for `owner`, and whether there are more behind them.
+    /// Returns the next page of hints for `owner`, and whether more follow.
     async fn page(
         &self,
         owner: NodeId,
@@ -303,7 +311,9 @@ impl Hints {
                 match (HintName::parse(key), HintRow::decode(value)) {
                     (Some(name), Ok(hint)) => names.push((name, hint)),
                     _ => {
-                        tracing::error!("a hint cannot be read: its owner is left to anti-entropy")
+                        tracing::error!(
+                            "skipped a corrupt hint; anti-entropy will repair its target replica"
+                        )
                     }
                 }
                 Visit::Next
@@ -313,7 +323,7 @@ impl Hints {
         Ok(page.await?)
     }
 
-    /// Reads the rows of these hints, as many as one message holds.
+    /// Reads the rows of these hints until one message is full.
     async fn pack(&self, names: Vec<(HintName, HintRow)>) -> Result<Load, ReplicationError> {
         let mut load = Load { parcels: Vec::new(), full_at: None, damaged: Vec::new() };
         let mut bytes = 0;
@@ -343,7 +353,7 @@ impl Hints {
         Ok(load)
     }
 
-    /// The row of a hint; `None` if it is damaged, which is noted.
+    /// Reads the row of a hint. If the row is corrupt, records the failure and returns `None`.
     async fn read(&self, name: &HintName) -> Result<Option<HeldRow>, ReplicationError> {
         let (replica, key) = (self.coordinator.replica(), name.key());
         match replica.fetch(&name.row, name.partition, Want::RecordAndBytes).await {
@@ -357,7 +367,7 @@ impl Hints {
                     StoreError::Damaged { .. } | StoreError::Io { .. },
                 )),
             ) => {
-                tracing::error!(owner = %name.owner, %error, "a row kept for an owner is damaged");
+                tracing::error!(owner = %name.owner, %error, "found a corrupt hinted row");
                 let now = self.coordinator.site().clock.monotonic();
                 self.damaged.lock().note(key, now);
                 Ok(None)
@@ -366,8 +376,8 @@ impl Hints {
         }
     }
 
-    /// A row that cannot be read cannot be delivered. Its hint goes only if the owner is known to hold
-    /// what was kept for it, or what came after; it stays otherwise, and is looked at again later.
+    /// Handles hints whose rows are corrupt and cannot be delivered. A hint is deleted only if its
+    /// target already holds the write or a newer one. Otherwise it is retried later.
     async fn see_to_damaged(
         &self,
         damaged: Vec<(HintName, HintRow)>,
@@ -382,18 +392,18 @@ impl Hints {
         Ok(())
     }
 
-    /// A damaged row as it lies here, if its owner holds all that it held.
+    /// Returns the corrupt local row if its target already has every write in it.
     async fn made_good(
         &self,
         name: HintName,
         hint: HintRow,
     ) -> Result<Option<Parcel>, ReplicationError> {
         let replica = self.coordinator.replica();
-        // Where the owner has such a row, it may yet have to fetch the bytes, perhaps from here.
+        // The target may have an extent's row and still need the data from this node.
         if name.row.table == TableId::Extents {
             return Ok(None);
         }
-        // Read so, its checksums are not looked at. What it says of its writes may be whole.
+        // This kind of read skips the checksums. The record's version may still be intact.
         let held = replica.fetch(&name.row, name.partition, Want::Record).await;
         let Some(record) = held.ok().and_then(|held| held.record) else { return Ok(None) };
         let Epoch(layout) = self.coordinator.layout()?.epoch(name.partition);
@@ -406,7 +416,7 @@ impl Hints {
         Ok(is_covered.then(|| Parcel { name, hint, record, inline: Bytes::new() }))
     }
 
-    /// A hint whose row was purged or erased since stands for nothing.
+    /// Deletes a hint whose row has been purged or erased.
     async fn drop_empty(&self, name: &HintName) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         batch.delete(Family::Hints, name.key());
@@ -414,7 +424,7 @@ impl Hints {
         replica.erase_with(&name.row, name.partition, None, |_| Ok(batch)).await.map(drop)
     }
 
-    /// Gives rows to their owner; tells whether it took all, and how long to pause.
+    /// Delivers rows to their target. Returns whether all were accepted, and the next pause.
     async fn hand_over(
         &self,
         owner: NodeId,
@@ -425,28 +435,30 @@ impl Hints {
         for parcel in parcels {
             match self.push_bytes(owner, &parcel).await {
                 Ok(()) => ready.push(parcel),
-                Err(reason) => tracing::debug!(%owner, reason, "bytes wait to be delivered"),
+                Err(reason) => {
+                    tracing::debug!(%owner, reason, "deferred the delivery of extent data")
+                }
             }
         }
         let (durable, pause) = match self.send(owner, &ready).await {
             Err(_) if is_planted(Mutation::HintStruckEarly) => (vec![true; ready.len()], PAUSE_MIN),
             sent => sent?,
         };
-        probe::crash_point("hints delivered, not struck off");
+        probe::crash_point("hints delivered, not deleted yet");
         let mut taken = durable.iter().filter(|durable| **durable).count() == all;
         let delivered = ready.iter().zip(durable).filter(|(_, durable)| *durable);
-        // All at once, so that they share synced writes.
+        // Delete the hints concurrently, so that they share syncs.
         for struck in join_all(delivered.map(|(parcel, _)| self.retire(parcel))).await {
             match struck {
                 Ok(true) => {
                     DELIVERED.inc();
                     probe::sometimes("a hint is delivered");
                 }
-                // Its row has changed since, and is delivered again.
+                // The row has changed since it was read, so it will be delivered again.
                 Ok(false) => {}
-                // The owner gets what lies behind this one all the same.
+                // Continue, so that the target still receives the remaining hints.
                 Err(error) => {
-                    tracing::debug!(%owner, %error, "a hint that was delivered stays");
+                    tracing::debug!(%owner, %error, "failed to delete a delivered hint");
                     taken &= self.has_stopped();
                 }
             }
@@ -461,12 +473,12 @@ impl Hints {
         self.bring_bytes(owner, &parcel.name.row, &parcel.record).await
     }
 
-    /// Of the `missing` rows of a partition that lack their bytes on this node, those that objects may refer to.
+    /// Subtracts the unreferenced rows from `missing`, a count of rows that lack their data.
     pub(in crate::replication) fn referenced(&self, partition: Partition, missing: u64) -> u64 {
         missing.saturating_sub(self.pusher.unreferenced_rows(partition))
     }
 
-    /// Brings the bytes of an extent to an owner; see [`BytesPusher::push`].
+    /// Sends the data of an extent to a replica (see [`BytesPusher::push`]).
     pub(in crate::replication) async fn bring_bytes(
         &self,
         owner: NodeId,
@@ -495,7 +507,7 @@ impl Hints {
         Ok((durable, pause))
     }
 
-    /// Sends rows of partitions that are in one epoch.
+    /// Sends rows whose partitions all have the same epoch.
     async fn send_some(
         &self,
         to: NodeId,
@@ -523,8 +535,8 @@ impl Hints {
         }
     }
 
-    /// What is kept for an owner that has been away for too long is brought to the others: all of
-    /// them together are proof enough, and bring it to the last when it is back.
+    /// Delivers a long-unreachable replica's hints to the other replicas. Once they all hold a row,
+    /// its hint is deleted, because they will repair the target when it returns.
     async fn hand_to_others(&self, parcels: Vec<Parcel>) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let mut all = true;
@@ -543,11 +555,11 @@ impl Hints {
                 let sent = self.send(owner, std::slice::from_ref(&parcel)).await;
                 holding += usize::from(sent.is_ok_and(|(durable, _)| durable == [true]));
             }
-            // All others: how many acknowledged the write is not known here.
+            // Require all other replicas, because the write's original quorum size is unknown.
             let is_other = |owner: &&NodeId| **owner != parcel.name.owner;
             let others = plan.owners.iter().filter(is_other).count().max(1);
-            probe::sometimes("an aged hint is settled with the other owners");
-            // What lies behind one that cannot be struck off is brought all the same.
+            probe::sometimes("an expired hint is delivered to the other replicas");
+            // Continue with the remaining hints even if this one cannot be deleted.
             let is_settled =
                 |struck: Result<bool, _>| struck.unwrap_or_else(|_| self.has_stopped());
             all &= holding >= others && is_settled(self.retire(&parcel).await);
@@ -555,18 +567,18 @@ impl Hints {
         Ok(all)
     }
 
-    /// Whether this node's disk takes no deletions any more: hints stay that were delivered.
+    /// Returns whether the local disk has stopped, so that delivered hints cannot be deleted.
     fn has_stopped(&self) -> bool {
         self.coordinator.replica().rows().stopped().is_some()
     }
 
-    /// Deletes a hint whose row was delivered, and the row if this node has no other reason to
-    /// keep it; not if the row has changed since.
+    /// Deletes a delivered hint, and also its row if this node has no other reason to store it.
+    /// Does nothing if the row has changed since it was read.
     async fn retire(&self, parcel: &Parcel) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let keepers = Keepers::of(&layout, parcel.name.partition);
         let owners = keepers.owners(usize::from(parcel.hint.n));
-        // Some may be owners no more, and are owed it all the same: those who took their place get it then.
+        // Include former replicas, whose hints still need the row for their successors.
         let owed = self.figures().into_keys().chain(owners.iter().copied());
         let others: Vec<NodeId> = owed.filter(|owner| *owner != parcel.name.owner).collect();
         let guest = Guest { of: &others, epoch: keepers.epoch() };
@@ -577,7 +589,7 @@ impl Hints {
     }
 }
 
-/// An owner did not say that it has what it was given.
+/// Returns the error for a replica that did not acknowledge a request.
 fn unheard(reason: String) -> ReplicationError {
     ReplicationError::Unavailable { answered: 0, needed: 1, outcome: Outcome::Unknown, reason }
 }

@@ -1,30 +1,33 @@
-//! Writes kept for owners that are away, and their delivery (Dynamo §4.6).
+//! Hinted handoff, which stores writes for unreachable replicas and delivers them later (Dynamo
+//! §4.6).
 //!
 //! # Invariants
-//! 1. A hint is durable in the batch of the write that it stands for.
-//! 2. It is deleted only after its owner acknowledged what is kept, or holds what came after it, or
-//!    after all other owners of the row acknowledged it; never because it is old, or too many. An owner
-//!    that is being rebuilt does not count.
-//! 3. Beyond its limits a node keeps no *new* hints.
+//! 1. A hint becomes durable in the same batch as its write.
+//! 2. A hint is deleted only after its target replica has acknowledged the row or holds a newer
+//!    one, or after all other replicas of the row have acknowledged it. A replica that is being
+//!    rebuilt does not count. Hints are never deleted because of their age or number.
+//! 3. A node that has reached its hint limits stores no *new* hints.
 //!
-//! # What can go wrong, and what answers it
-//! - *The node that keeps a hint dies and comes back.* Hints are rows; the next look finds them.
-//! - *The owner dies while it is given its rows.* Nothing is deleted without its answer; merging
-//!   twice is merging once.
-//! - *A later write of the row comes while it is delivered.* The hint goes only if the row still
-//!   holds what was delivered; otherwise it is delivered again.
-//! - *Two owners of a row are away.* Each has a hint of its own; the row goes with the last.
-//! - *A backlog of days meets an owner that serves clients.* Batches go one after the other, and
-//!   the owner says how long to pause before the next.
-//! - *The owner never comes back.* What is kept for too long is brought to the other owners;
-//!   all of them are proof enough.
-//! - *A row is damaged here.* It is not delivered and its hint stays, for a guest copy was one of W, until
-//!   its owner is found to have seen all that was in it. It is told of as damaged, looked at less and less
-//!   often, and keeps no other hint waiting.
-//! - *The owner is up and does not take its rows*: it is being rebuilt, or its disk is full. They
-//!   are sent again after longer and longer pauses.
-//! - *A bucket is deleted while its writes wait here.* Whoever asks what is kept is never told
-//!   nothing while there is a hint, whatever is delivered or counted at that moment.
+//! # Failure handling
+//! - *The node that stores a hint crashes and restarts.* Hints are durable rows, so the next scan
+//!   finds them.
+//! - *The target crashes during delivery.* No hint is deleted without an acknowledgement, and
+//!   merges are idempotent.
+//! - *The row is written again during delivery.* The hint is deleted only if the row still holds
+//!   the delivered record. Otherwise the row is delivered again.
+//! - *Two replicas of a row are down.* Each has its own hint, and the row is removed with the last
+//!   hint.
+//! - *A target that serves clients has a backlog of several days.* Batches are sent one at a time,
+//!   and the target specifies the pause between them.
+//! - *The target never returns.* Hints that exceed the age limit are delivered to the other
+//!   replicas, and are deleted once all of those have acknowledged.
+//! - *A hinted row is corrupt.* The row is not delivered. It counted toward the write quorum W, so
+//!   its hint remains until the target is found to have all of its writes. The hint is reported as
+//!   corrupt, is retried with exponential backoff, and does not delay other hints.
+//! - *The target is up but rejects its rows*, because it is being rebuilt or its disk is full.
+//!   Delivery is retried with exponential backoff.
+//! - *A bucket is deleted while it has hinted writes.* The hint statistics never report zero while
+//!   a hint exists, even during a delivery or a count.
 
 mod count;
 mod damaged;

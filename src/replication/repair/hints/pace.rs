@@ -1,5 +1,5 @@
-//! When an owner is given its rows again: one that leaves some of them is not sent everything
-//! every second.
+//! Backoff for hint delivery, so that a replica that rejects some rows is not sent all of them
+//! again every second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,20 +8,21 @@ use crate::env::Monotonic;
 use crate::membership::Liveness;
 use crate::types::NodeId;
 
-/// The pause after a first pass that left something, doubled with each further one.
+/// The delay after the first incomplete pass. It doubles with each further incomplete pass.
 const AGAIN: Duration = Duration::from_secs(2);
 const AGAIN_MAX: Duration = Duration::from_secs(60);
-/// The pause where all is handed on and nothing can be struck off.
+/// The delay when all hints were delivered but none can be deleted.
 const STUCK: Duration = Duration::from_secs(3600);
 
-/// How a pass over an owner's hints ended.
+/// The outcome of one pass over a replica's hints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pass {
-    /// All that it was given is where it belongs.
+    /// All hints were delivered.
     Complete,
-    /// The same, but this node's disk has stopped: no hint goes any more, and none comes.
+    /// All hints were delivered, but this node's disk has stopped, so no hint can be added or
+    /// deleted.
     Stuck,
-    /// Some of it was not taken, or could not be given.
+    /// Some hints were rejected or could not be sent.
     LeftUndone,
 }
 
@@ -32,17 +33,17 @@ struct Attempts {
     not_before: Option<Monotonic>,
 }
 
-/// Attempts to deliver, by owner; those without failures are forgotten.
+/// The delivery attempts for each target replica. An entry is removed after a complete pass.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     owners: BTreeMap<NodeId, Attempts>,
-    /// Who was there when it was looked last.
+    /// The last observed liveness of each target.
     seen: BTreeMap<NodeId, Liveness>,
 }
 
 impl Pace {
-    /// Whether an owner may be given its rows now. If so it counts as under way until
-    /// [`Pace::ended`].
+    /// Returns whether a delivery to `owner` may start now. If so, the delivery counts as in
+    /// progress until [`Pace::ended`] is called.
     pub(super) fn begin(&mut self, owner: NodeId, now: Monotonic) -> bool {
         let attempts = self.owners.entry(owner).or_default();
         let early = attempts.not_before.is_some_and(|moment| now < moment);
@@ -53,7 +54,7 @@ impl Pace {
         true
     }
 
-    /// A pass over an owner's hints ended.
+    /// Records the end of a pass over a replica's hints.
     pub(super) fn ended(&mut self, owner: NodeId, now: Monotonic, pass: Pass) {
         if pass == Pass::Complete {
             self.owners.remove(&owner);
@@ -69,7 +70,8 @@ impl Pace {
         };
     }
 
-    /// Notes whether an owner is there; whether it is back. One that is back is tried at once.
+    /// Records a replica's liveness and returns whether it has just come back up. A replica that is
+    /// back is retried immediately.
     pub(super) fn see(&mut self, owner: NodeId, now: Liveness) -> bool {
         let before = self.seen.insert(owner, now);
         let is_back = now == Liveness::Up && before.is_some_and(|before| before != Liveness::Up);
@@ -95,7 +97,7 @@ mod tests {
         Monotonic(Duration::from_secs(seconds))
     }
 
-    /// How long an owner waits for each of so many passes, of which it leaves something.
+    /// Returns the delay before each of `passes` incomplete passes.
     fn pauses(pace: &mut Pace, mut now: u64, passes: usize) -> Vec<u64> {
         let mut pauses = Vec::new();
         for _ in 0..passes {
