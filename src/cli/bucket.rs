@@ -1,4 +1,4 @@
-//! `quorate bucket`: create, list, show and delete buckets.
+//! The `quorate bucket` command, which creates, lists, shows, configures and deletes buckets.
 
 use clap::Subcommand;
 
@@ -6,7 +6,7 @@ use crate::admin::{BucketInfo, CreateBucketRequest, NOBODY, SetBucketRequest};
 use crate::client::encoded;
 use crate::directory::settings::{Amount, KvMode, StorageClass};
 use crate::replication::Level;
-use crate::types::ByteCount;
+use crate::types::{ByteCount, counted};
 
 use super::Output;
 use super::client::AdminClient;
@@ -18,38 +18,39 @@ use super::table::{Table, moment};
 pub(super) enum BucketCommand {
     /// Create a bucket
     Create {
-        /// Its name
+        /// Name of the new bucket
         name: String,
-        /// Its consistency level: strong, strict, quorum, eventual, all, or numbers as r=1,w=2 (the
-        /// configured default if not given)
+        /// Consistency level: strong, strict, quorum, eventual, all, or explicit quorums such as
+        /// r=1,w=2 [default: the cluster's configured level]
         #[arg(long)]
         level: Option<Level>,
-        /// Copies of each record, for ever [default: 3]
+        /// Replication factor, from 1 to 16; cannot be changed later [default: 3]
         #[arg(long, value_parser = clap::value_parser!(u8).range(1..=16))]
         n: Option<u8>,
-        /// The access key id whose owner it shall belong to
+        /// Access key ID of the credential whose account will own the bucket [default: no owner]
         #[arg(long, value_name = "KEYID")]
         owner: Option<String>,
-        /// What the key-value API keeps under a key, for ever
+        /// How the key-value API handles concurrent writes to a key; cannot be changed later
         #[arg(long, value_enum, default_value = "siblings")]
         kv: Kv,
     },
     /// List all buckets
     List,
-    /// Show a bucket
+    /// Show a bucket's settings, usage and grants
     Info {
-        /// Its name
+        /// Bucket name
         name: String,
     },
-    /// Change a bucket's consistency level, the storage class of its new objects, or its quota
+    /// Change a bucket's consistency level, default storage class or quota
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
-        /// Its name
+        /// Bucket name
         name: String,
-        /// Its new level: strong, strict, quorum, eventual, all, or numbers as r=1,w=2
+        /// New consistency level: strong, strict, quorum, eventual, all, or explicit quorums such
+        /// as r=1,w=2
         #[arg(long, group = "changes")]
         level: Option<Level>,
-        /// The storage class of objects that are written without one, for instance STANDARD_IA
+        /// Storage class for new objects that do not specify one, such as STANDARD_IA
         #[arg(long, group = "changes")]
         class: Option<StorageClass>,
         #[command(flatten)]
@@ -57,18 +58,18 @@ pub(super) enum BucketCommand {
     },
     /// Delete an empty bucket
     Delete {
-        /// Its name
+        /// Bucket name
         name: String,
     },
 }
 
-/// How much a bucket or an owner may hold.
+/// Quota flags for a bucket or an account.
 #[derive(clap::Args, Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// The most bytes that may be in there, for instance 100GiB; none takes the limit away
+    /// Maximum total size, such as 100GiB; "none" removes the limit
     #[arg(long, group = "changes", value_name = "BYTES", value_parser = bytes_or_none)]
     pub(super) quota: Option<u64>,
-    /// The most objects, each version counted; none takes the limit away
+    /// Maximum number of objects, counting every version; "none" removes the limit
     #[arg(long, group = "changes", value_name = "COUNT", value_parser = count_or_none)]
     pub(super) max_objects: Option<u64>,
 }
@@ -86,18 +87,18 @@ fn bytes_or_none(text: &str) -> Result<u64, String> {
 fn count_or_none(text: &str) -> Result<u64, String> {
     match text {
         "none" => Ok(0),
-        text => {
-            text.parse().map_err(|_| format!("'{text}' is no whole number: write one, or none"))
-        }
+        text => text.parse().map_err(|_| {
+            format!("'{text}' is not a valid count; use a non-negative integer or 'none'")
+        }),
     }
 }
 
-/// [`KvMode`] as an argument.
+/// Command-line form of [`KvMode`].
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 pub(super) enum Kv {
-    /// Concurrent values side by side: always writable
+    /// Keep concurrent values as siblings, so that keys are always writable
     Siblings,
-    /// One value: linearizable, with compare-and-swap
+    /// Keep one value per key, with linearizable access and compare-and-swap
     Strong,
 }
 
@@ -140,7 +141,7 @@ pub(super) async fn run(
         BucketCommand::Delete { name } => {
             admin.delete(&path(&name)).await?;
             Report::of(output, &serde_json::json!({ "deleted": name }), |_| {
-                format!("Bucket {name} is deleted.\n")
+                format!("Deleted bucket {name}.\n")
             })
         }
     }
@@ -170,51 +171,51 @@ fn render_all(buckets: &[BucketInfo]) -> String {
     table.render()
 }
 
-/// What the key-value API does in a bucket.
+/// Describes a bucket's key-value mode.
 const fn kept(kv: KvMode) -> &'static str {
     match kv {
-        KvMode::Siblings => "siblings: concurrent values stand side by side",
-        KvMode::Strong => "strong: one value for each key, linearizable, with compare-and-swap",
+        KvMode::Siblings => "siblings: concurrent writes are all kept",
+        KvMode::Strong => "strong: one value per key, linearizable, with compare-and-swap",
     }
 }
 
-/// A bucket in full.
+/// Renders the details of one bucket.
 pub(super) fn render_one(bucket: &BucketInfo) -> String {
     let lines = [
         ("Level", bucket.level.to_string()),
-        ("Promises", bucket.label.clone()),
+        ("Guarantees", bucket.label.clone()),
         (
             "Survives",
             format!(
-                "the loss of {} node(s) at once before repair: {} have a write on stable storage \
-                 before the client hears 200",
-                bucket.survives, bucket.w
+                "the simultaneous loss of {}, because a write is acknowledged only after it is \
+                 durable on {}",
+                counted(bucket.survives.into(), "node"),
+                counted(bucket.w.into(), "node")
             ),
         ),
-        ("Class", format!("{}, kept as {}", bucket.class, bucket.kept_as)),
+        ("Class", format!("{}, stored as {}", bucket.class, bucket.kept_as)),
         ("Quota", bucket.quota.to_string()),
-        ("Key-values", kept(bucket.kv).to_owned()),
+        ("KV mode", kept(bucket.kv).to_owned()),
         ("Epoch", bucket.epoch.to_string()),
         ("Index shards", bucket.index_shards.to_string()),
         ("Created", moment(bucket.created_unix_ms)),
         ("Owner", bucket.owner_id.clone()),
-        (
-            "Public",
-            if bucket.public { "yes, by its policy or access control list" } else { "no" }.into(),
-        ),
-        ("Id", bucket.id.to_string()),
+        ("Public", if bucket.public { "yes, through its policy or ACL" } else { "no" }.into()),
+        ("ID", bucket.id.to_string()),
     ];
     let lines = lines.map(|(name, value)| format!("  {name:<13} {value}\n"));
     let holds = bucket.holds.map_or_else(String::new, |Amount { bytes, objects }| {
-        format!("  {:<13} {} in {objects} objects\n", "Holds", ByteCount(bytes))
+        format!("  {:<13} {} in {}\n", "Usage", ByteCount(bytes), counted(objects, "object"))
     });
     let uploads =
         bucket.open_uploads.filter(|open| open.uploads > 0).map_or_else(String::new, |open| {
-            let (bytes, parts, uploads) = (ByteCount(open.bytes), open.parts, open.uploads);
-            format!("  {:<13} {bytes} in {parts} parts of {uploads} uploads\n", "Open uploads")
+            let bytes = ByteCount(open.bytes);
+            let (parts, uploads) = (counted(open.parts, "part"), counted(open.uploads, "upload"));
+            format!("  {:<13} {bytes} in {parts} of {uploads}\n", "Open uploads")
         });
     let to_reencode = bucket.to_reencode.filter(|left| left.objects > 0).map(|left| {
-        format!("  {:<13} {} in {} objects\n", "To re-encode", ByteCount(left.bytes), left.objects)
+        let objects = counted(left.objects, "object");
+        format!("  {:<13} {} in {objects}\n", "To re-encode", ByteCount(left.bytes))
     });
     let holds = holds + &to_reencode.unwrap_or_default();
     let grants = bucket.grants.iter().map(|grant| {
@@ -226,7 +227,7 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
     let is_unused = bucket.owner_id == NOBODY && bucket.grants.is_empty() && !bucket.public;
     let next = match is_unused {
         true => format!(
-            "It belongs to nobody, and no credential can use it yet.\n\
+            "The bucket has no owner, so no credential can use it yet.\n\
              Next: quorate key grant KEYID {} --owner\n",
             bucket.name
         ),
@@ -235,13 +236,14 @@ pub(super) fn render_one(bucket: &BucketInfo) -> String {
     format!("Bucket {}\n{}{holds}{uploads}{grants}{next}", bucket.name, lines.concat())
 }
 
-/// A bucket after its level was changed.
+/// Renders a bucket after a change of its consistency level.
 fn render_set(bucket: &BucketInfo) -> String {
     let mut text = render_one(bucket);
     text.push_str(
-        "All owners refuse writes that were begun at the old level. What was acknowledged before \
-         stands where it was written\nuntil hints are delivered and the copies are proven equal.\n\
-         Next: quorate hints, and quorate repair status\n",
+        "All replicas now reject writes that started at the old level. Writes acknowledged \
+         earlier may be missing from some replicas\n\
+         until hinted handoff and repair have finished.\n\
+         Next: check progress with 'quorate hints' and 'quorate repair status'\n",
     );
     text
 }

@@ -1,4 +1,4 @@
-//! As whom an S3 or key-value endpoint is called, and whose certificates are trusted.
+//! Credential and TLS flags for commands that call an S3 or key-value endpoint.
 
 use std::path::PathBuf;
 
@@ -8,13 +8,13 @@ use crate::client::{Authorization, Credentials, Signer, Trust};
 
 use super::given;
 
-/// What every command that signs requests understands.
+/// Options shared by all commands that sign requests.
 #[derive(Args, Debug)]
 pub(super) struct Caller {
-    /// The access key id
+    /// Access key ID to sign requests with
     #[arg(long, env = "AWS_ACCESS_KEY_ID", value_parser = given::text, value_name = "ID")]
     access_key_id: String,
-    /// The secret
+    /// Secret access key to sign requests with
     #[arg(
         long,
         env = "AWS_SECRET_ACCESS_KEY",
@@ -24,19 +24,19 @@ pub(super) struct Caller {
         value_name = "SECRET"
     )]
     secret_access_key: String,
-    /// The region to sign for
+    /// Region to use in request signatures
     #[arg(long, env = "AWS_DEFAULT_REGION", value_parser = given::text, default_value = "us-east-1")]
     pub(super) region: String,
-    /// Trust this certificate (PEM) besides none other
+    /// Trust only the CA certificates in this PEM file [default: the system's trust store]
     #[arg(long, value_name = "PEM", conflicts_with = "insecure")]
     ca_file: Option<PathBuf>,
-    /// Trust any certificate
+    /// Accept any TLS certificate without verifying it
     #[arg(long)]
     insecure: bool,
 }
 
 impl Caller {
-    /// Signatures of this caller.
+    /// Returns an authorization that signs requests with these credentials.
     pub(super) fn authorization(&self) -> Authorization {
         Authorization::Signature(Signer::new(Credentials {
             access_key_id: self.access_key_id.clone(),
@@ -45,7 +45,7 @@ impl Caller {
         }))
     }
 
-    /// Whose certificates are good.
+    /// Returns the TLS trust policy that the flags select.
     pub(super) fn trust(&self) -> Trust {
         match (&self.ca_file, self.insecure) {
             (Some(file), _) => Trust::File(file.clone()),

@@ -1,4 +1,5 @@
-//! `quorate layout cancel`: shows the plan that returns to the former members, and commits it if it is safe.
+//! The `quorate layout cancel` command, which shows the plan that restores the previous membership
+//! and commits it if it is safe.
 
 use std::io::{IsTerminal, Write};
 
@@ -18,20 +19,21 @@ use super::transfers::Waiting;
 
 #[derive(Args, Debug)]
 pub(super) struct CancelArgs {
-    /// Show the plan without changing anything
+    /// Show the cancellation plan without changing anything
     #[arg(long, conflicts_with_all = ["force", "wait"])]
     dry_run: bool,
-    /// Do not ask for confirmation of a forced cancellation
+    /// Skip the confirmation prompt of --force
     #[arg(long, short)]
     yes: bool,
-    /// Cancel even if the plan shows a danger, such as data loss
+    /// Cancel even if the plan reports a danger, such as data loss
     #[arg(long)]
     force: bool,
     #[command(flatten)]
     waiting: Waiting,
 }
 
-/// Runs `quorate layout cancel`. A safe cancellation never asks, so that scripts need no flag for it.
+/// Runs `quorate layout cancel`. A safe cancellation never prompts, so scripts do not need `--yes`
+/// for it.
 pub(super) async fn run(
     admin: &AdminClient,
     args: CancelArgs,
@@ -67,21 +69,22 @@ async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> an
     }
     if !args.yes && std::io::stdin().is_terminal() {
         if !is_agreed()? {
-            bail!("nothing was changed");
+            bail!("aborted; nothing was changed");
         }
         check_unchanged(plan, &preview(admin).await?)?;
     }
     Ok(())
 }
 
-/// A node of an earlier release has neither the plan nor the guard, and gives up new members that are down.
+/// Checks a cancellation on a node that runs an earlier release. Such a node has no cancellation
+/// plan and no safety check, and it drops new members that are down.
 async fn review_without_plan(admin: &AdminClient, args: &CancelArgs) -> anyhow::Result<()> {
     let status: ClusterStatus = admin.get("/v1/status").await?;
     if args.force || status.nodes.iter().all(|node| node.liveness == Liveness::Up) {
         return Ok(());
     }
-    let message = "nothing was changed: members are down, and this node's release cannot show \
-                   whether cancelling would lose their data";
-    let next = "start the members that are down, or use an upgraded node with --admin-url";
+    let message = "nothing was changed: some members are down, and this node's release cannot check \
+         whether cancelling would lose their data";
+    let next = "start the members that are down, or select an upgraded node with --admin-url";
     Err(AdminError::new(ErrorKind::Dangerous, message).next(next).into())
 }

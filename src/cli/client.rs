@@ -1,4 +1,4 @@
-//! The client of the admin API.
+//! HTTP client for the admin API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,22 +16,25 @@ use crate::node::config::Secret;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Talks to one node's admin API.
+/// Client for the admin API of one node.
 pub(super) struct AdminClient {
     endpoint: Endpoint,
     client: Client,
 }
 
 impl AdminClient {
-    /// A client of the API at `url`.
+    /// Creates a client for the admin API at `url`. The scheme may be omitted.
     pub(super) fn new(url: &str, token: Option<Secret>) -> anyhow::Result<Self> {
         let url = match url.contains("://") {
             true => url.to_owned(),
             false => format!("http://{url}"),
         };
-        let uri: Uri = url.parse().with_context(|| format!("'{url}' is no URL"))?;
+        let uri: Uri = url.parse().with_context(|| format!("'{url}' is not a valid URL"))?;
         let Some(endpoint) = Endpoint::of(&uri).filter(|endpoint| !endpoint.is_encrypted()) else {
-            bail!("'{url}' is no admin URL: write for instance http://127.0.0.1:9001");
+            bail!(
+                "'{url}' is not a valid admin URL; use a plain HTTP URL such as \
+                 http://127.0.0.1:9001"
+            );
         };
         let authorization = match token {
             Some(token) => Authorization::Token(token.reveal().to_owned()),
@@ -41,17 +44,17 @@ impl AdminClient {
         Ok(Self { endpoint, client: Client::new(authorization, &Trust::Nobody, clock, PATIENCE)? })
     }
 
-    /// The same client, waiting longer for answers.
+    /// Returns this client with a different response timeout.
     pub(super) fn patient(self, patience: Duration) -> Self {
         Self { client: self.client.patient(patience), ..self }
     }
 
-    /// Gets what is at `path`.
+    /// Sends a GET request to `path` and parses the JSON response.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         self.read(self.ask(Method::GET, path, Bytes::new()).await?)
     }
 
-    /// Posts `body` as JSON.
+    /// Sends `body` as JSON in a POST request and parses the JSON response.
     pub(super) async fn post<B: Serialize, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -61,7 +64,7 @@ impl AdminClient {
         self.read(self.ask(Method::POST, path, body.into()).await?)
     }
 
-    /// Changes what is at `path` as `body` says, in JSON.
+    /// Sends `body` as JSON in a PATCH request and parses the JSON response.
     pub(super) async fn patch<B: Serialize, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -71,19 +74,19 @@ impl AdminClient {
         self.read(self.ask(Method::PATCH, path, body.into()).await?)
     }
 
-    /// Deletes what is at `path`.
+    /// Sends a DELETE request to `path`.
     pub(super) async fn delete(&self, path: &str) -> anyhow::Result<()> {
         self.ask(Method::DELETE, path, Bytes::new()).await.map(drop)
     }
 
-    /// Whether a health check at `path` passes; the error says why not.
+    /// Runs the health check at `path`. If the check fails, the error gives the reason.
     pub(super) async fn probe(&self, path: &str) -> anyhow::Result<()> {
         let answer = self.exchange(Method::GET, path, Bytes::new()).await?;
         match String::from_utf8_lossy(&answer.body).trim() {
             _ if answer.status.is_success() => Ok(()),
-            // It may be another kind of server.
+            // An empty or markup body may come from a server that is not Quorate.
             said if said.is_empty() || said.starts_with('<') => {
-                bail!("{} answered {} to {path}", self.endpoint, answer.status)
+                bail!("{} returned {} for {path}", self.endpoint, answer.status)
             }
             said => bail!("{said}"),
         }
@@ -91,11 +94,14 @@ impl AdminClient {
 
     fn read<T: DeserializeOwned>(&self, answer: Bytes) -> anyhow::Result<T> {
         serde_json::from_slice(&answer).with_context(|| {
-            format!("{} answered with something else than this release expects", self.endpoint)
+            format!(
+                "cannot parse the response from {}; the node may run a different release",
+                self.endpoint
+            )
         })
     }
 
-    /// The body of a good answer; the error of another.
+    /// Sends a request and returns the response body, or the API's error if the request failed.
     async fn ask(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Bytes> {
         let answer = self.exchange(method, path, body).await?;
         if answer.status.is_success() {
@@ -104,7 +110,11 @@ impl AdminClient {
         match serde_json::from_slice::<AdminError>(&answer.body) {
             Ok(error) => Err(error.into()),
             Err(_) => {
-                bail!("{} answered {}: is this the admin API?", self.endpoint, answer.status)
+                bail!(
+                    "{} returned {}; check that this URL points to the admin API",
+                    self.endpoint,
+                    answer.status
+                )
             }
         }
     }
@@ -117,24 +127,27 @@ impl AdminClient {
             body: body.into(),
         };
         self.client.ask(&self.endpoint, call).await.map_err(|silence| {
-            let next = "start a node (quorate server), or name one that runs with --admin-url or \
-                        QUORATE_ADMIN_URL";
+            let next = "start a node with 'quorate server', or select a running node with \
+                        --admin-url or QUORATE_ADMIN_URL";
             unheard(&silence, (&self.endpoint, &method), ("the admin API", next))
         })
     }
 }
 
-/// What is to be added to an error that does not tell what became of the request.
+/// Returns the text to append to an error when the outcome of the request is unknown. The text is
+/// empty for read-only methods.
 pub(super) fn in_doubt(method: &Method) -> &'static str {
     match method.is_safe() {
         true => "",
         false => {
-            "; what was asked may still happen\nNext: look whether it did, before you ask again"
+            "; the request may still take effect\n\
+             Next: check whether it took effect before you retry"
         }
     }
 }
 
-/// Why `api`, asked by that method, gave no answer, and what to do `next` if it cannot be reached.
+/// Builds the error for a request to `api` that got no response. `next` is the remedy to suggest if
+/// the endpoint is unreachable.
 pub(super) fn unheard(
     silence: &Silence,
     (endpoint, method): (&Endpoint, &Method),
@@ -145,9 +158,9 @@ pub(super) fn unheard(
             anyhow!("cannot reach {api} at {endpoint}: {cause}\nNext: {next}")
         }
         Silence::Odd(_) => anyhow!("{silence}"),
-        // What was begun there goes on without its caller.
+        // The server continues an operation even after the client stops waiting.
         Silence::TooLate(patience) => {
-            anyhow!("{endpoint} did not answer in {patience:?}{}", in_doubt(method))
+            anyhow!("{endpoint} did not respond within {patience:?}{}", in_doubt(method))
         }
         Silence::BrokenOff(_) | Silence::CutShort(_) => {
             anyhow!("{endpoint}: {silence}{}", in_doubt(method))
@@ -168,12 +181,12 @@ mod tests {
 
         assert_eq!(base("localhost:9001").unwrap(), "http://localhost:9001");
         assert_eq!(base("http://n2:9001/").unwrap(), "http://n2:9001");
-        assert!(base("https://n2:9001").unwrap_err().to_string().contains("no admin URL"));
+        assert!(base("https://n2:9001").unwrap_err().to_string().contains("not a valid admin URL"));
     }
 
     #[tokio::test]
     async fn a_change_that_was_not_answered_in_time_is_said_to_be_possible_still() {
-        // It lets callers in and says nothing.
+        // This listener accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", silent.local_addr().unwrap());
         let client = AdminClient::new(&url, None).unwrap().patient(Duration::from_millis(50));
@@ -181,7 +194,7 @@ mod tests {
         let deleted = client.delete("/v1/buckets/b").await.unwrap_err().to_string();
         let read = client.get::<serde_json::Value>("/v1/buckets").await.unwrap_err().to_string();
 
-        assert!(deleted.contains("did not answer") && deleted.contains("may still happen"));
-        assert!(read.contains("did not answer") && !read.contains("may still happen"));
+        assert!(deleted.contains("did not respond") && deleted.contains("may still take effect"));
+        assert!(read.contains("did not respond") && !read.contains("may still take effect"));
     }
 }

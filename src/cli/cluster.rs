@@ -1,4 +1,4 @@
-//! `quorate cluster`: form a cluster.
+//! The `quorate cluster` command, which initializes a new cluster.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -14,17 +14,19 @@ use super::Output;
 use super::client::AdminClient;
 use super::report::Report;
 
-/// How often it is looked who is there while a cluster is founded.
+/// Interval between status polls while the cluster is being initialized.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ClusterCommand {
-    /// Write the first layout, once on one node of a new cluster; repeating it does no harm
+    /// Create the first layout of a new cluster
+    ///
+    /// Run this command once, against any one node. Running it again is harmless.
     Init {
-        /// How many nodes begin, this one included: it waits for them. More can be added later
+        /// Number of initial nodes to wait for, including this one; you can add more later
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
         expect: u32,
-        /// How long to wait for them, in seconds
+        /// Maximum time to wait for the expected nodes, in seconds
         #[arg(long, value_name = "SECONDS", default_value_t = 60)]
         wait: u32,
     },
@@ -45,7 +47,8 @@ pub(super) async fn run(
     Report::of(output, &made, initialized)
 }
 
-/// Says on stderr who is there and how many are waited for, whenever that changes.
+/// Polls the cluster and reports on stderr which nodes are up and how many are missing, whenever
+/// that changes.
 async fn tell_who_is_missing(admin: &AdminClient, expected: u32) -> Infallible {
     let clock = OsClock::new();
     let mut told = None;
@@ -55,38 +58,45 @@ async fn tell_who_is_missing(admin: &AdminClient, expected: u32) -> Infallible {
         let line = waiting(&status, expected);
         if line != told {
             told = line;
-            drop(writeln!(std::io::stderr(), "{}", told.as_deref().unwrap_or("all are up")));
+            drop(writeln!(
+                std::io::stderr(),
+                "{}",
+                told.as_deref().unwrap_or("all expected nodes are up")
+            ));
         }
     }
 }
 
-/// Who is there and how many are not, if any.
+/// Returns a line that lists the nodes that are up and counts the missing ones, or `None` if no
+/// node is missing.
 fn waiting(status: &ClusterStatus, expected: u32) -> Option<String> {
     let up = status.nodes.iter().filter(|node| node.liveness == Liveness::Up);
     let up: Vec<String> = up.map(|node| format!("{} at {}", node.name, node.address)).collect();
     let missing = usize::try_from(expected).ok()?.checked_sub(up.len()).filter(|n| *n > 0)?;
     let nodes = if missing == 1 { "node" } else { "nodes" };
     Some(format!(
-        "waiting for {missing} more {nodes}: {} of {expected} are up ({})",
+        "waiting for {missing} more {nodes}: {} of {expected} up ({})",
         up.len(),
         up.join(", ")
     ))
 }
 
-/// How long `command` may take.
+/// Returns the request timeout for `command`.
 pub(super) fn patience(command: &ClusterCommand) -> Duration {
     let ClusterCommand::Init { wait, .. } = command;
-    // The nodes sync the layout after they have found each other.
+    // The nodes need extra time to sync the layout to disk after they have discovered each other.
     Duration::from_secs(u64::from(*wait) + 30)
 }
 
 fn initialized(made: &InitReport) -> String {
     let stored = match made.missed.is_empty() {
-        true => "is on stable storage on all of them".to_owned(),
-        false => format!("is in force; not heard from: {}", made.missed.join(", ")),
+        true => "is stored durably on every node".to_owned(),
+        false => {
+            format!("is active, but these nodes did not confirm it: {}", made.missed.join(", "))
+        }
     };
     format!(
-        "Cluster {} has {} node{}: {}. Layout v{} {stored}.\n\
+        "Cluster {} has {} node{}: {}. Layout version {} {stored}.\n\
          Next: quorate key create NAME\n",
         made.cluster_id,
         made.nodes.len(),
@@ -111,7 +121,9 @@ mod tests {
             missed: missed.iter().map(|missed| (*missed).to_owned()).collect(),
         };
 
-        assert!(initialized(&made(&[])).contains("on all of them"));
-        assert!(initialized(&made(&["n2 (no answer)"])).contains("not heard from: n2 (no answer)"));
+        assert!(initialized(&made(&[])).contains("on every node"));
+        assert!(
+            initialized(&made(&["n2 (no answer)"])).contains("did not confirm it: n2 (no answer)")
+        );
     }
 }

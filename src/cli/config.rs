@@ -1,4 +1,4 @@
-//! `quorate config`: look at configuration files without starting a node.
+//! The `quorate config` command, which validates a configuration file without starting a node.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,17 +14,19 @@ use super::report::Report;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigCommand {
-    /// Say whether a node would start with a file (and the environment)
+    /// Check that a node can start with a configuration file and the current environment variables
     Check {
-        /// The file
+        /// Path of the configuration file
         file: PathBuf,
     },
 }
 
-/// The variables that a node reads. Those of other programs may be no text.
+/// Returns the `QUORATE_*` and `MINIO_*` environment variables. Other variables are ignored, so
+/// they need not be valid UTF-8.
 ///
 /// # Errors
-/// If one of them is not text, or if MinIO's file of variables cannot be read.
+/// Returns an error if a selected value is not valid UTF-8, or if MinIO's environment file cannot
+/// be read.
 pub(super) fn overrides(
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> anyhow::Result<impl Iterator<Item = (String, String)>> {
@@ -34,7 +36,8 @@ pub(super) fn overrides(
         let Some(name) = variable.to_str().filter(is_ours) else {
             continue;
         };
-        let value = value.into_string().map_err(|_| anyhow!("the value of {name} is no UTF-8"))?;
+        let value =
+            value.into_string().map_err(|_| anyhow!("the value of {name} is not valid UTF-8"))?;
         found.push((name.to_owned(), value));
     }
     Ok(with_minio_env_file(found)?.into_iter())
@@ -48,7 +51,7 @@ pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
     if !faults.is_empty() {
         return Err(ConfigError::Unusable(faults).into());
     }
-    let mut text = format!("{} is fine. It was understood so:\n", file.display());
+    let mut text = format!("{} is valid. Effective settings:\n", file.display());
     for (setting, value) in config.understood() {
         text += &format!("  {setting} = {value}\n");
     }

@@ -1,4 +1,4 @@
-//! `quorate disk`: the disks of the node that is asked.
+//! The `quorate disk` command, which manages the disks of the node that receives the request.
 
 use std::time::Duration;
 
@@ -19,30 +19,30 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum DiskCommand {
-    /// Show the node's disks, and what to do about them
+    /// List the node's disks with their state and any recommended action
     List,
-    /// Move a disk's bytes to the node's other disks, or give up one that is lost
+    /// Move a disk's data to the node's other disks, or write off a lost disk
     Retire {
-        /// Its folder or its id
+        /// Directory or ID of the disk
         disk: String,
-        /// Return once no disk retires any more
+        /// Wait until no disk on the node is still retiring
         #[arg(long)]
         wait: bool,
-        /// How long to wait at most, for instance 2h (exit code 3: that was too short)
+        /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
         #[arg(long, requires = "wait", value_parser = parse_duration)]
         timeout: Option<Duration>,
-        /// Let it take bytes again instead
+        /// Cancel the retirement, so that the disk accepts new data again
         #[arg(long, conflicts_with = "wait")]
         cancel: bool,
     },
-    /// Use the empty disk that is mounted in the place of one that failed, is missing or was retired
+    /// Start using an empty disk mounted in place of a failed, missing or retired one
     Replace {
-        /// A folder of node.disks
+        /// Directory of the new disk, as listed in node.disks
         folder: String,
-        /// Return once all that the old disk had is there again
+        /// Wait until all data of the old disk has been restored
         #[arg(long)]
         wait: bool,
-        /// How long to wait at most, for instance 2h (exit code 3: that was too short)
+        /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
         #[arg(long, requires = "wait", value_parser = parse_duration)]
         timeout: Option<Duration>,
     },
@@ -79,7 +79,7 @@ pub(super) async fn run(
 
 fn render(report: &DisksReport) -> String {
     let mut table =
-        Table::new(&["Folder", "State", ">Held", ">Free", ">Size", ">Extents left", "Id"]);
+        Table::new(&["Directory", "State", ">Used", ">Free", ">Size", ">Extents left", "ID"]);
     for disk in &report.disks {
         table.row([
             disk.folder.clone(),
@@ -92,19 +92,20 @@ fn render(report: &DisksReport) -> String {
         ]);
     }
     let DisksReport { node, capacity, total, .. } = report;
-    let kind = if report.capacity_is_limit { "a limit" } else { "no limit" };
+    let kind =
+        if report.capacity_is_limit { "enforced as a limit" } else { "not enforced as a limit" };
     let more = match capacity > total {
-        true => format!(", and more than the {total} of its disks"),
+        true => format!(", and it exceeds the total disk size of {total}"),
         false => String::new(),
     };
     let notes: String = report.disks.iter().map(note).collect();
     format!(
-        "Disks of {node}. Its capacity of {capacity} is {kind}{more}.\n{}{notes}",
+        "Disks of {node}. The node's capacity of {capacity} is {kind}{more}.\n{}{notes}",
         table.render()
     )
 }
 
-/// What is wrong with a disk, and what to do.
+/// Describes a disk's problem and its remedy. Returns an empty string if no action is needed.
 fn note(disk: &DiskInfo) -> String {
     let what = disk.reason.as_deref().unwrap_or(disk.state.name());
     let note = |next| format!("\n{}: {what}\nNext: {next}\n", disk.folder);

@@ -1,4 +1,4 @@
-//! `quorate encryption`: whether everything is encrypted, and under which keys.
+//! The `quorate encryption` command, which configures encryption at rest and manages its keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,63 +12,68 @@ use crate::admin::{
 };
 use crate::catalog::{Dependents, KeyGeneration, KeySource};
 use crate::directory::KeyName;
+use crate::types::counted;
 
 use super::Output;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, moment};
 
-/// How long a complete count may take. It reads every record on every node, and `retire` counts twice.
+/// Timeout for a full usage count. A count reads every record on every node, and `retire` counts
+/// twice.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
-/// How long `list` counts without `--full`, in seconds.
+/// Time limit, in seconds, for the usage count of `list` without `--full`.
 const QUICK_COUNT_SECONDS: u32 = 5;
-/// The most passes over one bucket. Each pass verifies the one before.
+/// Maximum number of rewrap passes over one bucket. Each pass verifies the previous pass.
 const PASSES_MAX: usize = 5;
-/// The most failures that the table output lists.
+/// Maximum number of failures listed in table output.
 const FAILURES_SHOWN: usize = 20;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum EncryptionCommand {
-    /// List the key generations and count the records that depend on each
+    /// List key generations and count the records that depend on each one
     List {
-        /// Count to the end instead of stopping after 5 seconds, and list the buckets
+        /// Count all records instead of stopping after 5 seconds, and show counts per bucket (exit
+        /// code 3 if the count is incomplete)
         #[arg(long)]
         full: bool,
     },
-    /// Encrypt all new objects and values, whatever their writers say
+    /// Encrypt all new objects and values, even if the client does not request it
     On,
-    /// Encrypt only what writers and buckets ask for
+    /// Encrypt new data only if the request or the bucket's settings require it
     Off,
-    /// Make a key, which clients name in aws:kms
+    /// Create a named key that clients can select with SSE-KMS (aws:kms)
     Create {
-        /// Its name
+        /// Name of the new key
         name: KeyName,
     },
-    /// Make a new generation of a key; older objects keep theirs
+    /// Create a new generation of a key; existing objects keep their generation until rewrapped
     Rotate {
-        /// Its name
+        /// Name of the key
         #[arg(default_value = "default")]
         name: KeyName,
     },
-    /// Move objects, versions, open uploads and values to the current generation of their key
+    /// Rewrap the data keys of objects, versions, open uploads and values with the current key
+    /// generation
     Rewrap {
-        /// Only those of this bucket
+        /// Rewrap only this bucket [default: all buckets]
         #[arg(long)]
         bucket: Option<String>,
     },
-    /// Delete a generation permanently; fails while records depend on it
+    /// Permanently delete a key generation; fails if any record still depends on it
     Retire {
-        /// The key's name
+        /// Name of the key
         name: KeyName,
-        /// The generation
+        /// Number of the generation to delete
         generation: u32,
-        /// Retire it even if records depend on it or cannot all be counted; those records are lost
+        /// Delete the generation even if records depend on it or the count is incomplete; those
+        /// records become permanently unreadable
         #[arg(long)]
         lose_what_it_opens: bool,
     },
 }
 
-/// The result of a rewrap.
+/// Totals of a rewrap.
 #[derive(Debug, Default, Serialize)]
 struct Total {
     seen: u64,
@@ -98,7 +103,8 @@ pub(super) async fn run(
             return Ok(Report::of(output, &total, render_total)?.exit(exit));
         }
         EncryptionCommand::Retire { name, generation, lose_what_it_opens } => {
-            // Nodes of earlier releases lack this route, so they cannot retire a generation without the count.
+            // Nodes that run an earlier release lack this route, so they cannot retire a generation
+            // without counting its dependents.
             let request = RetireRequest { name, generation, force: lose_what_it_opens };
             let admin = admin.patient(COUNT_TIMEOUT);
             let report: RetireReport = admin.post("/v1/encryption/retire", &request).await?;
@@ -121,7 +127,8 @@ async fn list(admin: AdminClient, full: Option<Full>, output: Output) -> anyhow:
     let encryption: EncryptionReport = admin.get("/v1/encryption").await?;
     let usage = match full {
         Some(Full) => admin.patient(COUNT_TIMEOUT).get("/v1/encryption/usage").await?,
-        // The keys are worth showing even if they cannot be counted, as on a node of an earlier release.
+        // The keys are still listed if the count fails, as it does on a node that runs an earlier
+        // release.
         None => {
             match admin.get(&format!("/v1/encryption/usage?seconds={QUICK_COUNT_SECONDS}")).await {
                 Ok(usage) => usage,
@@ -129,7 +136,7 @@ async fn list(admin: AdminClient, full: Option<Full>, output: Output) -> anyhow:
             }
         }
     };
-    // A script that relies on a full count must notice an incomplete one.
+    // A script that relies on a full count must be able to detect an incomplete count.
     let exit = if full.is_some() && !usage.gaps.is_empty() { Exit::Warn } else { Exit::Ok };
     let report = Report::of(output, &Listing { encryption, usage }, |listing| {
         render_listing(listing, full)
@@ -193,16 +200,19 @@ fn indented(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
 
 fn render_total(total: &Total) -> String {
     let Total { seen, rewrapped, left } = total;
-    let mut text = format!("{seen} records checked, the keys of {rewrapped} wrapped anew.\n");
+    let mut text = format!("Checked {} and rewrapped {rewrapped}.\n", counted(*seen, "record"));
     if left.is_empty() {
-        return text + "Every record that was checked uses the current generation of its key.\n";
+        return text + "Every checked record uses the current generation of its key.\n";
     }
     text.push_str("The rewrap is incomplete:\n");
     text.push_str(&indented(left.iter().take(FAILURES_SHOWN)));
     if left.len() > FAILURES_SHOWN {
-        text.push_str(&format!("  and {} more (-o json lists all)\n", left.len() - FAILURES_SHOWN));
+        text.push_str(&format!(
+            "  and {} more (use -o json to list all)\n",
+            left.len() - FAILURES_SHOWN
+        ));
     }
-    text + "Next: remove these causes, and run 'quorate encryption rewrap' again\n"
+    text + "Next: fix these problems and run 'quorate encryption rewrap' again\n"
 }
 
 fn render_retired(request: &RetireRequest, lost: &KeyUsageReport) -> String {
@@ -227,11 +237,15 @@ fn render_gaps(usage: &KeyUsageReport) -> String {
 fn render_mode(report: &EncryptionReport) -> String {
     let mut text = match report.encrypts_all {
         true => "All new objects and values are encrypted.\n".to_owned(),
-        false => "Objects are encrypted if their writers or buckets ask for it.\n".to_owned(),
+        false => {
+            "New objects are encrypted only if the request or the bucket's settings require it.\n"
+                .to_owned()
+        }
     };
     if report.keys.is_empty() {
         text.push_str(
-            "The cluster has no key of its own yet: the first object that needs one creates it.\n",
+            "The cluster has no encryption key yet. A key is created when the first object needs \
+             one.\n",
         );
     }
     text
@@ -242,7 +256,7 @@ fn render(report: &EncryptionReport) -> String {
     if report.keys.is_empty() {
         return text;
     }
-    let mut table = Table::new(&["Key", ">Generation", "Created", "For new objects"]);
+    let mut table = Table::new(&["Key", ">Generation", "Created", "Current"]);
     for key in &report.keys {
         let newest = if key.is_newest { "yes" } else { "no" };
         table.row([
@@ -256,14 +270,15 @@ fn render(report: &EncryptionReport) -> String {
     text
 }
 
-/// One line of the listing.
+/// One row of the key listing.
 struct Line {
     created: String,
     state: &'static str,
     dependents: Dependents,
 }
 
-/// The cluster's generations, and every other generation that records depend on.
+/// Returns a row for each of the cluster's key generations, and for every other generation that
+/// records depend on.
 fn lines_of(Listing { encryption, usage }: &Listing) -> BTreeMap<KeyGeneration, Line> {
     let mut lines = BTreeMap::new();
     for key in &encryption.keys {

@@ -1,4 +1,5 @@
-//! The endpoints of one store: whose turn it is, and who does not answer.
+//! Round-robin pool of the endpoints of one store. The pool temporarily skips endpoints that do not
+//! respond.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,42 +13,45 @@ use crate::env::Monotonic;
 
 use super::caller::Caller;
 
-/// Takes a URL without a path apart.
+/// Parses an endpoint URL, which must not have a path.
 pub(super) fn endpoint(url: &str) -> anyhow::Result<Endpoint> {
-    let uri: Uri = url.parse().with_context(|| format!("'{url}' is no URL"))?;
+    let uri: Uri = url.parse().with_context(|| format!("'{url}' is not a valid URL"))?;
     match Endpoint::of(&uri).filter(|_| uri.path() == "/") {
         Some(endpoint) => Ok(endpoint),
-        None => bail!("'{url}' is no endpoint: write for instance http://127.0.0.1:9000"),
+        None => bail!(
+            "'{url}' is not a valid endpoint; use a URL without a path, such as \
+             http://127.0.0.1:9000"
+        ),
     }
 }
 
-/// Where requests go in turn.
+/// Endpoints that receive requests in round-robin order.
 pub(super) struct Endpoints {
     all: Vec<Endpoint>,
     turn: AtomicUsize,
     silent: Mutex<BTreeMap<usize, Silent>>,
 }
 
-/// An endpoint that did not answer.
+/// State of an endpoint that failed to respond.
 struct Silent {
     until: Monotonic,
-    /// Why it did not the first time.
+    /// Cause of the first failure.
     cause: String,
 }
 
 impl Endpoints {
-    /// The endpoints at these URLs; at least one.
+    /// Parses a list of endpoint URLs, which must not be empty.
     pub(super) fn parse(urls: &[String]) -> anyhow::Result<Self> {
         let all = urls.iter().map(|url| endpoint(url)).collect::<anyhow::Result<Vec<_>>>()?;
         Ok(Self { all, turn: AtomicUsize::new(0), silent: Mutex::default() })
     }
 
-    /// How many there are.
+    /// Returns the number of endpoints.
     pub(super) fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// Whose certificates `caller` takes; nobody's if none are needed.
+    /// Returns the TLS trust policy of `caller`, or an empty policy if no endpoint uses HTTPS.
     pub(super) fn trust(&self, caller: &Caller) -> Trust {
         match self.all.iter().any(Endpoint::is_encrypted) {
             true => caller.trust(),
@@ -55,12 +59,13 @@ impl Endpoints {
         }
     }
 
-    /// One of them.
+    /// Returns the endpoint at an index, which wraps around.
     pub(super) fn get(&self, number: usize) -> &Endpoint {
         &self.all[number % self.all.len()]
     }
 
-    /// Those that answer, as far as is known; all, if none does.
+    /// Returns the indexes of the endpoints that are not being skipped, or all indexes if every
+    /// endpoint is being skipped.
     pub(super) fn answering(&self, now: Monotonic) -> Vec<usize> {
         let silent = self.silent.lock();
         let answers = |number: &usize| silent.get(number).is_none_or(|one| one.until <= now);
@@ -68,20 +73,21 @@ impl Endpoints {
         if answering.is_empty() { (0..self.all.len()).collect() } else { answering }
     }
 
-    /// Whose turn it is.
+    /// Returns the index of the endpoint for the next request.
     pub(super) fn next(&self, now: Monotonic) -> usize {
         let answering = self.answering(now);
         answering[self.turn.fetch_add(1, Ordering::Relaxed) % answering.len()]
     }
 
-    /// Notes that one did not answer. Until then it is passed over, if others are left.
+    /// Records that an endpoint did not respond. The endpoint is skipped until `until`, provided
+    /// that another endpoint is available.
     pub(super) fn note_silence(&self, number: usize, until: Monotonic, cause: &str) {
         let mut silent = self.silent.lock();
         let first = || Silent { until, cause: cause.to_owned() };
         silent.entry(number).or_insert_with(first).until = until;
     }
 
-    /// Those that did not always answer, and why.
+    /// Returns the URL and the first error of each endpoint that has ever failed to respond.
     pub(super) fn silent(&self) -> BTreeMap<String, String> {
         let silent = self.silent.lock();
         let told =

@@ -1,22 +1,22 @@
-//! Values of arguments that variables may give, too: those come as files of variables have them, with line
-//! ends and quotes.
+//! Value parsers for arguments that can also come from environment variables. The parsers strip the
+//! quotes and line endings that environment files often leave in a value.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
 
 use crate::types::bare;
 
-/// Text.
+/// Parses a string.
 pub(super) fn text(given: &str) -> Result<String, Infallible> {
     Ok(bare(given).to_owned())
 }
 
-/// A path.
+/// Parses a path.
 pub(super) fn path(given: &str) -> Result<PathBuf, Infallible> {
     Ok(bare(given).into())
 }
 
-/// Yes, unless it says no.
+/// Parses a boolean. Every value is true except the empty string and the usual spellings of false.
 pub(super) fn yes(given: &str) -> Result<bool, Infallible> {
     let given = bare(given).to_ascii_lowercase();
     Ok(!["", "0", "n", "no", "f", "false", "off"].contains(&&*given))

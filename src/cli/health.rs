@@ -1,4 +1,5 @@
-//! `quorate health`: the probe of images that have no curl. One line, and 0 or 1.
+//! The `quorate health` command, a readiness probe for container images that lack curl. It prints
+//! one line and exits with 0 or 1.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::client::AdminClient;
 use super::place::{Place, local_url};
 use super::report::Report;
 
-/// Orchestrators ask again soon, and wait no longer than this by their defaults.
+/// Timeout of the probe. Orchestrators retry soon, and by default they do not wait longer than
+/// this.
 const PATIENCE: Duration = Duration::from_secs(5);
 const READY: &str = "/health/ready";
 
@@ -18,12 +20,12 @@ const READY: &str = "/health/ready";
 pub(super) struct HealthArgs {
     #[command(flatten)]
     place: Place,
-    /// The admin or S3 port of a node [default: the node that the same variables start]
+    /// URL of a node's admin or S3 port [default: --admin-url, or else the local node]
     #[arg(long, value_name = "URL")]
     url: Option<String>,
 }
 
-/// Asks whether the node is ready.
+/// Checks whether the node is ready.
 pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Result<Report> {
     let url = match args.url.or(admin) {
         Some(url) => url,
@@ -31,7 +33,7 @@ pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Resu
     };
     let (base, path) = parts(&url);
     let client = AdminClient::new(&base, None)?.patient(PATIENCE);
-    // Orchestrators show one line.
+    // Orchestrators display only one line.
     client.probe(&path).await.map_err(|error| {
         let error = error.to_string();
         anyhow!("{}", error.lines().next().unwrap_or_default())
@@ -39,7 +41,7 @@ pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Resu
     Ok(Report::text("ready\n"))
 }
 
-/// The server, and what to ask it: whether it is ready, unless the URL says more.
+/// Splits `url` into the server and the path to probe. The path defaults to the readiness check.
 fn parts(url: &str) -> (String, String) {
     let path = url.parse::<Uri>().map(|uri| uri.path().to_owned()).unwrap_or_default();
     match path.trim_end_matches('/') {

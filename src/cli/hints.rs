@@ -1,4 +1,4 @@
-//! `quorate hints`: what is kept for owners that were away.
+//! The `quorate hints` command, which shows pending hinted handoffs.
 
 use crate::admin::HintsReport;
 use crate::membership::Liveness;
@@ -14,18 +14,18 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<R
     Report::of(output, &report, render)
 }
 
-/// The whole screen.
+/// Renders the report as text.
 pub(super) fn render(report: &HintsReport) -> String {
     let mut text = String::new();
     let rows: u64 = report.hints.iter().map(|hints| hints.rows).sum();
     if rows == 0 {
-        text.push_str("Nothing is kept for owners that were away.\n");
+        text.push_str("No hinted handoffs are pending.\n");
     } else {
-        let columns = ["Kept for", "State", "Kept by", ">Rows", ">Damaged", ">Bytes", ">Oldest"];
+        let columns = ["Target", "State", "Held by", ">Rows", ">Corrupt", ">Bytes", ">Oldest"];
         let mut table = Table::new(&columns);
         for hints in &report.hints {
             let state = match hints.liveness {
-                Liveness::Up => "up, being delivered",
+                Liveness::Up => "up, delivering",
                 Liveness::Down => "DOWN",
             };
             table.row([
@@ -41,7 +41,7 @@ pub(super) fn render(report: &HintsReport) -> String {
         text.push_str(&table.render());
     }
     if !report.unheard.is_empty() {
-        text.push_str(&format!("Not heard from: {}\n", report.unheard.join(", ")));
+        text.push_str(&format!("No response from: {}\n", report.unheard.join(", ")));
     }
     text
 }

@@ -1,4 +1,5 @@
-//! `quorate key`: create, list, show and delete S3 credentials, and grant them buckets of others.
+//! The `quorate key` command, which manages S3 credentials and grants them access to other
+//! accounts' buckets.
 
 use clap::Subcommand;
 
@@ -16,14 +17,14 @@ use super::table::{Table, moment};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum KeyCommand {
-    /// Create a credential; its secret is shown this once
+    /// Create a credential and print its secret, which is shown only once
     Create {
-        /// The operator's name for it
+        /// Descriptive name for the credential
         name: String,
-        /// Use this access key id instead of a new one
+        /// Use this access key ID instead of generating one
         #[arg(long, value_name = "ID", requires = "secret_access_key")]
         access_key_id: Option<String>,
-        /// Use this secret instead of a new one
+        /// Use this secret access key instead of generating one
         #[arg(long, value_name = "SECRET", requires = "access_key_id", allow_hyphen_values = true)]
         secret_access_key: Option<String>,
     },
@@ -31,58 +32,59 @@ pub(super) enum KeyCommand {
     List,
     /// Show a credential and its buckets
     Info {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
     },
-    /// Limit what all buckets of a credential's owner may hold together
+    /// Set the combined quota for all buckets owned by a credential's account
     #[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
     Set {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
         #[command(flatten)]
         quota: Limits,
     },
-    /// Let a credential do part of what a bucket's owner may
+    /// Grant a credential permissions on a bucket
     #[command(group = clap::ArgGroup::new("rights").required(true).multiple(true))]
     Grant {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
-        /// The bucket, which may be anybody's
+        /// Bucket name; the bucket may belong to any account
         bucket: String,
-        /// List the bucket and read its objects
+        /// Allow listing the bucket and reading its objects
         #[arg(long, group = "rights")]
         read: bool,
-        /// Write, tag and delete objects
+        /// Allow writing, tagging and deleting objects
         #[arg(long, group = "rights")]
         write: bool,
-        /// Everything that the owner may: settings, policy, the end of the bucket
+        /// Allow everything that the bucket owner can do, including changing settings and policy
+        /// and deleting the bucket
         #[arg(long, group = "rights")]
         owner: bool,
     },
-    /// Take such rights back; all of them if none is named
+    /// Revoke a credential's permissions on a bucket (all of them, unless flags select some)
     Revoke {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
-        /// The bucket
+        /// Bucket name
         bucket: String,
-        /// Only reading
+        /// Revoke the read permission
         #[arg(long)]
         read: bool,
-        /// Only writing
+        /// Revoke the write permission
         #[arg(long)]
         write: bool,
-        /// Only what the owner may beyond that
+        /// Revoke the owner permission
         #[arg(long)]
         owner: bool,
     },
-    /// Give a credential a new secret, which is shown this once; the old one ends
+    /// Replace a credential's secret and print the new one once; the old secret stops working
     Rotate {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
     },
-    /// Delete a credential; its buckets stay
+    /// Delete a credential without deleting its buckets
     Delete {
-        /// Its access key id
+        /// Access key ID of the credential
         access_key_id: String,
     },
 }
@@ -132,7 +134,7 @@ pub(super) async fn run(
         KeyCommand::Delete { access_key_id } => {
             admin.delete(&path(&access_key_id)).await?;
             Report::of(output, &serde_json::json!({ "deleted": access_key_id }), |_| {
-                format!("Credential {access_key_id} is deleted.\n")
+                format!("Deleted credential {access_key_id}.\n")
             })
         }
     }
@@ -152,14 +154,17 @@ async fn change_grant(
         match grants.find(|grant| grant.access_key_id.as_ref() == Some(key)) {
             Some(grant) => {
                 let rights = rights(&grant.rights);
-                format!("Credential {key} has these rights in bucket {}: {rights}.\n", bucket.name)
+                format!(
+                    "Credential {key} has these permissions on bucket {}: {rights}.\n",
+                    bucket.name
+                )
             }
-            None => format!("Credential {key} has no grant in bucket {}.\n", bucket.name),
+            None => format!("Credential {key} has no grant on bucket {}.\n", bucket.name),
         }
     })
 }
 
-/// Rights as tables show them.
+/// Formats permissions as a comma-separated list.
 pub(super) fn rights(rights: &[Right]) -> String {
     rights.iter().map(Right::to_string).collect::<Vec<_>>().join(",")
 }
@@ -170,7 +175,7 @@ fn path(access_key_id: &str) -> String {
 
 fn created(key: &KeyCreated) -> String {
     format!(
-        "Credential '{}' of owner {}. The secret is shown this once:\n\
+        "Credential '{}' (owner {}). Save the secret now; it is not shown again:\n\
          export AWS_ACCESS_KEY_ID={}\n\
          export AWS_SECRET_ACCESS_KEY={}\n\
          Next: aws --endpoint-url http://NODE:9000 s3 mb s3://my-bucket\n",
@@ -183,7 +188,7 @@ fn render_all(keys: &[KeyInfo]) -> String {
         return "There are no credentials.\nNext: quorate key create NAME\n".to_owned();
     }
     let mut table =
-        Table::new(&["Access key id", "Name", "Created", "Buckets", "Grants", "Quota", "Owner"]);
+        Table::new(&["Access key ID", "Name", "Created", "Buckets", "Grants", "Quota", "Owner"]);
     for key in keys {
         table.row([
             key.access_key_id.clone(),

@@ -1,4 +1,4 @@
-//! `quorate layout`: the members, and plans to change them.
+//! The `quorate layout` command, which shows the cluster's members and plans membership changes.
 
 use std::io::Write;
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use crate::admin::{ClusterStatus, CommitRequest};
 use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedInfo, Wish};
-use crate::types::{ByteCount, Zone};
+use crate::types::{ByteCount, Zone, counted};
 
 use super::Output;
 use super::cancel::{self, CancelArgs};
@@ -17,39 +17,40 @@ use super::transfers::{Waiting, removed_line};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum LayoutCommand {
-    /// Show the members, who of them decides, and what is staged
+    /// Show the members, the metadata voters and any staged changes
     Show,
-    /// Stage a change; nothing moves before `quorate layout commit`
+    /// Stage a membership change; no data moves until you run `quorate layout commit`
     #[command(subcommand)]
     Stage(StageCommand),
-    /// Show who will hold how much once all that is staged is carried out, and what moves
+    /// Preview the staged changes: each node's new share of partitions and the data to move
     Plan,
-    /// Carry out all that is staged
+    /// Apply all staged changes and start the rebalance
     Commit(CommitArgs),
-    /// Forget what is staged
+    /// Discard all staged changes
     Clear,
-    /// Go back to the members that there were before the plan that is being carried out
+    /// Cancel the current rebalance and return to the previous membership
     Cancel(CancelArgs),
-    /// Show the plans that were committed last
+    /// List the most recently committed plans
     History,
 }
 
 #[derive(Subcommand, Debug)]
 pub(super) enum StageCommand {
-    /// Let nodes join that wait to be added
+    /// Stage the addition of nodes that are running and waiting to join
     Add(Nodes),
-    /// Let members leave
+    /// Stage the removal of members
     Remove(Nodes),
-    /// Let a node take the place of a member
+    /// Stage the replacement of a member with a new node
     Replace(Pair),
-    /// Change the capacity or the zone of a member
+    /// Stage a change to a member's capacity or zone
     Set {
-        /// Its name or id
+        /// Name or ID of the member
         node: String,
-        /// What it is to hold, in proportion to the others; 0 makes it a gateway
+        /// New capacity, such as 4TiB; data is distributed in proportion to capacity, and 0 makes
+        /// the node a gateway that stores no data
         #[arg(long, required_unless_present = "zone")]
         capacity: Option<ByteCount>,
-        /// Its zone: copies of a key lie in as many zones as there can be
+        /// New zone; the replicas of a key are spread across as many zones as possible
         #[arg(long)]
         zone: Option<String>,
     },
@@ -57,24 +58,24 @@ pub(super) enum StageCommand {
 
 #[derive(Args, Debug)]
 pub(super) struct Nodes {
-    /// Their names or ids
+    /// Names or IDs of the nodes
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct Pair {
-    /// The name or id of the member that leaves; it may be down
+    /// Name or ID of the member to replace, which may be down
     #[arg(value_name = "MEMBER")]
     node: String,
-    /// The name or id of the node that takes its place
+    /// Name or ID of the new node
     #[arg(value_name = "NODE")]
     by: String,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct CommitArgs {
-    /// Also if it endangers something, as `quorate layout plan` shows
+    /// Commit even if `quorate layout plan` reports a danger, such as data loss
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -135,7 +136,8 @@ pub(super) async fn run(
         }
         LayoutCommand::Commit(CommitArgs { force, waiting }) => {
             if force {
-                // A forced commit may lose data, so the operator sees the plan even without `layout plan`.
+                // A forced commit may lose data, so the plan is shown even if the operator did not
+                // run `layout plan`.
                 let plan: PlanReport = admin.get("/v1/layout/plan").await?;
                 drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
             }
@@ -155,7 +157,8 @@ pub(super) async fn run(
     }
 }
 
-/// What is said once a plan was committed that made `layout`: at once, or when everything has moved.
+/// Builds the output for a committed plan that produced `layout`. With `--wait`, first waits for
+/// the rebalance to finish.
 pub(super) async fn committed(
     admin: &AdminClient,
     layout: LayoutInfo,
@@ -164,7 +167,7 @@ pub(super) async fn committed(
 ) -> anyhow::Result<Report> {
     if !waiting.wait {
         return Report::of(output, &layout, |_| {
-            "The plan is being carried out, and clients are served meanwhile.\n\
+            "The plan is committed. The cluster keeps serving clients while it rebalances.\n\
              Next: quorate transfers --watch\n"
                 .to_owned()
         });
@@ -176,19 +179,24 @@ pub(super) async fn committed(
     Ok(Report::of(output, &now, |_| text)?.exit(exit))
 }
 
-/// What became of the plan that made the layout `then`.
+/// Describes the outcome of a plan by comparing the layout at commit time (`then`) with the current
+/// layout.
 fn ended(then: &LayoutInfo, now: &LayoutInfo, risk: Option<&str>) -> (String, Exit) {
     if now.is_moving {
         let text = format!(
-            "Partitions are still on their way: {} of {}\nNext: quorate transfers\n",
+            "The rebalance is still running. Partitions remaining: {} of {}\n\
+             Next: quorate transfers\n",
             now.partitions_left, now.partitions
         );
         return (text, Exit::Warn);
     }
     let mut exit = Exit::Ok;
     let names: Vec<&str> = now.members.iter().map(|member| member.name.as_str()).collect();
-    let mut text =
-        format!("Everything has moved. Members of layout v{}: {}\n", now.version, names.join(", "));
+    let mut text = format!(
+        "The rebalance is complete. Members of layout version {}: {}\n",
+        now.version,
+        names.join(", ")
+    );
     for leaver in then.members.iter().filter(|member| member.leaves) {
         let is_member = now.members.iter().any(|member| member.node_id == leaver.node_id);
         text.push_str(&match is_member {
@@ -198,24 +206,30 @@ fn ended(then: &LayoutInfo, now: &LayoutInfo, risk: Option<&str>) -> (String, Ex
             }
             true => {
                 exit = Exit::Warn;
-                format!("{} is a member still: the plan was changed meanwhile\n", leaver.name)
+                format!(
+                    "{} is still a member because the plan was changed during the rebalance\n",
+                    leaver.name
+                )
             }
         });
     }
     (text, exit)
 }
 
-/// The members, and what is planned.
+/// Renders the members and the staged changes.
 fn render(layout: &LayoutInfo) -> String {
     let state = match layout.is_moving {
         true => {
-            format!("{} partitions are on their way: quorate transfers", layout.partitions_left)
+            let left = counted(layout.partitions_left.into(), "partition");
+            format!("{left} left to move (see quorate transfers)")
         }
-        false => "nothing moves".to_owned(),
+        false => "no rebalance in progress".to_owned(),
     };
-    let mut text =
-        format!("Layout v{} · {} partitions · {state}\n\n", layout.version, layout.partitions);
-    let mut table = Table::new(&["Name", "Zone", ">Capacity", ">Partitions", "Decides", "", "Id"]);
+    let mut text = format!(
+        "Layout version {} · {} partitions · {state}\n\n",
+        layout.version, layout.partitions
+    );
+    let mut table = Table::new(&["Name", "Zone", ">Capacity", ">Partitions", "Voter", "", "ID"]);
     for member in &layout.members {
         table.row([
             member.name.clone(),
@@ -223,7 +237,7 @@ fn render(layout: &LayoutInfo) -> String {
             member.capacity.to_string(),
             member.partitions.to_string(),
             if member.decides { "yes" } else { "-" }.to_owned(),
-            if member.leaves { "leaves" } else { "" }.to_owned(),
+            if member.leaves { "leaving" } else { "" }.to_owned(),
             member.node_id.short(),
         ]);
     }
@@ -236,8 +250,8 @@ fn render(layout: &LayoutInfo) -> String {
 
 fn staged(staged: &[StagedInfo]) -> String {
     match staged.is_empty() {
-        true => "Nothing is staged.\n".to_owned(),
-        false => format!("Staged, and not committed:\n{}", lines(staged)),
+        true => "No changes are staged.\n".to_owned(),
+        false => format!("Staged changes (not committed):\n{}", lines(staged)),
     }
 }
 
@@ -245,13 +259,13 @@ fn lines(staged: &[StagedInfo]) -> String {
     staged.iter().map(|staged| format!("  {}\n", staged.what)).collect()
 }
 
-/// What would become of each node, what would move, and what speaks against it.
+/// Renders a plan: the effect on each node, the data to move, and any warnings and dangers.
 pub(super) fn render_plan(plan: &PlanReport) -> String {
     if plan.staged.is_empty() {
         return staged(&plan.staged);
     }
     let mut text = format!("Plan:\n{}", lines(&plan.staged));
-    let columns = ["Name", "Zone", ">Capacity", ">Partitions", ">Then", "", "Id"];
+    let columns = ["Name", "Zone", ">Capacity", ">Partitions", ">After", "", "ID"];
     let mut table = Table::new(&columns);
     for node in &plan.members {
         table.row(row(node));
@@ -259,15 +273,16 @@ pub(super) fn render_plan(plan: &PlanReport) -> String {
     text.push_str(&format!("\n{}\n", table.render()));
     let bytes = plan.bytes.map(|bytes| format!(", about {bytes}")).unwrap_or_default();
     text.push_str(&match plan.moved {
-        0 => "Nothing moves\n".to_owned(),
+        0 => "No data will move\n".to_owned(),
         moved => format!(
-            "{moved} copies of partitions move{bytes}; {} are the fewest possible\n",
+            "{} will move{bytes} (theoretical minimum: {})\n",
+            counted(moved.into(), "partition replica"),
             plan.minimum
         ),
     });
     if let Some(seconds) = plan.least_seconds.filter(|seconds| *seconds > 0) {
         text.push_str(&format!(
-            "That takes {} or more while the cluster has clients; see repair.fetch_rate\n",
+            "This will take at least {} while the cluster serves clients (see repair.fetch_rate)\n",
             age(seconds)
         ));
     }
@@ -283,8 +298,8 @@ fn row(node: &MemberPlan) -> [String; 7] {
         false => "-".to_owned(),
     };
     let change = match (node.joins, node.leaves) {
-        (true, _) => "joins",
-        (_, true) => "leaves",
+        (true, _) => "joining",
+        (_, true) => "leaving",
         _ => "",
     };
     [
@@ -303,17 +318,18 @@ fn next_of(plan: &PlanReport) -> &'static str {
         (true, _) => "Next: quorate layout stage add NODE\n",
         (_, true) => "Next: quorate layout commit\n",
         (_, false) => {
-            "Next: quorate layout clear; or, if it is meant: quorate layout commit --force\n"
+            "Next: discard the changes with 'quorate layout clear', or accept the dangers with \
+             'quorate layout commit --force'\n"
         }
     }
 }
 
-/// The last plans, the latest first.
+/// Renders the most recently committed plans, newest first.
 fn history(layout: &LayoutInfo) -> String {
     if layout.history.is_empty() {
-        return "The members are those of the first layout.\n".to_owned();
+        return "The membership has not changed since the cluster was initialized.\n".to_owned();
     }
-    let mut table = Table::new(&["Committed", ">Layout", "What"]);
+    let mut table = Table::new(&["Committed", ">Layout", "Changes"]);
     for commit in layout.history.iter().rev() {
         let version = format!("v{}", commit.version);
         table.row([moment(commit.at_unix_ms), version, commit.what.join(", ")]);
@@ -365,7 +381,7 @@ mod tests {
         );
         assert_eq!(exit, Exit::Warn);
         let (text, exit) = ended(&then, &gone, None);
-        assert!(text.ends_with("n2 is no member any more: safe to power off\n"), "{text}");
+        assert!(text.ends_with("n2 is no longer a member: safe to power off\n"), "{text}");
         assert_eq!(exit, Exit::Ok);
         for now in [&moving, &then] {
             let (text, exit) = ended(&then, now, None);
@@ -404,13 +420,21 @@ mod tests {
             line.split_whitespace().skip(4).take(3).collect::<Vec<_>>().join(" ")
         };
         assert!(cells("n1").starts_with("256 192"), "{screen}");
-        assert_eq!((cells("n2"), cells("n4")), ("256 - leaves".into(), "- 192 joins".into()));
-        assert!(screen.contains("192 copies of partitions move, about 3 GiB; 190 are"), "{screen}");
-        assert!(screen.contains(&format!("That takes {} or more", super::age(12))), "{screen}");
+        assert_eq!((cells("n2"), cells("n4")), ("256 - leaving".into(), "- 192 joining".into()));
+        assert!(
+            screen.contains(
+                "192 partition replicas will move, about 3 GiB (theoretical minimum: 190)"
+            ),
+            "{screen}"
+        );
+        assert!(
+            screen.contains(&format!("This will take at least {}", super::age(12))),
+            "{screen}"
+        );
         assert!(screen.contains("Warning: n3 is down\nDANGER: two zones"), "{screen}");
         assert!(next_of(&plan).contains("--force"));
         let empty = PlanReport { staged: Vec::new(), ..plan };
-        assert_eq!(render_plan(&empty), "Nothing is staged.\n");
+        assert_eq!(render_plan(&empty), "No changes are staged.\n");
     }
 
     #[test]
@@ -424,7 +448,9 @@ mod tests {
         let history_of = vec![commit(2, "add n3"), commit(9, "cancel")];
         let layout = LayoutInfo { staged, history: history_of, ..layout(vec![member(1)]) };
 
-        assert!(render(&layout).contains("not committed:\n  remove n2\nNext: quorate layout plan"));
+        assert!(
+            render(&layout).contains("(not committed):\n  remove n2\nNext: quorate layout plan")
+        );
         let plans = history(&layout);
         let last = plans.lines().nth(1).unwrap_or_default();
         assert!(

@@ -1,4 +1,4 @@
-//! `quorate loss`: list and acknowledge lost data.
+//! The `quorate loss` command, which lists and acknowledges data loss.
 
 use clap::Subcommand;
 
@@ -14,7 +14,7 @@ use super::table::{Table, moment, or_dash};
 pub(super) enum LossCommand {
     /// List the buckets that have lost data
     List,
-    /// Acknowledge all listed losses, which clears DATA_LOST. No data is changed
+    /// Acknowledge all listed losses to clear the DATA_LOST health finding; no data is changed
     Acknowledge,
 }
 
@@ -35,20 +35,22 @@ pub(super) async fn run(
 
 fn render(report: &LossReport) -> String {
     let mut text = match report.buckets.is_empty() {
-        true => "No data loss is known, or all of it was acknowledged.\n".to_owned(),
+        true => "There is no known unacknowledged data loss.\n".to_owned(),
         false => table(report),
     };
     if report.buckets.iter().any(|loss| loss.lost_shards > 0) {
         text.push_str(
-            "\nThe keys in a lost index shard answer 404 and cannot be named. Compare the bucket with a \
-             backup to find them.\n",
+            "\n\
+             Keys in a lost index shard return 404, and the cluster cannot list them. Compare \
+             the bucket with a backup to find them.\n",
         );
     }
     let objects: u64 = report.buckets.iter().map(|loss| loss.lost_objects).sum();
     if objects > 0 {
         text.push_str(&format!(
-            "\nHealth stays critical until you upload again or delete {} whose bytes are lost: quorate \
-             object list --lost\n",
+            "\n\
+             Health stays critical until you re-upload or delete {} with lost data. For a list, \
+             run: quorate object list --lost\n",
             counted(objects, "object")
         ));
     }

@@ -1,5 +1,5 @@
-//! What packages install beside the program: completions for shells, and the manual's pages. Both are made of
-//! the command line itself.
+//! Shell completions and man pages for packages to install. Both are generated from the clap
+//! definitions.
 
 use std::path::PathBuf;
 
@@ -12,27 +12,27 @@ use super::report::Report;
 
 #[derive(Args, Debug)]
 pub(super) struct CompletionsArgs {
-    /// The shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ManualArgs {
-    /// An existing folder
+    /// Output directory, which must exist
     folder: PathBuf,
 }
 
-/// A script for the shell to read when it starts.
+/// Generates the completion script for a shell.
 pub(super) fn completions(args: &CompletionsArgs) -> Report {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "quorate", &mut script);
     Report::text(String::from_utf8_lossy(&script))
 }
 
-/// Writes a page for each command.
+/// Writes a man page for each command.
 pub(super) fn write(args: &ManualArgs) -> anyhow::Result<Report> {
     clap_mangen::generate_to(Cli::command(), &args.folder)
-        .with_context(|| format!("cannot write into '{}'", args.folder.display()))?;
+        .with_context(|| format!("cannot write man pages to '{}'", args.folder.display()))?;
     Ok(Report::text(""))
 }
 

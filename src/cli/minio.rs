@@ -1,4 +1,5 @@
-//! MinIO's command line, as a compose file has it after its image was replaced: `minio --quiet server /data`.
+//! Compatibility with MinIO's command line, so that a Compose file that runs
+//! `minio --quiet server /data` still works after only its image is replaced.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,7 +13,7 @@ use super::place::Place;
 
 /// MinIO's flags that may precede `server`.
 const GLOBAL_SWITCHES: [&str; 5] = ["--quiet", "--anonymous", "--json", "--compat", "--no-compat"];
-/// The same for flags that take a value.
+/// MinIO's options that take a value and may precede `server`.
 const GLOBAL_OPTIONS: [&str; 4] = ["--certs-dir", "-S", "--config-dir", "-C"];
 
 /// The flags of `minio server`. They are hidden, because they exist only for compatibility.
@@ -21,28 +22,28 @@ pub(super) struct MinioFlags {
     /// Set s3.listen
     #[arg(long, hide = true)]
     address: Option<String>,
-    /// Accepted and ignored with a warning
+    /// Ignored with a warning; the console is served at admin.listen
     #[arg(long, hide = true)]
     console_address: Option<String>,
     /// Log only warnings and errors, and print no banner
     #[arg(long, hide = true)]
     quiet: bool,
-    /// Print no secrets
+    /// Do not print secrets
     #[arg(long, hide = true)]
     anonymous: bool,
     /// Log in JSON format, and print no banner
     #[arg(long, hide = true)]
     json: bool,
-    /// Rejected if the directory holds a certificate
+    /// Fail if this directory contains public.crt; set s3.tls_cert instead
     #[arg(long, short = 'S', hide = true)]
     certs_dir: Option<PathBuf>,
-    /// Rejected if the directory holds certs/public.crt
+    /// Fail if this directory contains certs/public.crt; set s3.tls_cert instead
     #[arg(long, short = 'C', hide = true)]
     config_dir: Option<PathBuf>,
-    /// Accepted and ignored, because ETags always follow S3
+    /// Ignored, because ETags are always S3-compatible
     #[arg(long, hide = true, alias = "no-compat")]
     compat: bool,
-    /// Accepted and ignored with a warning
+    /// Ignored with a warning, like MinIO's other tuning flags
     #[arg(long = "idle-timeout", hide = true, aliases = [
         "read-header-timeout", "shutdown-timeout", "conn-user-timeout", "dns-cache-ttl", "listeners",
         "max-idle-conns-per-host", "memlimit", "send-buf-size", "recv-buf-size",
@@ -51,16 +52,17 @@ pub(super) struct MinioFlags {
 }
 
 impl MinioFlags {
-    /// Applies the flags that have an equivalent.
+    /// Applies the flags that have a Quorate equivalent.
     ///
     /// # Errors
-    /// If MinIO would have served HTTPS. The node would serve plain HTTP on the same port.
+    /// Returns an error if MinIO would have served HTTPS, because the node would serve plain HTTP
+    /// on the same port.
     pub(super) fn apply(&self, mut place: Place) -> anyhow::Result<Place> {
         let legacy = self.config_dir.as_ref().map(|directory| directory.join("certs"));
         let certificate = self.certs_dir.clone().or(legacy).map(|it| it.join("public.crt"));
         if let Some(certificate) = certificate.filter(|file| file.exists()) {
             bail!(
-                "cannot follow --certs-dir: Quorate serves HTTPS on a separate port. Remove the \
+                "cannot apply --certs-dir: Quorate serves HTTPS on a separate port. Remove the \
                  flag, and set QUORATE_S3__TLS_LISTEN, QUORATE_S3__TLS_CERT={} and \
                  QUORATE_S3__TLS_KEY (see {MIGRATION_GUIDE})",
                 certificate.display()
@@ -78,7 +80,7 @@ impl MinioFlags {
         Ok(place)
     }
 
-    /// Whether the banner, which contains the root credential, may be printed.
+    /// Returns whether the banner, which contains the root credential, may be printed.
     pub(super) const fn allow_banner(&self) -> bool {
         !(self.quiet || self.anonymous || self.json)
     }
@@ -87,7 +89,8 @@ impl MinioFlags {
     pub(super) fn warn_of_ignored(&self) {
         if self.console_address.is_some() {
             tracing::warn!(
-                "--console-address is not read: the console is at admin.listen, and at console.tls_listen"
+                "ignored --console-address; the console is served at admin.listen and \
+                 console.tls_listen"
             );
         }
         if self.compat || !self.tuning.is_empty() {
@@ -96,8 +99,9 @@ impl MinioFlags {
     }
 }
 
-/// Rewrites MinIO's spelling of `server` into Quorate's: removes the word `minio`, which the entry point of MinIO's
-/// image accepts before the command, and moves MinIO's global flags behind `server`. Other commands are unchanged.
+/// Converts a MinIO-style `server` command line to Quorate's syntax. Removes a leading `minio`,
+/// which the entry point of MinIO's image accepts, and moves MinIO's global flags after `server`.
+/// Other commands are unchanged.
 pub(super) fn normalized(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.collect();
     let is_minio = |word: &OsString| word == "minio" || word == "/usr/bin/minio";

@@ -1,10 +1,13 @@
-//! The command line: the server, and the operator's tools, which are clients of the admin API.
+//! Command-line interface. It starts the server and provides the operator commands, which are
+//! clients of the admin API.
 //!
 //! # Invariants
-//! 1. Exit codes: 0 fine, 1 failed, 2 wrong usage, 3 warning, 4 critical.
-//! 2. Answers go to stdout, whole or not at all; errors, progress and logs go to stderr.
-//! 3. `-o json` prints one JSON value with stable names and nothing else.
-//! 4. An error says what happened, to what, and what to type next.
+//! 1. The exit code is 0 for success, 1 for failure, 2 for a usage error, 3 for a warning and 4 for
+//!    a critical state.
+//! 2. A command writes its result to stdout completely or not at all. Errors, progress and logs go
+//!    to stderr.
+//! 3. `-o json` prints exactly one JSON value, with stable field names.
+//! 4. An error message names the operation, the object and the command to run next.
 
 mod bench;
 mod bucket;
@@ -58,7 +61,7 @@ use client::AdminClient;
 use place::{Place, local_url};
 use report::{Exit, Report};
 
-/// A leaderless, Dynamo-style key-value and blob store with an Amazon S3 front.
+/// A leaderless, Dynamo-style key-value and blob store with an S3-compatible API.
 #[derive(Parser, Debug)]
 #[command(name = "quorate", version, arg_required_else_help = true)]
 struct Cli {
@@ -68,10 +71,11 @@ struct Cli {
     command: Command,
 }
 
-/// What every command understands.
+/// Options that apply to every command.
 #[derive(Args, Debug)]
 struct Global {
-    /// Any node's admin API [default: of the node that the same variables start here]
+    /// URL of the admin API of any node [default: the local node, as configured by the QUORATE_*
+    /// variables or the configuration file]
     #[arg(
         long,
         global = true,
@@ -80,7 +84,8 @@ struct Global {
         value_name = "URL"
     )]
     admin_url: Option<String>,
-    /// The admin API's bearer token [default: of that node, if you may read its data folder]
+    /// Bearer token for the admin API [default without --admin-url: the local node's token, if you
+    /// can read its data directory]
     #[arg(
         long,
         global = true,
@@ -90,14 +95,14 @@ struct Global {
         allow_hyphen_values = true
     )]
     token: Option<String>,
-    /// How answers are printed
+    /// Output format
     #[arg(short = 'o', long = "output", global = true, value_enum, default_value = "table")]
     output: Output,
 }
 
 impl Global {
-    /// A client of the node that is named, or else of the one that variables start here. The token of
-    /// that one goes to no other.
+    /// Returns a client for the node at `--admin-url`, or for the local node if that flag is
+    /// absent. The local node's token is never sent to a URL that the user supplied.
     fn admin(&self) -> anyhow::Result<AdminClient> {
         let token = self.token.clone().map(Secret::new);
         if let Some(url) = &self.admin_url {
@@ -108,93 +113,95 @@ impl Global {
     }
 }
 
-/// How answers are printed.
+/// Output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// For people
+    /// Human-readable text and tables
     Table,
-    /// For programs
+    /// JSON with stable field names, for scripts
     Json,
 }
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Run a node
+    /// Run a storage node
     Server(server::ServerArgs),
-    /// Say whether a node is ready (exit code 1: not)
+    /// Check whether a node is ready to serve requests (exit code 1 if it is not)
     Health(health::HealthArgs),
-    /// Print what this terminal needs to use the node of this machine: eval "$(quorate env)"
+    /// Print shell exports with the local node's endpoints and credentials
+    ///
+    /// To load them into the current shell, run: eval "$(quorate env)"
     Env(Place),
-    /// Form a cluster
+    /// Initialize a new cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Show the cluster's health and nodes (exit code 3: warning, 4: critical)
+    /// Show cluster health and the state of each node (exit code 3 for a warning, 4 if critical)
     Status,
-    /// Show who owns how much of the ring
+    /// Show how partitions are distributed across nodes
     Ring,
-    /// Add, remove, replace and rebuild nodes while the cluster serves
+    /// Add, remove, replace or rebuild nodes without downtime
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// List, retire and replace the disks of the node that is asked
+    /// List, retire or replace the disks of one node (select it with --admin-url)
     #[command(subcommand)]
     Disk(disk::DiskCommand),
-    /// Show the members, and plan several changes of them at once
+    /// Show the cluster layout, or stage and commit several membership changes together
     #[command(subcommand)]
     Layout(layout::LayoutCommand),
-    /// Show how far each node is with the plan that is being carried out
+    /// Show each node's progress in the current rebalance
     Transfers(transfers::TransfersArgs),
-    /// Show what is kept for owners that were away
+    /// Show pending hinted handoffs (writes held for replicas that were down)
     Hints,
-    /// Show what a node does beside requests, and what came of it
+    /// List a node's background workers and their last results
     Workers,
-    /// Show where a key lies and what each replica has of it
+    /// Show which nodes store a key and which version each replica has
     Locate(ring::LocateArgs),
-    /// Create, list, show, change and delete buckets
+    /// Create, list, show, configure or delete buckets
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
-    /// Look into objects
+    /// Inspect objects, or list degraded and lost objects
     #[command(subcommand)]
     Object(object::ObjectCommand),
-    /// List and acknowledge lost data
+    /// List or acknowledge data loss
     #[command(subcommand)]
     Loss(loss::LossCommand),
-    /// Create, list, show and delete S3 credentials
+    /// Manage S3 credentials (access keys) and their bucket permissions
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Encrypt what is stored, and keep the keys for it
+    /// Configure encryption at rest and manage encryption keys
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
     /// Rotate the cluster secret
     #[command(subcommand)]
     Secret(secret::SecretCommand),
-    /// Prove that all copies agree, and repair what does not
+    /// Control anti-entropy repair, which compares replicas and fixes differences
     #[command(subcommand)]
     Repair(repair::RepairCommand),
-    /// Read, write, delete and list keys of the key-value API
+    /// Read, write, delete or list keys through the key-value API
     #[command(subcommand)]
     Kv(kv::KvCommand),
-    /// Look at configuration files
+    /// Validate configuration files
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Load an S3 endpoint and measure it
+    /// Benchmark the throughput and latency of any S3 endpoint
     Bench(bench::BenchArgs),
-    /// Find out what S3 endpoints can be relied on for (exit code 1: not for that)
+    /// Test the consistency guarantees of any S3 endpoint (exit code 1 if a test fails)
     #[command(subcommand)]
     Check(check::CheckCommand),
-    /// Print what lets a shell complete these commands
+    /// Print a shell completion script
     Completions(manual::CompletionsArgs),
-    /// Write the manual's pages into a folder
+    /// Write the man pages to a directory
     #[command(hide = true)]
     Manual(manual::ManualArgs),
 }
 
-/// Runs the command that the process was started with.
+/// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
     let cli = Cli::parse_from(minio::normalized(std::env::args_os()));
     match execute(cli) {
         Ok(report) => {
-            // A reader that went away (`| head`) is no failure.
+            // A closed pipe (for example, `| head`) is not a failure.
             drop(std::io::stdout().write_all(report.text.as_bytes()));
             report.exit.into()
         }
@@ -208,7 +215,7 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// What the server advises, if it does.
+/// Returns the remedy that the server suggested with an error, if any.
 fn next_step(error: &anyhow::Error) -> Option<&str> {
     let next = &error.downcast_ref::<AdminError>()?.next;
     (!next.is_empty()).then_some(next.as_str())
@@ -218,9 +225,10 @@ fn execute(cli: Cli) -> anyhow::Result<Report> {
     if let Command::Server(args) = cli.command {
         return server::run(args);
     }
-    // A client is leaner on one thread, and a benchmark must leave the cores to what it measures.
+    // Client commands use one thread. That is cheaper, and a benchmark must leave the other cores
+    // to the server that it measures.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("the runtime cannot start")?.block_on(Box::pin(dispatch(cli)))
+    runtime.context("cannot start the async runtime")?.block_on(Box::pin(dispatch(cli)))
 }
 
 async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
@@ -233,7 +241,9 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             | Command::Encryption(encryption::EncryptionCommand::List { .. })
     );
     let report = match command {
-        Command::Server(_) => anyhow::bail!("a node cannot run on the runtime of a client"),
+        Command::Server(_) => {
+            anyhow::bail!("cannot run the server on the single-threaded client runtime")
+        }
         Command::Health(args) => health::run(args, global.admin_url.clone()).await,
         Command::Env(place) => place.settle()?.shell_lines().map(Report::text),
         Command::Cluster(command) => {

@@ -1,4 +1,5 @@
-//! `quorate node`: one change of the members, from the plan to its end, in one line.
+//! The `quorate node` command, which plans, confirms and commits one membership change in a single
+//! step.
 
 use std::io::{IsTerminal, Write};
 
@@ -17,68 +18,74 @@ use super::transfers::Waiting;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum NodeCommand {
-    /// Let nodes join that wait to be added; several at once move less than one after the other
+    /// Add nodes that are running and waiting to join
+    ///
+    /// Adding several nodes with one command moves less data than adding them one at a time.
     Add {
         #[command(flatten)]
         nodes: Nodes,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Let members leave: they hand on what they have, and can then be switched off
+    /// Remove members after they have handed off their data
+    ///
+    /// You can power off a node once its removal has finished.
     Remove {
         #[command(flatten)]
         nodes: Nodes,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Let a node take the place of a member
+    /// Replace a member with a new node
     Replace {
         #[command(flatten)]
         pair: Pair,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Rebuild a member that lost its disk: at its next start with an empty data directory, the other members
-    /// restore its data
+    /// Approve the rebuild of a member that lost its disk
+    ///
+    /// When the member next starts with an empty data directory, the other members restore its
+    /// data.
     Rebuild {
-        /// The name or id of the member, which must be down
+        /// Name or ID of the member, which must be down
         #[arg(value_parser = member_name)]
         node: String,
-        /// Accepted for symmetry with the other subcommands; this one never asks
+        /// Accepted for consistency with the other subcommands; this command never prompts
         #[arg(long, short, hide = true)]
         yes: bool,
     },
 }
 
-/// Accepts only the characters of node names, because the name becomes part of a URL.
+/// Accepts only characters that are valid in node names, because the name becomes part of a URL.
 fn member_name(given: &str) -> Result<String, &'static str> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     match !given.is_empty() && given.chars().all(is_legal) {
         true => Ok(given.to_owned()),
-        false => Err("a node name consists of letters, digits, '-', '_' and '.'"),
+        false => Err("a node name may contain only letters, digits, '-', '_' and '.'"),
     }
 }
 
 fn render_approval(approval: &RebuildApproval) -> String {
     let RebuildApproval { name, held_by, valid_seconds, .. } = approval;
     format!(
-        "Approved: if {name} starts with an empty data directory within {minutes} minutes, the other \
-         members restore its data.\n\
-         Data that only {name} held cannot be restored. If its disk is merely not mounted, mount it \
-         first.\n\
-         Next: start {name} (in Kubernetes: kubectl delete pod {name}) while {held_by} is running, \
-         then watch 'quorate status'\n",
+        "Approved: if {name} starts with an empty data directory within {minutes} minutes, the \
+         other members restore its data.\n\
+         Data that only {name} held cannot be restored. If its disk is merely not mounted, mount \
+         it first.\n\
+         Next: start {name} (in Kubernetes: kubectl delete pod {name}) while {held_by} is \
+         running, then watch 'quorate status'\n",
         minutes = valid_seconds / 60
     )
 }
 
-/// What is agreed to beforehand.
+/// Flags that confirm a membership change in advance.
 #[derive(Args, Debug)]
 pub(super) struct Consent {
-    /// Do not ask
+    /// Skip the confirmation prompt (required if stdin is not a terminal)
     #[arg(long, short)]
     yes: bool,
-    /// Also if it endangers something, as the plan shows
+    /// Proceed even if the plan reports a danger, such as data loss
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -101,7 +108,10 @@ pub(super) async fn run(
         }
     };
     if !consent.yes && !std::io::stdin().is_terminal() {
-        bail!("this moves data, and there is no terminal to ask on\nNext: the same with --yes");
+        bail!(
+            "this command moves data and needs confirmation, but stdin is not a terminal\n\
+             Next: repeat the command with --yes"
+        );
     }
     let request = StageRequest { wishes };
     let plan = planned(admin, &request).await?;
@@ -111,35 +121,36 @@ pub(super) async fn run(
     }
     if !consent.yes {
         if !is_agreed()? {
-            bail!("nothing was changed");
+            bail!("aborted; nothing was changed");
         }
         check_unchanged(&plan, &planned(admin, &request).await?)?;
     }
     let staged: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
     if staged.staged != plan.staged {
-        bail!("somebody staged other changes meanwhile\nNext: quorate layout plan");
+        bail!("another client staged other changes at the same time\nNext: quorate layout plan");
     }
     let request = CommitRequest { force: consent.force };
     let layout = admin.post("/v1/layout/commit", &request).await?;
     committed(admin, layout, &consent.waiting, output).await
 }
 
-/// What these wishes would do, and they alone.
+/// Returns the plan for the requested changes. Fails if other changes are already staged.
 async fn planned(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanReport> {
     let layout: LayoutInfo = admin.get("/v1/layout").await?;
     let plan: PlanReport = admin.post("/v1/layout/plan", request).await?;
-    // The same may have been staged by a command that was broken off.
+    // An interrupted run of this command may have staged the same changes.
     if !layout.staged.is_empty() && layout.staged != plan.staged {
         bail!(
-            "other changes are staged, which would be carried out too\n\
-             Next: quorate layout show; then stage this beside them (quorate layout stage), or forget them \
-             (quorate layout clear)"
+            "other changes are already staged and would be committed too\n\
+             Next: review them with 'quorate layout show', then add this change with 'quorate \
+             layout stage' or discard them with 'quorate layout clear'"
         );
     }
     Ok(plan)
 }
 
-/// The error for a plan whose dangers were not accepted. It suggests starting the leaving nodes that are down.
+/// Builds the error for a plan whose dangers were not accepted. If leaving nodes are down, the
+/// error suggests starting them.
 pub(super) async fn refusal(admin: &AdminClient, plan: &PlanReport) -> AdminError {
     let status: Option<ClusterStatus> = admin.get("/v1/status").await.ok();
     let is_leaving = |id| plan.members.iter().any(|member| member.leaves && member.node_id == id);
@@ -147,17 +158,19 @@ pub(super) async fn refusal(admin: &AdminClient, plan: &PlanReport) -> AdminErro
     let down = nodes.filter(|node| node.liveness == Liveness::Down && is_leaving(node.node_id));
     let down: Vec<&str> = down.map(|node| node.name.as_str()).collect();
     let next = match down.is_empty() {
-        true => "the same with --force, if it is meant".to_owned(),
+        true => "to accept the dangers, repeat the command with --force".to_owned(),
         false => format!(
             "start {} and repeat this command, so that the data is handed off; to accept the dangers \
              instead, repeat it with --force",
             down.join(", ")
         ),
     };
-    AdminError::new(ErrorKind::Dangerous, "nothing was changed, for this is dangerous").next(next)
+    AdminError::new(ErrorKind::Dangerous, "nothing was changed because the plan is dangerous")
+        .next(next)
 }
 
-/// Rejects a plan whose dangers changed while the operator was being asked, for example because a node went down.
+/// Rejects a plan that gained new dangers while the prompt was open, for example because a node
+/// went down.
 pub(super) fn check_unchanged(shown: &PlanReport, current: &PlanReport) -> anyhow::Result<()> {
     if current.dangers.iter().any(|danger| !shown.dangers.contains(danger)) {
         bail!(
@@ -168,8 +181,8 @@ pub(super) fn check_unchanged(shown: &PlanReport, current: &PlanReport) -> anyho
 }
 
 pub(super) fn is_agreed() -> anyhow::Result<bool> {
-    drop(write!(std::io::stderr(), "Carry this out? [y/N] "));
+    drop(write!(std::io::stderr(), "Apply this plan? [y/N] "));
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).context("the answer cannot be read")?;
+    std::io::stdin().read_line(&mut answer).context("cannot read the confirmation from stdin")?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }

@@ -1,9 +1,10 @@
-//! `quorate object`: look into one object.
+//! The `quorate object` command, which inspects objects.
 
 use clap::Subcommand;
 
 use crate::admin::{BytesReport, HistoryReport, ShareInfo, WriteInfo};
 use crate::client::encoded;
+use crate::types::counted;
 
 use super::Output;
 use super::client::AdminClient;
@@ -13,20 +14,20 @@ use super::table::{Table, moment, or_dash};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ObjectCommand {
-    /// List objects that are degraded, unreadable or lost (exit code 3: some could not be examined)
+    /// List degraded, unreadable or lost objects (exit code 3 if some could not be examined)
     List(object_list::ListArgs),
-    /// Show what stands under a key and which writes lost to concurrent ones
+    /// Show a key's current version and the writes that lost a conflict with a concurrent write
     History {
-        /// The bucket's name
+        /// Bucket name
         bucket: String,
-        /// The key
+        /// Object key
         key: String,
     },
-    /// Show how an object's bytes are kept, and which node has what of them
+    /// Show how an object's data is stored and which node has each replica or fragment
     Bytes {
-        /// The bucket's name
+        /// Bucket name
         bucket: String,
-        /// The key
+        /// Object key
         key: String,
     },
 }
@@ -53,16 +54,16 @@ pub(super) async fn run(
     }
 }
 
-/// Each extent, and its owners.
+/// Renders each extent of an object with the nodes that store it.
 fn render_bytes(report: &BytesReport) -> String {
     let BytesReport { bucket, key, size, copies, .. } = report;
     let copies = super::table::copy_count(*copies);
-    let mut text = format!("{bucket}/{key}: {size} bytes\n");
+    let mut text = format!("{bucket}/{key}: {}\n", counted(*size, "byte"));
     if report.extents_count == 0 {
-        text.push_str(&format!("Kept beside the object's head, in {copies}.\n"));
+        text.push_str(&format!("Stored inline with the object record ({copies}).\n"));
         return text;
     }
-    let mut table = Table::new(&["Extent", ">Bytes", "Kept as", "Nodes"]);
+    let mut table = Table::new(&["Extent", ">Bytes", "Stored as", "Nodes"]);
     for extent in &report.extents {
         let copies = || copies.clone();
         let share = |share: &ShareInfo| format!("{}: {}", share.node, share.has);
@@ -81,24 +82,25 @@ fn render_bytes(report: &BytesReport) -> String {
     text
 }
 
-/// What stands, then what lost.
+/// Renders the current version of a key, followed by the writes that lost a conflict.
 pub(super) fn render_history(history: &HistoryReport) -> String {
     let mut text = format!("{}/{}\n", history.bucket, history.key);
     match &history.current {
-        None => text.push_str("Nothing was ever written under this key.\n"),
+        None => text.push_str("This key has never been written.\n"),
         Some(current) => {
-            text.push_str(&format!("Stands: {}\n", described(current)));
+            text.push_str(&format!("Current version: {}\n", described(current)));
             if let Some(key) = &history.encrypted {
-                text.push_str(&format!("Encrypted under {key}\n"));
+                text.push_str(&format!("Encrypted with {key}\n"));
             }
-            text.push_str(&format!("Has seen: {}\n", current.vector.join(" ")));
+            text.push_str(&format!("Version vector: {}\n", current.vector.join(" ")));
         }
     }
     if history.lost.is_empty() {
-        text.push_str("No write lost to a concurrent one in the last 30 days.\n");
+        text.push_str("No write lost a conflict in the last 30 days.\n");
     } else {
-        text.push_str(&format!("Lost to a concurrent write: {}\n\n", history.lost.len()));
-        let mut table = Table::new(&["When", "Node", ">Bytes", "ETag", "Stamp", "Lost to"]);
+        text.push_str(&format!("Writes that lost a conflict: {}\n\n", history.lost.len()));
+        let mut table =
+            Table::new(&["Time", "Node", ">Bytes", "ETag", "Timestamp", "Superseded by"]);
         for lost in &history.lost {
             table.row([
                 moment(lost.unix_ms),
@@ -113,16 +115,19 @@ pub(super) fn render_history(history: &HistoryReport) -> String {
     }
     if !history.unheard.is_empty() {
         let unheard = history.unheard.join(", ");
-        text.push_str(&format!("\nThese owners did not answer and may know of more: {unheard}\n"));
+        text.push_str(&format!(
+            "\nThe history may be incomplete because these replicas did not respond: {unheard}\n"
+        ));
     }
     text
 }
 
 fn described(write: &WriteInfo) -> String {
     match write.size {
-        None => format!("a deletion of {} at {}", moment(write.unix_ms), write.stamp),
+        None => format!("deleted {}, timestamp {}", moment(write.unix_ms), write.stamp),
         Some(size) => format!(
-            "{size} bytes, ETag {}, written {} at {}",
+            "{}, ETag {}, written {}, timestamp {}",
+            counted(size, "byte"),
             or_dash(write.etag.clone()),
             moment(write.unix_ms),
             write.stamp
@@ -153,9 +158,9 @@ mod tests {
         let screen = render_bytes(&report);
 
         let last = screen.lines().last().unwrap();
-        assert_eq!(last, "5e1f    600000  2+1      n1: fragment 1, n2: unknown, n3: fragment 3");
+        assert_eq!(last, "5e1f    600000  2+1        n1: fragment 1, n2: unknown, n3: fragment 3");
         let inline = BytesReport { extents_count: 0, extents: Vec::new(), ..report };
-        assert!(render_bytes(&inline).ends_with("in 3 copies.\n"));
+        assert!(render_bytes(&inline).ends_with("(3 replicas).\n"));
     }
 
     fn write(stamp: &str, size: Option<u64>, lost_to: Option<&str>) -> WriteInfo {
@@ -185,12 +190,14 @@ mod tests {
 
         let lines: Vec<&str> = screen.lines().collect();
         assert_eq!(lines[0], "b/k");
-        assert!(lines[1].starts_with("Stands: 104 bytes, ETag etag-104, written 2026-11-21"));
-        assert_eq!(lines[2], "Encrypted under its client's own key");
-        assert_eq!(lines[3], "Has seen: n1.4.0:2");
-        assert_eq!(lines[4], "Lost to a concurrent write: 2");
+        assert!(
+            lines[1].starts_with("Current version: 104 bytes, ETag etag-104, written 2026-11-21")
+        );
+        assert_eq!(lines[2], "Encrypted with its client's own key");
+        assert_eq!(lines[3], "Version vector: n1.4.0:2");
+        assert_eq!(lines[4], "Writes that lost a conflict: 2");
         assert!(lines[7].contains("etag-101") && lines[7].contains("0009"));
         assert!(lines[8].contains("deletion"));
-        assert!(lines[10].ends_with("may know of more: n3"));
+        assert!(lines[10].ends_with("did not respond: n3"));
     }
 }

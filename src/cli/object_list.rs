@@ -1,4 +1,4 @@
-//! `quorate object list`: the objects that are degraded, unreadable or lost.
+//! The `quorate object list` command, which lists degraded, unreadable and lost objects.
 
 use clap::Args;
 
@@ -15,13 +15,13 @@ use super::table::{Table, or_dash};
 #[derive(Args, Debug)]
 #[group(id = "state", required = true, multiple = false)]
 struct StateArgs {
-    /// List objects that lack a replica or fragment, including unreadable and lost ones
+    /// List objects that are missing a replica or fragment, including unreadable and lost objects
     #[arg(long)]
     degraded: bool,
-    /// List objects that cannot be read now, including lost ones
+    /// List objects that cannot be read right now, including lost objects
     #[arg(long)]
     unreadable: bool,
-    /// List objects that cannot be read even if every node that is down returns
+    /// List objects that would be unreadable even if every down node came back
     #[arg(long)]
     lost: bool,
 }
@@ -33,7 +33,7 @@ pub(super) struct ListArgs {
     /// Examine only this bucket [default: all buckets]
     #[arg(long, value_name = "NAME")]
     bucket: Option<String>,
-    /// Stop after this many objects [default: no limit]
+    /// Stop after listing this many objects [default: no limit]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
 }
@@ -87,7 +87,8 @@ fn render(list: &ObjectList, state: &str) -> String {
     };
     if list.unreadable_omitted > 0 {
         text.push_str(&format!(
-            "Nodes or disks that are down may still hold {}: quorate object list --unreadable\n",
+            "Nodes or disks that are down may still hold the data of {}. For a list, run: \
+             quorate object list --unreadable\n",
             counted(list.unreadable_omitted, "unreadable object")
         ));
     }

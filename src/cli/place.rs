@@ -1,4 +1,6 @@
-//! Which node a command is for: the one that the same flags and variables start.
+//! Resolution of the local node's configuration from flags, environment variables and files. The
+//! server and the client commands share this code, so the same flags and variables always select
+//! the same node.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -18,54 +20,58 @@ use crate::node::config::{
 use super::config::overrides;
 use super::given;
 
-/// What the service of a package reads.
+/// Configuration file of the packaged system service.
 const SERVICE: &str = "/etc/quorate/quorate.toml";
-/// The data directory variable with the value that Quorate's image gives it, which is a default and not a choice.
+/// The data directory variable and its value in Quorate's container image. That value counts as a
+/// default, not as an explicit choice.
 const IMAGE_DATA_DIR: (&str, &str) = ("QUORATE_NODE__DATA_DIR", "/data");
 
-/// Where a node's settings come from, beside variables.
+/// Sources of a node's configuration, in addition to environment variables.
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct Place {
-    /// The configuration file; without one variables are enough
+    /// Path of the configuration file [default: none; use environment variables and built-in
+    /// defaults]
     #[arg(long, value_name = "FILE", env = "QUORATE_CONFIG", value_parser = given::path, conflicts_with = "dev")]
     config: Option<PathBuf>,
-    /// A node for trying things out: this machine alone can use it
+    /// Use development mode: a node that is reachable only from this machine
     #[arg(long)]
     dev: bool,
-    /// The data folder, instead of node.data_dir
+    /// Data directory; overrides node.data_dir
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The positional argument of `server`
+    /// Data directory given as the positional argument of `server`
     #[arg(skip)]
     positional: Option<PathBuf>,
-    /// What other flags say, as variables
+    /// Settings from other flags, expressed as environment variables
     #[arg(skip)]
     said: Vec<(String, String)>,
 }
 
-/// A node as it is started, or was.
+/// Fully resolved configuration of a node.
 pub(super) struct Settled {
     pub(super) config: Config,
     pub(super) drawn: Option<Kept>,
     pub(super) beginning: Beginning,
-    /// How, unless by a file.
+    /// Mode of a node that runs without a configuration file, or `None` if it has a file.
     pub(super) fileless: Option<Fileless>,
 }
 
 impl Settled {
-    /// Whether its secret was drawn just now: no node was started there before.
+    /// Returns whether the cluster secret was just generated, which means that no node has run in
+    /// this data directory.
     fn is_new(&self) -> bool {
         self.drawn.as_ref().is_some_and(Kept::has_secret)
     }
 
-    /// What a terminal needs to use it.
+    /// Returns the shell exports that a client needs to use this node.
     ///
     /// # Errors
-    /// If it was never started.
+    /// Returns an error if the node has never been started.
     pub(super) fn shell_lines(&self) -> anyhow::Result<String> {
         if self.is_new() {
             bail!(
-                "no node was started in '{}' yet: quorate server, or say which folder with --data DIR",
+                "no node has been started in '{}' yet; run 'quorate server', or select another \
+                 data directory with --data DIR",
                 self.config.node.data_dir.display()
             );
         }
@@ -74,24 +80,24 @@ impl Settled {
 }
 
 impl Place {
-    /// The node that a file describes.
+    /// Creates a source that reads the configuration from `file`.
     pub(super) fn of_file(file: PathBuf) -> Self {
         Self { config: Some(file), ..Self::default() }
     }
 
-    /// The same place with another data folder.
+    /// Sets the data directory from the positional argument.
     pub(super) fn with_data(mut self, folder: PathBuf) -> Self {
         self.positional = Some(folder);
         self
     }
 
-    /// The same place with another value of this variable.
+    /// Overrides the value of an environment variable.
     pub(super) fn with(mut self, variable: &str, value: &str) -> Self {
         self.said.push((variable.to_owned(), value.to_owned()));
         self
     }
 
-    /// Whether the data folder is given.
+    /// Returns whether `--data` was given.
     pub(super) fn has_data(&self) -> bool {
         self.data.is_some()
     }
@@ -101,8 +107,9 @@ impl Place {
         self.config.is_none().then_some(fileless)
     }
 
-    /// The settings of the node that variables alone start here, or else the service, as far as this user may
-    /// know them.
+    /// Returns the local node's configuration, as far as the current user can read it. The
+    /// configuration file is `QUORATE_CONFIG` if that is set, and otherwise the file of the system
+    /// service if it is readable.
     pub(super) fn of_variables() -> Config {
         let of_service = || Some(PathBuf::from(SERVICE)).filter(|file| File::open(file).is_ok());
         let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(of_service);
@@ -112,10 +119,11 @@ impl Place {
         config.or_else(|| place.read(std::env::vars_os()).ok()).unwrap_or_default()
     }
 
-    /// What flags and variables say, with defaults for the rest.
+    /// Reads the configuration from flags, variables and the file, and applies defaults for the
+    /// remaining settings.
     ///
     /// # Errors
-    /// If they say what cannot be used.
+    /// Returns an error if a setting is invalid.
     pub(super) fn read(
         &self,
         environment: impl Iterator<Item = (OsString, OsString)>,
@@ -146,10 +154,11 @@ impl Place {
         }
     }
 
-    /// Like [`settle`](Self::settle), with the MinIO variables that concern only a starting node.
+    /// Resolves the configuration like [`settle`](Self::settle), and also applies the MinIO
+    /// variables that matter only at startup.
     ///
     /// # Errors
-    /// If the node could not start.
+    /// Returns an error if a node could not start with this configuration.
     pub(super) fn settle_for_start(&self) -> anyhow::Result<Settled> {
         let minio = MinioVariables::new(overrides(std::env::vars_os())?);
         minio.check()?;
@@ -158,10 +167,11 @@ impl Place {
         Ok(settled)
     }
 
-    /// The node of this place, with all that it says or draws by itself.
+    /// Resolves the full configuration, including the values that the node has saved or generates
+    /// itself.
     ///
     /// # Errors
-    /// If it could not start.
+    /// Returns an error if a node could not start with this configuration.
     pub(super) fn settle(&self) -> anyhow::Result<Settled> {
         let config = self.read(std::env::vars_os())?;
         let mut beginning = Beginning::read(overrides(std::env::vars_os())?)?;
@@ -176,7 +186,8 @@ impl Place {
     }
 }
 
-/// A folder as MinIO's users write it, too: what cannot be meant here is refused by name.
+/// Returns the data directory among the positional arguments, if there is one. Rejects MinIO's
+/// syntax for multiple drives or servers with an explanation.
 pub(super) fn one_folder(folders: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
     let is_many = |folder: &&PathBuf| {
         let text = folder.to_string_lossy();
@@ -184,18 +195,19 @@ pub(super) fn one_folder(folders: &[PathBuf]) -> anyhow::Result<Option<&Path>> {
     };
     if folders.len() > 1 || folders.iter().any(|folder| is_many(&folder)) {
         bail!(
-            "a node has one folder; each further one is for a node of its own. Nodes find each other by \
-             QUORATE_CLUSTER__PEERS and found a cluster by QUORATE_CLUSTER__EXPECT (see {MIGRATION_GUIDE})"
+            "a node accepts only one data directory; run a separate node for each directory. Set \
+             QUORATE_CLUSTER__PEERS so that the nodes find each other, and \
+             QUORATE_CLUSTER__EXPECT so that they initialize a cluster (see {MIGRATION_GUIDE})"
         );
     }
     Ok(folders.first().map(PathBuf::as_path))
 }
 
-/// Lines for a shell that is to use a node.
+/// Returns the shell exports that point clients at a node.
 pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> String {
     let token = config.admin.token.as_ref().map(Secret::reveal).unwrap_or_default();
     let credential = match root {
-        None => "# An S3 credential: quorate key create NAME\n".to_owned(),
+        None => "# To create an S3 credential, run: quorate key create NAME\n".to_owned(),
         Some(root) => format!(
             "export AWS_ACCESS_KEY_ID={}\nexport AWS_SECRET_ACCESS_KEY={}\n",
             quoted(&root.access_key_id),
@@ -204,8 +216,7 @@ pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> Str
     };
     format!(
         "export AWS_ENDPOINT_URL={s3} AWS_DEFAULT_REGION={region}\n\
-         {credential}\
-         export QUORATE_ADMIN_URL={admin} QUORATE_ADMIN_TOKEN={token}\n\
+         {credential}export QUORATE_ADMIN_URL={admin} QUORATE_ADMIN_TOKEN={token}\n\
          export QUORATE_KV_URL={kv}\n",
         s3 = local_url(config.s3.listen),
         region = config.s3.region.as_deref().unwrap_or("us-east-1"),
@@ -215,7 +226,7 @@ pub(super) fn shell_lines(config: &Config, root: Option<&RootCredential>) -> Str
     )
 }
 
-/// Where this machine reaches what listens at `address`.
+/// Returns the URL at which this machine can reach a listener on `address`.
 pub(super) fn local_url(address: std::net::SocketAddr) -> String {
     use std::net::{Ipv4Addr, SocketAddr};
     // `[::]` accepts IPv4 too, and containers without IPv6 have no `::1`.
@@ -223,7 +234,7 @@ pub(super) fn local_url(address: std::net::SocketAddr) -> String {
     format!("http://{}", SocketAddr::new(ip, address.port()))
 }
 
-/// `text` as one word of a shell.
+/// Quotes `text` as a single shell word.
 fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./+@%".contains(c);
     match !text.is_empty() && text.chars().all(is_plain) {

@@ -1,4 +1,4 @@
-//! The part of `quorate transfers` that shows the re-encoding of stored objects.
+//! Re-encoding progress, shown as part of `quorate transfers`.
 
 use crate::topology::Transfers;
 use crate::types::{ByteCount, ReencodingProgress, counted};
@@ -8,7 +8,8 @@ fn nodes(transfers: &Transfers) -> impl Iterator<Item = (&str, &ReencodingProgre
     nodes.filter_map(|node| Some((node.name.as_str(), node.transfer.reencoding.as_ref()?)))
 }
 
-/// One line with the totals of all nodes; `None` if no work is left and no plan waits.
+/// Returns one line with the totals of all nodes, or `None` if no work remains and no plan is
+/// waiting for re-encoding.
 pub(super) fn summary(transfers: &Transfers) -> Option<String> {
     let sum = |field: fn(&ReencodingProgress) -> u64| {
         nodes(transfers).map(|(_, progress)| field(progress)).fold(0, u64::saturating_add)
@@ -30,18 +31,18 @@ pub(super) fn summary(transfers: &Transfers) -> Option<String> {
         shards => line.push_str(&format!(", {} not checked yet", counted(shards, "index shard"))),
     }
     if blocks_plan {
-        line.push_str(". Nodes leave when this has finished");
+        line.push_str(". Node removal continues when re-encoding has finished");
     }
     Some(line)
 }
 
-/// The totals, and what each node waits for.
+/// Renders the totals and the reason why each blocked node is waiting.
 pub(super) fn render(transfers: &Transfers) -> String {
     let Some(summary) = summary(transfers) else { return String::new() };
     let mut text = format!("{summary}.\n");
     for (name, progress) in nodes(transfers) {
         for wait in &progress.waits {
-            text.push_str(&format!("Re-encoding on {name} waits: {wait}\n"));
+            text.push_str(&format!("Re-encoding on {name} is waiting: {wait}\n"));
         }
     }
     text

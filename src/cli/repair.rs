@@ -1,4 +1,5 @@
-//! `quorate repair`: how many copies are proven, and what to do about it.
+//! The `quorate repair` command, which controls anti-entropy repair and shows which partitions are
+//! verified in sync.
 
 use std::io::Write;
 use std::time::Duration;
@@ -7,45 +8,48 @@ use clap::{Args, Subcommand};
 
 use crate::admin::{RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun};
 use crate::env::{Clock, Monotonic, OsClock};
-use crate::types::ByteCount;
+use crate::types::{ByteCount, counted};
 
 use super::Output;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{self, Table, age, or_dash};
 
-/// How long nothing more may be proven before the rest is given up, once every partition was
-/// compared: its owners are away, or its bytes are lost.
+/// Time without progress after which `--wait` gives up once every partition has been compared. The
+/// remaining partitions have replicas that are down or data that is lost.
 const STANDSTILL: Duration = Duration::from_secs(20);
 
-/// The same while some were not compared: a failed attempt is repeated after two minutes at most.
+/// Time without progress after which `--wait` gives up if some partitions have not been compared
+/// and the nodes are idle. Nodes retry a failed attempt within two minutes.
 const STANDSTILL_BETWEEN_ATTEMPTS: Duration = Duration::from_secs(180);
 
-/// The same while nodes are at it: a partition may have much to exchange.
+/// Time without progress after which `--wait` gives up while nodes are working. One partition may
+/// have a lot of data to exchange.
 const STANDSTILL_AT_WORK: Duration = Duration::from_secs(1_800);
 
 #[derive(Subcommand, Debug)]
 pub(super) enum RepairCommand {
-    /// Prove all partitions now, and repair what differs; a paused repair goes on
+    /// Compare the replicas of all partitions now and repair any differences; also resumes a paused
+    /// repair
     Start(StartArgs),
-    /// Show how many copies are proven
+    /// Show repair progress and how many partitions are verified in sync
     Status,
-    /// Begin no more rounds, on any node that is up
+    /// Stop starting new repair rounds on all nodes that are up
     Pause,
-    /// Go on
+    /// Resume a paused repair
     Resume,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct StartArgs {
-    /// This partition only
+    /// Repair only this partition [default: all partitions]
     #[arg(long, value_name = "NUMBER")]
     partition: Option<u32>,
-    /// Wait until all copies of all partitions were proven, and show progress (exit code 3: not all
-    /// were)
+    /// Show progress and wait until all partitions are verified in sync (exit code 3 if some cannot
+    /// be verified)
     #[arg(long, conflicts_with = "partition")]
     wait: bool,
-    /// How long to wait at most, for instance 10m
+    /// Maximum time to wait, such as 10m [default: until repair finishes or stops making progress]
     #[arg(long, requires = "wait", value_parser = crate::node::config::parse_duration)]
     timeout: Option<Duration>,
 }
@@ -104,14 +108,15 @@ async fn wait(
     }
 }
 
-/// How long it is worth while to wait for a run.
+/// Tracker that decides when to stop waiting for a repair run.
 struct Patience {
     deadline: Option<Monotonic>,
-    /// Partitions proven, partitions compared, and rows without bytes, as they were seen last.
+    /// Latest progress counters: partitions verified, partitions compared with replicas missing,
+    /// and rows with missing data.
     seen: (u32, u32, u64),
-    /// When they changed.
+    /// Time of the last progress.
     since: Monotonic,
-    /// When a node was at work last.
+    /// Last time at which any node was working.
     worked: Monotonic,
 }
 
@@ -135,7 +140,8 @@ impl Patience {
         if report.nodes.iter().any(|node| node.building || node.rounds_under_way > 0) {
             self.worked = now;
         }
-        // Whoever builds its leaves for the first time may take long, and nothing else shows meanwhile.
+        // The first build of a node's Merkle trees can take a long time and changes no counter, so
+        // it counts as progress.
         if report.nodes.iter().any(|node| node.building) {
             self.since = now;
         }
@@ -152,20 +158,21 @@ impl Patience {
     }
 }
 
-/// What a run did not prove, and why; `None` if it proved everything.
+/// Explains which partitions a run failed to verify and why. Returns `None` if the run verified all
+/// of them.
 fn shortfall(report: &RepairReport) -> Option<String> {
     let all = report.redundancy.partitions;
     let (done, short) = report.run.as_ref().map_or((0, 0), |run| (run.done, run.short));
     if done >= all {
         return None;
     }
-    let mut text = format!("NOT proven: {} of {all} partitions", all - done);
+    let mut text = format!("NOT verified: {} of {all} partitions", all - done);
     let unseen = all.saturating_sub(done.saturating_add(short));
     if unseen > 0 {
-        text.push_str(&format!("; {unseen} of them were not compared yet"));
+        text.push_str(&format!("; not compared yet: {unseen}"));
     }
     if report.redundancy.rows_missing > 0 {
-        text.push_str(&format!("; {} rows wait for their bytes", report.redundancy.rows_missing));
+        text.push_str(&format!("; rows with missing data: {}", report.redundancy.rows_missing));
     }
     let paused = report.nodes.iter().filter(|node| node.paused);
     let paused: Vec<&str> = paused.map(|node| node.name.as_str()).collect();
@@ -175,25 +182,26 @@ fn shortfall(report: &RepairReport) -> Option<String> {
     let silent = report.silent.join(", ");
     text.push_str(&match (silent.is_empty(), paused.is_empty()) {
         (false, _) => {
-            format!("; no answer from {silent}\nNext: start {silent}, and run this again")
+            format!("; no response from {silent}\nNext: start {silent} and run this command again")
         }
-        (true, false) => "\nNext: run this again, which ends the pause".to_owned(),
+        (true, false) => "\nNext: run this command again to resume repair".to_owned(),
         (true, true) => "\nNext: quorate repair status".to_owned(),
     });
     Some(text)
 }
 
-/// The whole screen.
+/// Renders the report as text.
 pub(super) fn render(report: &RepairReport) -> String {
     let redundancy = &report.redundancy;
     let paused = report.nodes.iter().filter(|node| node.paused).count();
     let state = match paused {
         0 => "running".to_owned(),
-        _ => format!("paused on {paused} of {} nodes", report.nodes.len()),
+        _ => format!("paused on {paused} of {}", counted(report.nodes.len() as u64, "node")),
     };
     let oldest = redundancy.oldest_proof_seconds.map(|seconds| format!("{} old", age(seconds)));
     let mut text = format!(
-        "Repair {state} · each partition every {} · {}/{} partitions fully proven · oldest proof {}\n",
+        "Repair {state} · interval {} · {}/{} partitions verified in sync · oldest verification \
+         {}\n",
         age(report.interval_seconds),
         redundancy.proven,
         redundancy.partitions,
@@ -204,34 +212,34 @@ pub(super) fn render(report: &RepairReport) -> String {
         text.push('\n');
     }
     if redundancy.rows_missing > 0 {
-        text.push_str(&format!("{} rows wait for their bytes\n", redundancy.rows_missing));
+        text.push_str(&format!("Rows with missing data: {}\n", redundancy.rows_missing));
     }
     text.push('\n');
     text.push_str(&nodes(&report.nodes));
     for node in &report.silent {
-        text.push_str(&format!("{node} did not answer\n"));
+        text.push_str(&format!("{node} did not respond\n"));
     }
     let blocked = report
         .nodes
         .iter()
         .find_map(|node| node.purge_blocked.as_ref().map(|reason| (&node.name, reason)));
     if let Some((node, reason)) = blocked {
-        text.push_str(&format!("\nTombstones wait to be purged: {reason} (says {node})\n"));
+        text.push_str(&format!("\nTombstone purging is blocked: {reason} (reported by {node})\n"));
     }
     if !report.unproven.is_empty() {
-        text.push_str(&format!("\nNot proven:\n{}", unproven(report)));
+        text.push_str(&format!("\nPartitions not verified in sync:\n{}", unproven(report)));
     }
     text
 }
 
-/// How far a run is, its rate, and how long the rest takes.
+/// Renders a run's progress bar, rate and estimated remaining time.
 fn bar(run: &RepairRun, partitions: u32) -> String {
     let mut line = table::bar(run.done, partitions);
     if run.done >= partitions {
         return line;
     }
     if run.short > 0 {
-        line.push_str(&format!(" · {} compared without all copies", run.short));
+        line.push_str(&format!(" · {} compared with replicas missing", run.short));
     }
     if run.elapsed_seconds > 0 {
         let rate = f64::from(run.done) / run.elapsed_seconds as f64;
@@ -256,7 +264,7 @@ fn nodes(nodes: &[RepairNode]) -> String {
     ]);
     for node in nodes {
         let state = match (node.building, node.paused) {
-            (true, _) => "building",
+            (true, _) => "building trees",
             (_, true) => "paused",
             _ => "running",
         };
@@ -276,7 +284,8 @@ fn nodes(nodes: &[RepairNode]) -> String {
 
 fn unproven(report: &RepairReport) -> String {
     const SHOWN: usize = 10;
-    let mut table = Table::new(&[">Partition", ">Copies", ">Full proof", ">Rows without bytes"]);
+    let mut table =
+        Table::new(&[">Partition", ">Replicas", ">Last fully verified", ">Rows missing data"]);
     for partition in report.unproven.iter().take(SHOWN) {
         table.row([
             partition.partition.to_string(),
@@ -368,14 +377,14 @@ mod tests {
         );
         assert!(bar(&run(256), 256).ends_with("100%  256/256 partitions"));
         let line = bar(&RepairRun { short: 128, ..run(128) }, 256);
-        assert!(line.contains("128/256 partitions · 128 compared without all copies"), "{line}");
+        assert!(line.contains("128/256 partitions · 128 compared with replicas missing"), "{line}");
     }
 
     #[test]
     fn what_was_not_proven_is_told_and_who_did_not_answer() {
         let said = shortfall(&ran(85, 100)).unwrap();
 
-        for wanted in ["171 of 256", "71 of them were not compared", "2 rows", "start n2"] {
+        for wanted in ["171 of 256", "not compared yet: 71", "missing data: 2", "start n2"] {
             assert!(said.contains(wanted), "'{wanted}' is missing in: {said}");
         }
         assert_eq!(shortfall(&ran(256, 0)), None);
@@ -387,9 +396,12 @@ mod tests {
         let mut patience = Patience::new(at(0), None);
 
         assert!(!patience.is_over(&ran(85, 0), at(1)));
-        assert!(!patience.is_over(&ran(85, 0), at(1_000)), "the rest is being compared");
+        assert!(
+            !patience.is_over(&ran(85, 0), at(1_000)),
+            "the other partitions are still being compared"
+        );
         assert!(!patience.is_over(&ran(85, 171), at(1_001)));
-        assert!(!patience.is_over(&ran(90, 166), at(1_002)), "an owner came back");
+        assert!(!patience.is_over(&ran(90, 166), at(1_002)), "a replica came back");
         assert!(patience.is_over(&ran(90, 166), at(1_002 + still)));
         assert!(patience.is_over(&ran(256, 0), at(1_003 + still)));
         let mut hasty = Patience::new(at(0), Some(Duration::from_secs(5)));
@@ -403,7 +415,7 @@ mod tests {
         let mut patience = Patience::new(at(0), None);
 
         assert!(!patience.is_over(&idle, at(1)));
-        assert!(!patience.is_over(&idle, at(121)), "it is tried again after two minutes");
+        assert!(!patience.is_over(&idle, at(121)), "a failed attempt is retried after two minutes");
         assert!(patience.is_over(&idle, at(1 + STANDSTILL_BETWEEN_ATTEMPTS.as_secs())));
         let mut patience = Patience::new(at(0), None);
         assert!(!patience.is_over(&ran(85, 0), at(1)));
@@ -417,7 +429,7 @@ mod tests {
 
         assert!(Patience::new(at(0), None).is_over(&paused, at(1)));
         let said = shortfall(&paused).unwrap();
-        assert!(said.contains("paused on n1") && said.contains("run this again"), "{said}");
+        assert!(said.contains("paused on n1") && said.contains("run this command again"), "{said}");
     }
 
     #[test]
@@ -425,12 +437,12 @@ mod tests {
         let screen = render(&report());
 
         for wanted in [
-            "paused on 1 of 1 nodes",
-            "255/256 partitions fully proven",
-            "2 rows wait for their bytes",
-            "n2 did not answer",
-            "Tombstones wait to be purged: node 01020304 is away (says n1)",
-            "17     2/3       never",
+            "paused on 1 of 1 node ",
+            "255/256 partitions verified in sync",
+            "Rows with missing data: 2",
+            "n2 did not respond",
+            "Tombstone purging is blocked: node 01020304 is away (reported by n1)",
+            "17       2/3                never",
         ] {
             assert!(screen.contains(wanted), "'{wanted}' is missing in:\n{screen}");
         }

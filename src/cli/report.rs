@@ -1,4 +1,4 @@
-//! What a command leaves behind: text and an exit code.
+//! Result of a command: its output text and its exit code.
 
 use std::process::ExitCode;
 
@@ -6,22 +6,23 @@ use serde::Serialize;
 
 use super::Output;
 
-/// How the process ends.
+/// Exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
-    /// All is well.
+    /// The command succeeded.
     Ok,
     /// The command failed.
     Failed,
-    /// `status`: something needs a person. `repair start --wait`: not everything was proven.
+    /// The result needs attention, for example a health warning from `status` or unverified
+    /// partitions after `repair start --wait`.
     Warn,
-    /// `status`: something cannot be served.
+    /// `status` found that some requests cannot be served.
     Critical,
 }
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
-        // 2 is clap's, for wrong usage.
+        // Clap uses exit code 2 for usage errors.
         Self::from(match exit {
             Exit::Ok => 0,
             Exit::Failed => 1,
@@ -31,22 +32,23 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// A command's answer.
+/// Output and exit status of a command.
 #[derive(Debug)]
 pub(super) struct Report {
-    /// For stdout.
+    /// Text to write to stdout.
     pub(super) text: String,
-    /// How the process ends.
+    /// Exit status of the process.
     pub(super) exit: Exit,
 }
 
 impl Report {
-    /// A good answer in plain text.
+    /// Creates a successful report with plain text.
     pub(super) fn text(text: impl Into<String>) -> Self {
         Self { text: text.into(), exit: Exit::Ok }
     }
 
-    /// `value` as JSON, or as the text that `table` makes of it.
+    /// Creates a successful report that shows `value` as JSON or as the text that `table` renders,
+    /// depending on `output`.
     pub(super) fn of<T: Serialize>(
         output: Output,
         value: &T,
@@ -58,7 +60,7 @@ impl Report {
         }))
     }
 
-    /// The same answer with another exit code.
+    /// Sets the exit status.
     pub(super) fn exit(mut self, exit: Exit) -> Self {
         self.exit = exit;
         self

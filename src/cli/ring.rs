@@ -1,4 +1,5 @@
-//! `quorate ring` and `quorate locate`: who owns what.
+//! The `quorate ring` and `quorate locate` commands, which show how partitions and keys are placed
+//! on nodes.
 
 use clap::Args;
 
@@ -13,9 +14,9 @@ use super::table::{Table, or_dash, percent};
 
 #[derive(Args, Debug)]
 pub(super) struct LocateArgs {
-    /// The bucket's name
+    /// Bucket name
     bucket: String,
-    /// The key
+    /// Key to locate
     key: String,
 }
 
@@ -36,11 +37,12 @@ pub(super) async fn locate(
     Report::of(output, &location, render_location)
 }
 
-/// The ring as a table with a bar for each node.
+/// Renders the ring as a table with a bar for each node's share.
 pub(super) fn render_ring(ring: &RingReport) -> String {
     let mut text = format!(
-        "Layout v{} · {} partitions · {} · balance {:.3} (1 is perfect) · \
-         {}/{} partitions in as many zones as there can be\n\n",
+        "Layout version {} · {} partitions · {} · balance {:.3} (1 is perfect) · {}/{} \
+         partitions with maximum zone spread\n\
+         \n",
         ring.layout_version,
         ring.partitions,
         super::table::copy_count(ring.n),
@@ -53,11 +55,11 @@ pub(super) fn render_ring(ring: &RingReport) -> String {
         "Zone",
         ">Capacity",
         ">Partitions",
-        ">Owns",
-        ">Fair",
+        ">Share",
+        ">Ideal",
         ">Peers",
         "",
-        "Id",
+        "ID",
     ]);
     for node in &ring.nodes {
         table.row([
@@ -82,17 +84,17 @@ fn bar(part: f64) -> String {
     format!("{}{}", "█".repeat(filled), "·".repeat(WIDTH - filled))
 }
 
-/// A key's replicas in preference order.
+/// Renders a key's replicas in preference list order.
 pub(super) fn render_location(location: &Location) -> String {
     let mut text = format!(
-        "{}/{}\nToken {} · partition {} · layout v{}\n\n",
+        "{}/{}\nToken {} · partition {} · layout version {}\n\n",
         location.bucket, location.key, location.token, location.partition, location.layout_version
     );
-    let mut table = Table::new(&["Role", "Name", "Zone", "State", "Has", "Stamp", "Id"]);
+    let mut table = Table::new(&["Role", "Name", "Zone", "State", "Content", "Timestamp", "ID"]);
     for replica in &location.replicas {
         table.row([
             match replica.role {
-                Role::Owner => "owner",
+                Role::Owner => "replica",
                 Role::Fallback => "fallback",
             }
             .to_owned(),
@@ -119,12 +121,13 @@ fn holding(holding: Holding) -> &'static str {
     match holding {
         Holding::Object => "object",
         Holding::Deleted => "tombstone",
-        Holding::Nothing => "nothing",
+        Holding::Nothing => "none",
         Holding::Unknown => "unknown",
     }
 }
 
-/// Whether the owners that answered have the same.
+/// Returns a line that states whether the responding replicas have the same version, or `None` if
+/// no replica responded.
 fn agreement(location: &Location) -> Option<String> {
     let known: Vec<_> = location
         .replicas
@@ -134,9 +137,9 @@ fn agreement(location: &Location) -> Option<String> {
         .collect();
     let first = known.first()?;
     Some(match known.iter().all(|one| one == first) {
-        true => format!("The {} owners that answered agree.", known.len()),
+        true => format!("All responding replicas agree ({} responded).", known.len()),
         false => {
-            "The owners differ; a read of the key that asks the one behind repairs it.".to_owned()
+            "The replicas differ. A read that reaches a stale replica will repair it.".to_owned()
         }
     })
 }

@@ -1,4 +1,4 @@
-//! `quorate secret`: rotation of the cluster secret.
+//! The `quorate secret` command, which rotates the cluster secret.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -17,13 +17,16 @@ const PATH: &str = "/v1/secret";
 
 #[derive(Subcommand, Clone, Copy, Debug)]
 pub(super) enum SecretCommand {
-    /// Show each node's secrets and what depends on the previous one (exit code 3: do not drop it yet)
+    /// Show rotation progress on each node (exit code 3 if the previous secret cannot be dropped
+    /// yet)
     Status,
-    /// Seal all credentials and encryption keys under the new secret, once every member has it
+    /// Re-encrypt all credentials and encryption keys with the new secret, once every member has it
     Rewrap,
-    /// Replace the secret that a single node generated itself; the old one becomes the previous secret
+    /// Generate a new secret on a single node that generated its own; the old one is kept as the
+    /// previous secret
     Generate,
-    /// Remove the previous secret from the node's data directory, if nothing depends on it
+    /// Remove the previous secret from the node's data directory; fails if anything still depends
+    /// on it
     Drop,
 }
 
@@ -48,7 +51,7 @@ pub(super) async fn run(
     Ok(Report::of(output, &report, render)?.exit(exit))
 }
 
-/// Requests batches until nothing is left or a batch makes no progress.
+/// Requests rewrap batches until nothing remains or a batch makes no progress.
 async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
     let mut rewrapped = 0;
     loop {
@@ -60,9 +63,9 @@ async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
     }
 }
 
-/// Warns on stderr that a list omits the credentials and keys that the node cannot open.
+/// Warns on stderr if a listing omits credentials or keys that the node cannot decrypt.
 pub(super) async fn warn_of_sealed(admin: &AdminClient) {
-    // The list itself has succeeded, so a failure here is not reported.
+    // The listing itself succeeded, so a failure here is not reported.
     let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { return };
     for finding in status.health.findings.iter().filter(|it| it.code == CREDENTIALS_SEALED) {
         drop(writeln!(
@@ -76,14 +79,14 @@ pub(super) async fn warn_of_sealed(admin: &AdminClient) {
 fn render(report: &SecretReport) -> String {
     let mut text = match report.rewrapped {
         0 => String::new(),
-        count => format!("Rewrapped {count} credentials and encryption keys.\n\n"),
+        count => format!("Credentials and encryption keys rewrapped: {count}\n\n"),
     };
     let mut table = Table::new(&[
         "Node",
         "Secret",
         "Previous",
-        "Seals under",
-        ">Under previous",
+        "Encrypts with",
+        ">Using previous",
         ">Unreadable",
     ]);
     for node in &report.nodes {
@@ -97,8 +100,10 @@ fn render(report: &SecretReport) -> String {
             node.error.iter().map(|error| format!("{} did not report: {error}\n", node.name)),
         );
     }
-    text.push_str(&list("Sealed under the previous secret", report, |state| &state.under_previous));
-    text.push_str(&list("Sealed under an unknown secret", report, |state| &state.unreadable));
+    text.push_str(&list("Encrypted with the previous secret", report, |state| {
+        &state.under_previous
+    }));
+    text.push_str(&list("Encrypted with an unknown secret", report, |state| &state.unreadable));
     text.extend(
         report
             .previous_root
@@ -116,13 +121,14 @@ fn cells(state: &SecretState) -> [String; 5] {
     [
         state.current.clone(),
         state.previous.clone().unwrap_or_else(|| "-".to_owned()),
-        if state.seals_under_previous { "previous" } else { "secret" }.to_owned(),
+        if state.seals_under_previous { "previous" } else { "current" }.to_owned(),
         state.under_previous.count.to_string(),
         state.unreadable.count.to_string(),
     ]
 }
 
-/// One line with the ids that any node reports in `rows`; empty if there are none.
+/// Returns one line with the IDs that any node reports in `rows`, or an empty string if there are
+/// none.
 fn list(title: &str, report: &SecretReport, rows: fn(&SecretState) -> &SealedRows) -> String {
     let sets = || report.nodes.iter().filter_map(|node| node.state.as_ref()).map(rows);
     let ids: BTreeSet<&str> = sets().flat_map(|rows| &rows.ids).map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! `quorate server`: run a node.
+//! The `quorate server` command, which runs a node.
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -26,10 +26,11 @@ use super::report::Report;
 pub(super) struct ServerArgs {
     #[command(flatten)]
     place: Place,
-    /// The same as --data DIR
+    /// Data directory (same as --data DIR)
     #[arg(value_name = "DIR")]
     folders: Vec<PathBuf>,
-    /// The disk of this node is lost: if its data folder is empty, let it be refilled by the others
+    /// Rebuild this node from the other members if its data directory is empty; use this only after
+    /// its disk was lost
     #[arg(long, env = "QUORATE_REBUILD", value_parser = given::yes)]
     rebuild: bool,
     #[command(flatten)]
@@ -40,7 +41,10 @@ impl ServerArgs {
     fn place(&self) -> anyhow::Result<Place> {
         let mut place = self.place.clone();
         match one_folder(&self.folders)? {
-            Some(_) if place.has_data() => bail!("the data folder is given twice"),
+            Some(_) if place.has_data() => bail!(
+                "the data directory was specified twice; use either --data or the positional \
+                 argument"
+            ),
             Some(folder) => place = place.with_data(folder.to_owned()),
             None => {}
         }
@@ -48,17 +52,18 @@ impl ServerArgs {
     }
 }
 
-/// A busy thread looks for sockets that are ready after so many turns of tasks. Some, as those of listings, take a
-/// millisecond each, so with tokio's 61 a small request may wait long at every hop.
+/// Number of task polls after which a busy thread checks for ready sockets. Some tasks, such as
+/// listings, take a millisecond per poll, so Tokio's default of 61 could delay a small request at
+/// every hop.
 const TASKS_BETWEEN_LOOKS: u32 = 4;
 
-/// Runs the node, on all cores, until it is told to stop.
+/// Runs the node on all cores until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.event_interval(TASKS_BETWEEN_LOOKS).enable_all().build();
-    let runtime = runtime.context("the runtime cannot start")?;
-    // They are dropped first, as they must be.
-    let bulk = BulkThreads::start().context("the threads for bulk cannot start")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
+    // The bulk threads must be dropped before the runtime, so they are declared after it.
+    let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
     runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))))
 }
 
@@ -67,16 +72,13 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     start_logging(&config.log)?;
     let unread = unread_of_minio(overrides(std::env::vars_os())?.map(|(name, _)| name));
     if !unread.is_empty() {
-        tracing::warn!(
-            "these variables are MinIO's, and nothing here reads them: {}",
-            unread.join(", ")
-        );
+        tracing::warn!("ignored unsupported MinIO environment variables: {}", unread.join(", "));
     }
     args.minio.warn_of_ignored();
     if beginning.encrypts_all && drawn.as_ref().is_some_and(Kept::has_secret) {
         tracing::warn!(
-            "generated a cluster secret and stored it in the data directory, where it does not \
-             protect encrypted objects from a reader of the volume; set QUORATE_CLUSTER__SECRET"
+            "generated a cluster secret and stored it in the data directory, so anyone who can \
+             read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
         );
     }
     let empty = if args.rebuild { EmptyFolder::Lost } else { EmptyFolder::Unmounted };
@@ -84,18 +86,19 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     let welcome = Welcome {
         config: config.clone(),
         root: beginning.root.clone(),
-        // Others may read what goes into a file: secrets are for a terminal.
+        // Redirected output may be readable by other users, so secrets go only to a terminal,
+        // except in development mode.
         with_secrets: args.minio.allow_banner()
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let (ready, is_ready) = oneshot::channel();
     let start = Start { config, drawn, empty, beginning, ready, tasks };
-    let mut closed = signal(SignalKind::hangup()).context("SIGHUP cannot be watched")?;
+    let mut closed = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
         ended = Box::pin(crate::node::serve(start)) => ended?,
         failed = welcome.say_once(is_ready) => failed.map(|never| match never {})?,
-        // A node for trying things out goes with its terminal, as other programs do.
+        // A development node exits when its terminal closes, like any foreground process.
         Some(()) = closed.recv(), if is_dev => {}
     }
     Ok(Report::text(""))
@@ -103,22 +106,23 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
 
 fn start_logging(log: &Log) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(&log.filter)
-        .with_context(|| format!("log.filter: '{}' is no filter", log.filter))?;
+        .with_context(|| format!("log.filter: '{}' is not a valid filter", log.filter))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
-        // It would tell of a log that takes nothing (a full disk, a pipe that nobody reads) on stderr,
-        // which is that log, and panic: whichever task had something to say would end.
+        // By default, the subscriber reports a failed log write (a full disk, a pipe without a
+        // reader) on stderr. Stderr is that same log, so the report would panic and kill the task
+        // that was logging.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     match log.format {
         LogFormat::Text => builder.try_init(),
         LogFormat::Json => builder.json().try_init(),
     }
-    .map_err(|error| anyhow!("logging cannot start: {error}"))
+    .map_err(|error| anyhow!("cannot initialize logging: {error}"))
 }
 
-/// What a node says to whoever started it, once it is ready.
+/// Message that the node prints once it is ready.
 struct Welcome {
     config: Config,
     root: Option<RootCredential>,
@@ -126,7 +130,7 @@ struct Welcome {
 }
 
 impl Welcome {
-    /// Says it when it is time, and stays.
+    /// Prints the message when the node becomes ready, and then stays pending forever.
     async fn say_once(
         self,
         is_ready: oneshot::Receiver<()>,
@@ -136,11 +140,13 @@ impl Welcome {
             match &self.root {
                 _ if self.with_secrets => {
                     let text = banner(&self.config, self.root.as_ref());
-                    std::io::stdout().write_all(text.as_bytes()).context("stdout is closed")?;
+                    std::io::stdout()
+                        .write_all(text.as_bytes())
+                        .context("cannot write to stdout")?;
                 }
                 Some(root) if !root.is_given => tracing::info!(
-                    "ready: S3 is at {s3}, and 'quorate env' prints its credential (in a container: \
-                     docker exec NAME quorate env)"
+                    "ready: S3 is at {s3}; run 'quorate env' to print the credentials (in a \
+                     container: docker exec NAME quorate env)"
                 ),
                 _ => tracing::info!("ready: S3 is at {s3}"),
             }
@@ -152,15 +158,14 @@ impl Welcome {
 fn banner(config: &Config, root: Option<&RootCredential>) -> String {
     let tls = config.s3.tls_listen.map(local_url).map(|url| url.replacen("http", "https", 1));
     format!(
-        "Quorate is ready. Data: {data}\n\
+        "Quorate is ready. Data directory: {data}\n\
          \n\
          S3      {s3}  {tls}\n\
          KV      {kv}\n\
          Admin   {admin}\n\
          Console {admin}/console/\n\
          \n\
-         {lines}\
-         \n\
+         {lines}\n\
          Next: aws s3 mb s3://first && aws s3 cp README.md s3://first/ && aws s3 ls s3://first\n",
         data = config.node.data_dir.display(),
         s3 = local_url(config.s3.listen),

@@ -1,4 +1,4 @@
-//! `quorate status`: the health line, the nodes, the next step.
+//! The `quorate status` command, which shows cluster health, the nodes and the suggested next step.
 
 use crate::admin::{ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, Rebuilt};
 use crate::membership::Liveness;
@@ -20,19 +20,21 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<R
     Ok(Report::of(output, &status, render)?.exit(exit))
 }
 
-/// The whole screen.
+/// Renders the status as text.
 pub(super) fn render(status: &ClusterStatus) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
     for finding in &status.health.findings {
         text.push_str(&format!("  {}: {}\n", finding.code, finding.summary));
         if !finding.next.is_empty() {
-            text.push_str(&format!("    do: {}\n", finding.next));
+            text.push_str(&format!("    Fix: {}\n", finding.next));
         }
     }
     text.push_str(&cluster_line(status));
     if let Some(plan) = &status.plan {
         let (what, how_far) = (plan.what.join(", "), progress_line(plan));
-        text.push_str(&format!("Members change: {what}\n{how_far} · quorate transfers\n"));
+        text.push_str(&format!(
+            "Membership change: {what}\n{how_far} · details: quorate transfers\n"
+        ));
     }
     text.push('\n');
     text.push_str(&nodes(status));
@@ -45,13 +47,13 @@ pub(super) fn render(status: &ClusterStatus) -> String {
 fn cluster_line(status: &ClusterStatus) -> String {
     match status.cluster_id {
         Some(id) => format!(
-            "Cluster {} · layout v{} · {} partitions · buckets are created at level {}\n",
+            "Cluster {} · layout version {} · {} partitions · default consistency level {}\n",
             id.short(),
             status.layout_version,
             status.partitions,
             status.default_level
         ),
-        None => "The node that answers is in no cluster yet\n".to_owned(),
+        None => "This node is not part of a cluster yet\n".to_owned(),
     }
 }
 
@@ -64,12 +66,12 @@ fn nodes(status: &ClusterStatus) -> String {
         ">Capacity",
         ">Used",
         ">Free",
-        ">Owns",
+        ">Share",
         ">Layout",
         "Version",
         ">Uptime",
-        ">Clock",
-        "Id",
+        ">Clock offset",
+        "ID",
     ]);
     for node in &status.nodes {
         table.row(row(node));
@@ -79,14 +81,14 @@ fn nodes(status: &ClusterStatus) -> String {
 
 pub(super) fn row(node: &NodeStatus) -> [String; 13] {
     let state = match (node.liveness, node.disk, node.rebuilding, node.capacity.0) {
-        (Liveness::Up, ..) if node.member == MemberState::Waiting => "waits to be added".to_owned(),
+        (Liveness::Up, ..) if node.member == MemberState::Waiting => "waiting to join".to_owned(),
         (Liveness::Up, ..) if node.member == MemberState::Removed => "removed".to_owned(),
         (Liveness::Down, ..) => "DOWN".to_owned(),
         (Liveness::Up, DiskState::Stopped, ..) => "DISK STOPPED".to_owned(),
         (Liveness::Up, DiskState::Full, ..) => "DISK FULL".to_owned(),
         (Liveness::Up, _, Some(Rebuilt { done, total }), _) => format!("rebuilding {done}/{total}"),
         (Liveness::Up, _, None, _) if node.member == MemberState::Leaving => {
-            "up, leaves".to_owned()
+            "up, leaving".to_owned()
         }
         (Liveness::Up, _, None, 0) => "up (gateway)".to_owned(),
         (Liveness::Up, _, None, _) => "up".to_owned(),

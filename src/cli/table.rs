@@ -1,27 +1,29 @@
-//! Tables for terminals, and figures as people read them.
+//! Text tables and human-readable formatting of numbers and times.
 
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Columns under a header. Cells of numbers stand at the right.
+use crate::types::counted;
+
+/// Text table with a header row and aligned columns.
 pub(super) struct Table {
     header: Vec<&'static str>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// A table of these columns. A header that begins with `>` makes its column stand at the
-    /// right.
+    /// Creates a table with these column headers. A header that starts with `>` marks a
+    /// right-aligned column.
     pub(super) fn new(header: &[&'static str]) -> Self {
         Self { header: header.to_vec(), rows: Vec::new() }
     }
 
-    /// Adds a row; missing cells are empty.
+    /// Adds a row. Missing cells are left empty.
     pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// The table as lines, each ended.
+    /// Renders the table, with a newline after every row.
     pub(super) fn render(&self) -> String {
         let names: Vec<&str> =
             self.header.iter().map(|name| name.trim_start_matches('>')).collect();
@@ -50,7 +52,7 @@ impl Table {
     }
 }
 
-/// Seconds as `3d 4h`, `2h 5m`, `7m 1s`, `12s`.
+/// Formats a duration in seconds, such as `3d 4h`, `2h 5m`, `7m 1s` or `12s`.
 pub(super) fn age(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
@@ -61,7 +63,7 @@ pub(super) fn age(seconds: u64) -> String {
     }
 }
 
-/// A line like `[######......]  50%  128/256 partitions`.
+/// Formats a progress bar, such as `[######......]  50%  128/256 partitions`.
 pub(super) fn bar(done: u32, partitions: u32) -> String {
     const WIDTH: usize = 30;
     let part = |of: u64| u64::from(done) * of / u64::from(partitions.max(1));
@@ -70,12 +72,12 @@ pub(super) fn bar(done: u32, partitions: u32) -> String {
     format!("[{full}{rest}] {:>3}%  {done}/{partitions} partitions", part(100))
 }
 
-/// A part of one as `33.3%`.
+/// Formats a fraction from 0 to 1 as a percentage, such as `33.3%`.
 pub(super) fn percent(part: f64) -> String {
     format!("{:.1}%", part * 100.0)
 }
 
-/// Milliseconds since 1970 as `2026-11-21 10:05:00Z`.
+/// Formats Unix milliseconds as a UTC time, such as `2026-11-21 10:05:00Z`.
 pub(super) fn moment(unix_ms: u64) -> String {
     let seconds = i64::try_from(unix_ms / 1_000).unwrap_or(i64::MAX);
     let form = format_description!("[year]-[month]-[day] [hour]:[minute]:[second]Z");
@@ -85,14 +87,14 @@ pub(super) fn moment(unix_ms: u64) -> String {
         .unwrap_or_else(|| unix_ms.to_string())
 }
 
-/// The value's text, or a dash.
+/// Formats a value, or returns a dash for `None`.
 pub(super) fn or_dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// A number of replicas with its noun, such as `1 copy`.
+/// Formats a replica count with its noun, such as `1 replica`.
 pub(super) fn copy_count(count: u8) -> String {
-    format!("{count} {}", if count == 1 { "copy" } else { "copies" })
+    counted(count.into(), "replica")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What can be typed, and how answers look.
+//! Tests of argument parsing and output formatting.
 
 use clap::{CommandFactory, Parser};
 
@@ -108,9 +108,9 @@ fn a_node_whose_disk_takes_no_writes_is_not_just_up() {
 fn a_node_that_is_up_and_no_member_is_shown_as_one_that_waits() {
     let up = |member| NodeStatus { member, ..node("n4", Liveness::Up, ByteCount(0)) };
 
-    assert_eq!(status::row(&up(MemberState::Waiting))[0], "waits to be added");
+    assert_eq!(status::row(&up(MemberState::Waiting))[0], "waiting to join");
     assert_eq!(status::row(&up(MemberState::Removed))[0], "removed");
-    assert_eq!(status::row(&up(MemberState::Leaving))[0], "up, leaves");
+    assert_eq!(status::row(&up(MemberState::Leaving))[0], "up, leaving");
 }
 
 #[test]
@@ -177,8 +177,8 @@ fn status_shows_health_then_nodes_then_the_next_step() {
     let lines: Vec<&str> = screen.lines().collect();
     assert_eq!(lines[0], "HEALTH_WARN  1/2 nodes up");
     assert_eq!(lines[1], "  NODE_DOWN: n2 is silent");
-    assert_eq!(lines[2], "    do: start it");
-    assert!(lines[3].contains("layout v1 · 256 partitions"));
+    assert_eq!(lines[2], "    Fix: start it");
+    assert!(lines[3].contains("layout version 1 · 256 partitions"));
     assert!(lines[5].starts_with("State  Name  Zone  Address"));
     assert!(lines[6].contains("33.3%") && lines[6].contains("7m 1s") && lines[6].contains("-3 ms"));
     assert!(lines[7].starts_with("DOWN   n2"));
@@ -209,8 +209,8 @@ fn a_location_says_whether_the_owners_agree() {
     location.replicas.push(replica("n3", "4"));
     let torn = ring::render_location(&location);
 
-    assert!(agreed.contains("The 2 owners that answered agree."), "{agreed}");
-    assert!(torn.contains("The owners differ"), "{torn}");
+    assert!(agreed.contains("All responding replicas agree (2 responded)."), "{agreed}");
+    assert!(torn.contains("The replicas differ"), "{torn}");
 }
 
 #[test]
@@ -272,11 +272,11 @@ fn each_worker_says_what_it_did_and_what_it_waits_for() {
 
     let lines: Vec<&str> = screen.lines().collect();
     let [_, _, fetcher, scrubber, error] = lines[..] else { panic!("{screen}") };
-    for told in ["waits for work, 4s at most", "1m 1s ago", "12 ms", "3 extents", "40 extents"] {
+    for told in ["idle, next within 4s", "1m 1s ago", "12 ms", "3 extents", "40 extents"] {
         assert!(fetcher.contains(told), "{screen}");
     }
-    assert!(scrubber.contains("works for 3d 4h") && scrubber.ends_with("2 MiB"), "{screen}");
-    assert_eq!(error, "extent fetcher broke off and tries again: the disk is full");
+    assert!(scrubber.contains("running for 3d 4h") && scrubber.ends_with("2 MiB"), "{screen}");
+    assert_eq!(error, "extent fetcher failed and will retry: the disk is full");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `quorate transfers`: how far members are with the plan that is being carried out.
+//! The `quorate transfers` command, which shows each member's progress in the current rebalance.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -17,31 +17,31 @@ use super::table::{Table, age, bar, or_dash};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long the node that is asked may be away, for instance to be upgraded.
+/// Maximum time for which the polled node may be unreachable, for example during an upgrade.
 const AWAY_MAX: Duration = Duration::from_secs(120);
 
-/// Reasons that are shown of each node.
+/// Maximum number of wait reasons shown per node.
 const WAITS_SHOWN: usize = 3;
 
 #[derive(Args, Debug)]
 pub(super) struct TransfersArgs {
-    /// Show it again every second, until nothing moves any more
+    /// Refresh every second until the rebalance has finished
     #[arg(long)]
     watch: bool,
 }
 
-/// How long a command stays that has a plan carried out.
+/// Flags that make a command wait for the rebalance that it starts.
 #[derive(Args, Debug)]
 pub(super) struct Waiting {
-    /// Wait until everything has moved, and show progress
+    /// Show progress and wait until the rebalance has finished
     #[arg(long)]
     pub(super) wait: bool,
-    /// How long to wait at most, for instance 2h (exit code 3: that was too short)
+    /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
     #[arg(long, requires = "wait", value_parser = crate::node::config::parse_duration)]
     timeout: Option<Duration>,
 }
 
-/// What was told at one moment, and how much came to each node in a second since the moment before.
+/// One progress report, with each node's fetch rate in bytes per second since the previous sample.
 struct Sample {
     transfers: Transfers,
     at: Monotonic,
@@ -63,7 +63,7 @@ impl Sample {
                 let same = |other: &&NodeTransfer| other.name == node.name;
                 let Some(before) = former.transfers.nodes.iter().find(same) else { continue };
                 let (now, then) = (node.transfer.bytes_fetched, before.transfer.bytes_fetched);
-                // A node counts anew when it is started.
+                // A node's counter resets when the node restarts.
                 let pace = u128::from(now.saturating_sub(then)) * 1_000 / millis;
                 let pace = ByteCount(u64::try_from(pace).unwrap_or(u64::MAX));
                 paces.insert(node.name.clone(), pace);
@@ -89,7 +89,7 @@ pub(super) async fn run(
         let is_terminal = std::io::stderr().is_terminal();
         sample = follow(admin, None, |sample| {
             if is_terminal {
-                // Lines may be longer than the terminal is wide: only all of it can be drawn anew.
+                // Lines may wrap in the terminal, so the whole screen is redrawn.
                 drop(write!(std::io::stderr(), "\u{1b}[2J\u{1b}[H{}", sample.screen()));
             }
         })
@@ -105,7 +105,7 @@ pub(super) async fn run(
 }
 
 impl Waiting {
-    /// Waits until everything has moved, or time is up.
+    /// Waits until the rebalance finishes or the timeout expires.
     pub(super) async fn until_over(&self, admin: &AdminClient) -> anyhow::Result<()> {
         let (is_terminal, mut told) = (std::io::stderr().is_terminal(), None);
         let show = |sample: &Sample| {
@@ -118,7 +118,8 @@ impl Waiting {
             if is_terminal {
                 drop(write!(std::io::stderr(), "\r{line}\u{1b}[K"));
             } else if told.replace(state) != Some(state) {
-                // A log is to stay short.
+                // Without a terminal, a line is printed only for each 10% of progress or change of
+                // stall state, to keep logs short.
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
         };
@@ -130,7 +131,8 @@ impl Waiting {
     }
 }
 
-/// Shows how far the moves are until there are none any more, or until time is up; what was told last.
+/// Polls progress and passes each sample to `show` until the rebalance finishes or the timeout
+/// expires. Returns the last sample.
 async fn follow(
     admin: &AdminClient,
     timeout: Option<Duration>,
@@ -154,10 +156,10 @@ async fn follow(
     }
 }
 
-/// How far the plan is, and how long the rest takes.
+/// Renders a plan's progress bar, elapsed time and estimated remaining time.
 pub(super) fn progress_line(progress: &PlanProgress) -> String {
     let mut line = bar(progress.done, progress.partitions);
-    line.push_str(&format!(" · since {}", age(progress.elapsed_seconds)));
+    line.push_str(&format!(" · {} elapsed", age(progress.elapsed_seconds)));
     if let Some(left) = progress.left_seconds {
         line.push_str(&format!(" · about {} left", age(left)));
     }
@@ -167,10 +169,13 @@ pub(super) fn progress_line(progress: &PlanProgress) -> String {
     line
 }
 
-/// The whole screen.
+/// Renders the report as text.
 fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String {
     let mut text = match &transfers.progress {
-        None => format!("Nothing moves. Layout v{} is in force.\n", transfers.version),
+        None => format!(
+            "No rebalance is in progress. Layout version {} is active.\n",
+            transfers.version
+        ),
         Some(progress) => {
             format!("{}\n{}\n\n", progress.what.join(", "), progress_line(progress))
         }
@@ -187,7 +192,9 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
     }
     text.push_str(&super::reencoding::render(transfers));
     for name in &transfers.silent {
-        text.push_str(&format!("{name} did not answer: what it is part of waits for it\n"));
+        text.push_str(&format!(
+            "{name} did not respond; moves that involve it will wait until it returns\n"
+        ));
     }
     for node in removed {
         text.push_str(&removed_line(&node.name, node.transfer.keep_disks.as_deref()));
@@ -195,12 +202,16 @@ fn render(transfers: &Transfers, paces: &BTreeMap<String, ByteCount>) -> String 
     text
 }
 
-/// Tells the operator whether a removed node can be powered off. `risk` describes data that lacks redundancy.
+/// Returns a line that states whether a removed node can be powered off. `risk` describes data that
+/// lacks redundancy.
 pub(super) fn removed_line(name: &str, risk: Option<&str>) -> String {
     match risk {
-        None => format!("{name} is no member any more: safe to power off\n"),
+        None => format!("{name} is no longer a member: safe to power off\n"),
         Some(risk) => {
-            format!("{name} was removed, but keep its disks: {risk}. Run quorate status\n")
+            format!(
+                "{name} was removed, but keep its disks: {risk}. Run 'quorate status' for \
+                 details\n"
+            )
         }
     }
 }
@@ -210,10 +221,10 @@ fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> Stri
         "Node",
         ">Copied",
         ">Joining",
-        ">To hand on",
+        ">To hand off",
         ">Missing extents",
         ">Fetched",
-        ">Pace",
+        ">Rate",
     ]);
     for NodeTransfer { name, transfer } in members {
         table.row([
@@ -229,14 +240,16 @@ fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> Stri
     table.render()
 }
 
-/// What a node waits for.
+/// Renders the reasons why a node's transfers are waiting.
 fn waits(name: &str, transfer: &OwnTransfer) -> String {
     let mut text = String::new();
     if transfer.is_paused {
-        text.push_str(&format!("{name} is paused: quorate repair resume\n"));
+        text.push_str(&format!(
+            "Repair is paused on {name}, which blocks its transfers; run 'quorate repair resume'\n"
+        ));
     }
     for what in transfer.waits.iter().take(WAITS_SHOWN) {
-        text.push_str(&format!("{name} waits: {what}\n"));
+        text.push_str(&format!("{name} is waiting: {what}\n"));
     }
     text
 }
@@ -287,11 +300,13 @@ mod tests {
         let screen = render(&moving(), &paces);
 
         assert!(screen.starts_with("add n4 (zone b, 10 GiB)\n[#######...."), "{screen}");
-        assert!(screen.contains("25%  50/200 partitions · since 1m 0s · about 3m 0s left"));
-        for told in ["40/192", "3 MiB", "2 MiB/s", "n4 waits: partition 9", "n3 did not answer"] {
+        assert!(screen.contains("25%  50/200 partitions · 1m 0s elapsed · about 3m 0s left"));
+        for told in
+            ["40/192", "3 MiB", "2 MiB/s", "n4 is waiting: partition 9", "n3 did not respond"]
+        {
             assert!(screen.contains(told), "{told}: {screen}");
         }
-        assert!(screen.ends_with("n2 is no member any more: safe to power off\n"), "{screen}");
+        assert!(screen.ends_with("n2 is no longer a member: safe to power off\n"), "{screen}");
     }
 
     #[test]
@@ -301,7 +316,7 @@ mod tests {
 
         let screen = render(&still, &BTreeMap::new());
 
-        assert!(screen.starts_with("Nothing moves. Layout v9"), "{screen}");
+        assert!(screen.starts_with("No rebalance is in progress. Layout version 9"), "{screen}");
         assert!(!screen.contains("power off"), "{screen}");
     }
 }

@@ -1,4 +1,4 @@
-//! `quorate workers`: what a node does beside requests.
+//! The `quorate workers` command, which lists a node's background workers.
 
 use crate::admin::{WorkerActivity, WorkerInfo, WorkersReport};
 use crate::types::ByteCount;
@@ -14,9 +14,10 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<R
     Report::of(output, &report, render)
 }
 
-/// The whole screen.
+/// Renders the report as text.
 pub(super) fn render(report: &WorkersReport) -> String {
-    let mut table = Table::new(&["Worker", "Now", ">Last step", ">Took", ">Did", ">In all"]);
+    let mut table =
+        Table::new(&["Worker", "State", ">Last step", ">Duration", ">Processed", ">Total"]);
     for worker in &report.workers {
         let last = worker.last.as_ref();
         table.row([
@@ -30,9 +31,14 @@ pub(super) fn render(report: &WorkersReport) -> String {
     }
     let broken = report.workers.iter().filter_map(|worker| {
         let error = worker.error.as_ref()?;
-        Some(format!("{} broke off and tries again: {error}\n", worker.name))
+        Some(format!("{} failed and will retry: {error}\n", worker.name))
     });
-    format!("Workers of {}\n{}{}", report.node, table.render(), broken.collect::<String>())
+    format!(
+        "Background workers on {}\n{}{}",
+        report.node,
+        table.render(),
+        broken.collect::<String>()
+    )
 }
 
 fn now(worker: &WorkerInfo) -> String {
@@ -40,15 +46,15 @@ fn now(worker: &WorkerInfo) -> String {
     match (worker.activity, next, worker.is_called) {
         (WorkerActivity::Done, ..) => "done".to_owned(),
         (WorkerActivity::Working, ..) => {
-            format!("works for {}", span(worker.working_ms.unwrap_or_default()))
+            format!("running for {}", span(worker.working_ms.unwrap_or_default()))
         }
-        (WorkerActivity::Waiting, Some(next), false) => format!("next in {next}"),
-        (WorkerActivity::Waiting, Some(next), true) => format!("waits for work, {next} at most"),
-        (WorkerActivity::Waiting, None, _) => "waits for work".to_owned(),
+        (WorkerActivity::Waiting, Some(next), false) => format!("idle, next in {next}"),
+        (WorkerActivity::Waiting, Some(next), true) => format!("idle, next within {next}"),
+        (WorkerActivity::Waiting, None, _) => "idle, waiting for work".to_owned(),
     }
 }
 
-/// What a worker counts, with its unit; `None` if it counts nothing.
+/// Formats `count` with the worker's unit. Returns `None` if the worker has no counter.
 fn amount(worker: &WorkerInfo, count: u64) -> Option<String> {
     let counts = worker.counts.as_deref()?;
     Some(match counts {
@@ -57,7 +63,7 @@ fn amount(worker: &WorkerInfo, count: u64) -> Option<String> {
     })
 }
 
-/// Short times to the millisecond, longer ones as ages.
+/// Formats a duration in milliseconds if it is under a second, and in larger units otherwise.
 fn span(millis: u64) -> String {
     if millis < 1_000 { format!("{millis} ms") } else { age(millis / 1_000) }
 }

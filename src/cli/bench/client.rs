@@ -1,4 +1,5 @@
-//! The requests of a load: bodies are made as they go out, and checked as they come in.
+//! S3 client of the benchmark. It generates request bodies and verifies response bodies while they
+//! stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,12 @@ use super::content::{Content, ContentBody};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Why a request did not succeed.
+/// Reason why a request failed.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// It failed; this kind of failure is counted.
+    /// The request failed with this kind of error. Failures are counted by kind.
     Kind(String),
-    /// It succeeded and brought other bytes than were written.
+    /// The request succeeded, but returned data that differs from the data written.
     Damage(String),
 }
 
@@ -31,14 +32,14 @@ impl From<Silence> for Failure {
     }
 }
 
-/// What a request moved.
+/// Amount of data that a request transferred.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Moved {
-    /// Bytes of object bodies.
+    /// Object body bytes.
     pub(super) bytes: u64,
 }
 
-/// Talks to one bucket through one or several endpoints in turn.
+/// Client for one bucket that sends requests round-robin to one or more endpoints.
 pub(super) struct S3Client {
     endpoints: Endpoints,
     bucket: String,
@@ -47,7 +48,7 @@ pub(super) struct S3Client {
 }
 
 impl S3Client {
-    /// A client of `bucket`.
+    /// Creates a client for `bucket`.
     pub(super) fn new(
         urls: &[String],
         bucket: &str,
@@ -60,26 +61,26 @@ impl S3Client {
         Ok(Self { endpoints, bucket: bucket.to_owned(), client, clock })
     }
 
-    /// Creates the bucket unless it is there.
+    /// Creates the bucket if it does not exist.
     pub(super) async fn ensure_bucket(&self) -> anyhow::Result<()> {
         let call = |method| Call { method, target: self.path(""), ..Call::default() };
         match self.ask(call(Method::HEAD)).await {
             Ok(answer) if answer.status.is_success() => return Ok(()),
             Ok(answer) if answer.status == StatusCode::NOT_FOUND => {}
             Ok(answer) => {
-                bail!("bucket '{}' cannot be used: HTTP {}", self.bucket, answer.status)
+                bail!("cannot access bucket '{}': HTTP {}", self.bucket, answer.status)
             }
-            Err(silence) => bail!("{} cannot be reached: {silence}", self.endpoints.get(0)),
+            Err(silence) => bail!("cannot reach {}: {silence}", self.endpoints.get(0)),
         }
         let cause = match self.ask(call(Method::PUT)).await {
             Ok(answer) if answer.status.is_success() => return Ok(()),
             Ok(answer) => answer.kind(),
             Err(silence) => silence.to_string(),
         };
-        bail!("bucket '{}' cannot be created: {cause}", self.bucket)
+        bail!("cannot create bucket '{}': {cause}", self.bucket)
     }
 
-    /// Writes the `size` bytes that belong to `key`, if the condition is met.
+    /// Writes `size` bytes of content derived from `key`, subject to `condition`.
     pub(super) async fn put(
         &self,
         key: &str,
@@ -96,7 +97,7 @@ impl S3Client {
         Ok(Moved { bytes: size })
     }
 
-    /// Reads `key` and compares every byte.
+    /// Reads `key` and verifies every byte.
     pub(super) async fn get(&self, key: &str, size: u64) -> Result<Moved, Failure> {
         let deadline = self.clock.monotonic() + PATIENCE;
         let read = timeout_at(&*self.clock, deadline, self.compare(key, size)).await;
@@ -121,7 +122,7 @@ impl S3Client {
         }
         match position == size {
             true => Ok(Moved { bytes: size }),
-            false => Err(Failure::Damage(format!("{key}: {position} bytes, not {size}"))),
+            false => Err(Failure::Damage(format!("{key}: read {position} bytes, expected {size}"))),
         }
     }
 
@@ -132,7 +133,7 @@ impl S3Client {
         Ok(Moved::default())
     }
 
-    /// Lists the first page under `prefix`, which must have `wanted` keys.
+    /// Lists the first page under `prefix` and verifies that it has `wanted` keys.
     pub(super) async fn list(&self, prefix: &str, wanted: u64) -> Result<Moved, Failure> {
         let query = [("list-type", "2"), ("max-keys", "1000"), ("prefix", prefix)];
         let target = target(&format!("/{}", self.bucket), &query);
@@ -140,11 +141,13 @@ impl S3Client {
         let listed = page.elements("Key").len() as u64;
         match listed == wanted {
             true => Ok(Moved::default()),
-            false => Err(Failure::Damage(format!("{prefix}: {listed} keys, not {wanted}"))),
+            false => {
+                Err(Failure::Damage(format!("{prefix}: listed {listed} keys, expected {wanted}")))
+            }
         }
     }
 
-    /// Where a key is; the bucket's own path if it is empty.
+    /// Returns the request path of `key`, or of the bucket if `key` is empty.
     fn path(&self, key: &str) -> String {
         match key {
             "" => target(&format!("/{}", self.bucket), &[]),

@@ -1,4 +1,4 @@
-//! Bytes that follow from a key.
+//! Deterministic object content derived from the object's key.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -9,12 +9,12 @@ use http_body::{Body, Frame, SizeHint};
 
 use crate::codec::Md5;
 
-/// Pieces of a body on its way out.
+/// Size in bytes of each frame of a request body.
 const PIECE_BYTES: u64 = 256 << 10;
-/// Words that are compared at once.
+/// Number of 64-bit words compared in one block.
 const BLOCK_WORDS: usize = 256;
 
-/// Mixes a number so that neighbours have nothing in common (the finaliser of splitmix64).
+/// Scrambles a number so that adjacent inputs give unrelated outputs (the `SplitMix64` finalizer).
 pub(super) fn mix(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -22,21 +22,21 @@ pub(super) fn mix(number: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// The endless stream of bytes that belongs to a key; objects are its beginnings.
+/// Infinite byte stream derived from a key. An object's content is a prefix of its key's stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Content {
     seed: u64,
 }
 
 impl Content {
-    /// The stream of `key`.
+    /// Returns the stream for `key`.
     pub(super) fn of(key: &str) -> Self {
         let seed =
             key.bytes().fold(mix(key.len() as u64), |seed, byte| mix(seed ^ u64::from(byte)));
         Self { seed }
     }
 
-    /// The ETag that S3 gives to the first `size` bytes: their MD5, in quotes.
+    /// Returns the S3 ETag of the first `size` bytes, which is their quoted MD5.
     pub(super) fn etag(self, size: u64) -> String {
         let (mut md5, mut position) = (Md5::default(), 0);
         let mut buffer = vec![0; PIECE_BYTES.min(size) as usize];
@@ -50,14 +50,14 @@ impl Content {
         format!("\"{}\"", hex::encode(md5.finish()))
     }
 
-    /// The eight bytes that begin at eight times `index`. One multiplication a word: the client
-    /// must not cost what it measures.
+    /// Returns the eight bytes at offset `8 * index`. Each word costs only one multiplication, so
+    /// that the client stays much cheaper than the server that it measures.
     fn word(self, index: u64) -> u64 {
         let word = self.seed.wrapping_add(index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         word ^ (word >> 29)
     }
 
-    /// Fills `buffer` with the bytes from `start` on; `start` must be a multiple of 8.
+    /// Fills `buffer` with the stream's bytes from offset `start`, which must be a multiple of 8.
     fn fill(self, start: u64, buffer: &mut [u8]) {
         let (words, rest) = buffer.as_chunks_mut::<8>();
         let after = start / 8 + words.len() as u64;
@@ -67,15 +67,15 @@ impl Content {
         rest.copy_from_slice(&self.word(after).to_le_bytes()[..rest.len()]);
     }
 
-    /// The position of the first byte of `bytes` that does not belong at `start`, which may be
-    /// any position.
+    /// Compares `bytes` with the stream at offset `start` and returns the offset of the first
+    /// mismatch. `start` need not be aligned.
     pub(super) fn first_difference(self, start: u64, bytes: &[u8]) -> Option<u64> {
         let head = bytes.len().min(((8 - start % 8) % 8) as usize);
         let (unaligned, aligned) = bytes.split_at(head);
         let mut position = start + head as u64;
         let (words, rest) = aligned.as_chunks::<8>();
         let mut found = self.locate(start, unaligned);
-        // Whole blocks are compared without a branch for each word.
+        // Comparing a block at a time avoids a branch for each word.
         for block in words.chunks(BLOCK_WORDS) {
             let wrong = (position / 8..).zip(block).fold(0, |wrong, (index, word)| {
                 wrong | (self.word(index) ^ u64::from_le_bytes(*word))
@@ -94,7 +94,7 @@ impl Content {
     }
 }
 
-/// The first `size` bytes of a content, as the body of a request; none unless it is told otherwise.
+/// Request body that streams the first `size` bytes of a [`Content`]. The default body is empty.
 #[derive(Default)]
 pub(super) struct ContentBody {
     content: Content,
@@ -103,7 +103,7 @@ pub(super) struct ContentBody {
 }
 
 impl ContentBody {
-    /// A body of `size` bytes.
+    /// Creates a body of `size` bytes.
     pub(super) fn new(content: Content, size: u64) -> Self {
         Self { content, position: 0, size }
     }

@@ -1,4 +1,4 @@
-//! Many requests at once, for a while.
+//! Load generator that runs concurrent requests for a fixed duration.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -11,41 +11,42 @@ use tokio::sync::mpsc;
 
 use crate::client::Condition;
 use crate::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
-use crate::types::ByteCount;
+use crate::types::{ByteCount, counted};
 
 use super::client::{Failure, Moved, S3Client};
 use super::content::{Content, mix};
 use super::stats::Histogram;
 use super::{BenchArgs, KEYS, Operation};
 
-/// Workers that fill keys before a measurement, and how often each key is tried.
+/// Number of workers that write the initial objects before a measurement.
 const FILLERS: u64 = 32;
+/// Maximum number of attempts to write each initial object.
 const FILL_TRIES: u32 = 5;
-/// A worker whose request failed waits, so that a dead server is not hammered.
+/// Delay after a failed request, so that workers do not flood a server that is down.
 const PAUSE: Duration = Duration::from_millis(20);
 const ERROR_KINDS_MAX: usize = 32;
 const DAMAGES_MAX: usize = 5;
 
-/// What a run found.
+/// Results of a run.
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// How long it was measured.
+    /// Duration of the measurement.
     pub(super) elapsed: Duration,
-    /// Latencies and bytes by operation.
+    /// Latency histogram and bytes transferred for each operation.
     pub(super) done: BTreeMap<Operation, (Histogram, u64)>,
-    /// Failures by kind.
+    /// Number of failures of each kind.
     pub(super) errors: BTreeMap<String, u64>,
-    /// The first answers that brought wrong bytes.
+    /// Descriptions of the first few responses that contained wrong data.
     pub(super) damage: Vec<String>,
 }
 
 impl Outcome {
-    /// How many requests succeeded.
+    /// Returns the number of successful requests.
     pub(super) fn operations(&self) -> u64 {
         self.done.values().map(|(histogram, _)| histogram.count()).sum()
     }
 
-    /// Object bytes moved.
+    /// Returns the number of object bytes transferred.
     pub(super) fn bytes(&self) -> u64 {
         self.done.values().map(|(_, bytes)| bytes).sum()
     }
@@ -85,7 +86,7 @@ impl Outcome {
     }
 }
 
-/// Counted while it runs, for the progress line.
+/// Live counters for the progress line.
 #[derive(Default)]
 struct Progress {
     operations: AtomicU64,
@@ -93,7 +94,7 @@ struct Progress {
     errors: AtomicU64,
 }
 
-/// A load to be put on a bucket.
+/// Workload to run against a bucket.
 pub(super) struct Load {
     client: Arc<S3Client>,
     clock: Arc<OsClock>,
@@ -109,7 +110,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// The load that `args` ask for.
+    /// Creates the workload that `args` describe.
     pub(super) fn new(client: Arc<S3Client>, clock: Arc<OsClock>, args: &BenchArgs) -> Self {
         let bounded = args.operation.needs_objects();
         Self {
@@ -134,7 +135,8 @@ impl Load {
     /// Writes every key that the measurement will read, list or delete.
     pub(super) async fn fill(self: &Arc<Self>, tasks: &TokioTasks) -> anyhow::Result<()> {
         let keys = self.keys.unwrap_or(KEYS);
-        let text = format!("writing {keys} objects of {} first\n", ByteCount(self.size));
+        let text =
+            format!("preparing: writing {} of {}\n", counted(keys, "object"), ByteCount(self.size));
         drop(std::io::stderr().write_all(text.as_bytes()));
         let outcome = self
             .together(tasks, FILLERS.min(keys), |load, worker| async move {
@@ -149,7 +151,7 @@ impl Load {
             })
             .await;
         match outcome.errors.first_key_value() {
-            Some((kind, _)) => bail!("the objects cannot be written: {kind}"),
+            Some((kind, _)) => bail!("cannot write the initial objects: {kind}"),
             None => Ok(()),
         }
     }
@@ -166,7 +168,7 @@ impl Load {
         }
     }
 
-    /// Puts the load on and says what came of it.
+    /// Runs the workload and returns its results.
     pub(super) async fn measure(self: &Arc<Self>, tasks: &TokioTasks) -> Outcome {
         let start = self.clock.monotonic();
         let end = start + self.duration;
@@ -185,7 +187,7 @@ impl Load {
         outcome
     }
 
-    /// Runs `count` workers and adds up what they found.
+    /// Runs `count` workers concurrently and merges their results.
     async fn together<F>(
         self: &Arc<Self>,
         tasks: &TokioTasks,
@@ -237,7 +239,8 @@ impl Load {
         }
     }
 
-    /// What to do next and on which key; `None` when every key is created or deleted.
+    /// Picks the next operation and key index. Returns `None` once every key has been created or
+    /// deleted.
     fn choose(&self, draw: u64) -> Option<(Operation, u64)> {
         let keys = self.keys.unwrap_or(u64::MAX);
         let turn = || self.next.fetch_add(1, Ordering::Relaxed);
@@ -281,7 +284,7 @@ impl Load {
             let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
             let now = (read(&self.progress.operations), read(&self.progress.bytes));
             let line = format!(
-                "\r\x1b[K{:>4} s  {} op/s  {}/s  {} errors",
+                "\r\x1b[K{:>4} s  {} op/s  {}/s  errors: {}",
                 self.clock.monotonic().since(start).as_secs(),
                 now.0 - before.0,
                 ByteCount(now.1 - before.1),

@@ -1,10 +1,12 @@
-//! `quorate bench`: load any S3 endpoint, check every byte that comes back, and measure.
+//! The `quorate bench` command, which generates load on any S3 endpoint, verifies every byte that
+//! it reads, and measures performance.
 //!
 //! # Invariants
-//! 1. An object's bytes follow from its key, so a read is checked without remembering a write.
-//! 2. The client is one thread with kept connections; its own CPU time is reported beside the
-//!    servers', so that nobody takes one for the other.
-//! 3. What failed is counted by kind and never in the latencies.
+//! 1. An object's content is derived from its key, so a read can be verified without a record of
+//!    the write.
+//! 2. The client runs on one thread and reuses its connections. Its CPU time is reported separately
+//!    from the servers' CPU time.
+//! 3. Failed requests are counted by kind and are excluded from the latencies.
 
 mod client;
 mod content;
@@ -35,15 +37,15 @@ use load::{Load, Outcome};
 use report::BenchReport;
 use usage::Usage;
 
-/// Keys that reads and deletes work on unless `--keys` says otherwise.
+/// Default number of keys for workloads that need existing objects.
 const KEYS: u64 = 1_000;
 
 #[derive(Args, Debug)]
 pub(super) struct BenchArgs {
-    /// What to do
+    /// Workload to run
     #[arg(value_enum)]
     operation: Operation,
-    /// S3 endpoint; given several times, requests go round
+    /// S3 endpoint URL; repeat the flag to spread requests round-robin across several endpoints
     #[arg(
         long = "endpoint",
         env = "AWS_ENDPOINT_URL",
@@ -52,60 +54,62 @@ pub(super) struct BenchArgs {
         required = true
     )]
     endpoints: Vec<String>,
-    /// The bucket; created if it is not there
+    /// Bucket to use; created if it does not exist
     #[arg(long)]
     bucket: String,
-    /// Bytes of each object
+    /// Size of each object, such as 4KiB or 64MiB
     #[arg(long, default_value = "4KiB")]
     size: ByteCount,
-    /// Requests under way at once
+    /// Number of concurrent requests
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     concurrency: u32,
-    /// How long to measure, for instance 10s or 5m
+    /// Duration of the measurement, such as 10s or 5m
     #[arg(long, default_value = "10s", value_parser = crate::node::config::parse_duration)]
     duration: Duration,
-    /// What the keys begin with
+    /// Prefix of the object keys
     #[arg(long, default_value = "bench/")]
     prefix: String,
-    /// How many keys: puts go round them, and creations end with them (neither ends if not given);
-    /// the other operations work on that many (1000 if not given)
+    /// Number of distinct keys; put cycles through them, while create and delete stop after the
+    /// last one [default: unlimited for put and create, otherwise 1000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
-    /// Reads among a mixed load, in percent
+    /// Percentage of requests that are reads in the mixed workload
     #[arg(long, default_value_t = 70, value_parser = clap::value_parser!(u8).range(0..=100))]
     reads: u8,
-    /// The keys are there already, from an earlier run of the same prefix and size
+    /// Skip writing the initial objects, because an earlier run with the same prefix and size left
+    /// them in place
     #[arg(long)]
     skip_fill: bool,
-    /// A server's process: report its CPU time and memory (given several times: their sum)
-    #[arg(long = "pid", value_name = "P", num_args = 1..)]
+    /// Process ID of a local server whose CPU time and memory to report; several processes are
+    /// summed
+    #[arg(long = "pid", value_name = "PID", num_args = 1..)]
     pids: Vec<u32>,
     #[command(flatten)]
     caller: Caller,
 }
 
-/// What a request does.
+/// Benchmark workload, or the type of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Operation {
     /// Write objects
     Put,
-    /// Write objects that are not there yet (If-None-Match: *)
+    /// Write objects only if they do not exist (If-None-Match: *)
     Create,
-    /// Write over objects that are as they were (If-Match with their MD5)
+    /// Overwrite objects only if they are unchanged (If-Match with their ETag)
     Replace,
     /// Read objects
     Get,
-    /// Read and write objects
+    /// Read and write objects in the ratio set by --reads
     Mixed,
     /// List pages of 1000 keys
     List,
-    /// Delete objects, each once
+    /// Delete each object once
     Delete,
 }
 
 impl Operation {
-    /// Whether there must be objects before it can begin.
+    /// Returns whether the workload needs existing objects.
     const fn needs_objects(self) -> bool {
         !matches!(self, Self::Put | Self::Create)
     }

@@ -1,4 +1,4 @@
-//! What a benchmark prints.
+//! Benchmark report in text and JSON form.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{BenchArgs, Operation};
 const MIB: f64 = 1_048_576.0;
 const GIB: f64 = 1_073_741_824.0;
 
-/// One operation's figures.
+/// Throughput and latency of one operation type.
 #[derive(Debug, Serialize)]
 struct Measured {
     operation: Operation,
@@ -25,12 +25,12 @@ struct Measured {
     latency_ms: Latencies,
 }
 
-/// What processes spent on the run.
+/// CPU time and memory that processes used during the run.
 #[derive(Debug, Serialize)]
 struct Spent {
     cpu_seconds: f64,
     cpu_us_per_operation: f64,
-    /// Not given if no object bytes moved.
+    /// CPU seconds per GiB transferred, or `None` if no object data was transferred.
     cpu_seconds_per_gib: Option<f64>,
     rss_max_bytes: u64,
 }
@@ -52,7 +52,7 @@ impl Spent {
             .cpu_seconds_per_gib
             .map_or_else(String::new, |seconds| format!(", {seconds:.2} s per GiB"));
         format!(
-            "{:.2} s CPU: {:.1} µs per operation{per_gib}; at most {} resident",
+            "{:.2} s CPU: {:.1} µs per operation{per_gib}; peak RSS {}",
             self.cpu_seconds,
             self.cpu_us_per_operation,
             ByteCount(self.rss_max_bytes)
@@ -60,7 +60,7 @@ impl Spent {
     }
 }
 
-/// The whole answer of `quorate bench`.
+/// Complete output of `quorate bench`.
 #[derive(Debug, Serialize)]
 pub(super) struct BenchReport {
     operation: Operation,
@@ -80,7 +80,7 @@ fn rounded(value: f64) -> f64 {
 }
 
 impl BenchReport {
-    /// The figures of a run.
+    /// Builds the report for a run.
     pub(super) fn new(args: &BenchArgs, outcome: Outcome, client: Usage, servers: Usage) -> Self {
         let (operations, bytes) = (outcome.operations(), outcome.bytes());
         let seconds = outcome.elapsed.as_secs_f64().max(0.001);
@@ -109,10 +109,10 @@ impl BenchReport {
         }
     }
 
-    /// The figures for people.
+    /// Renders the report as text.
     pub(super) fn render(&self) -> String {
         let mut text = format!(
-            "{} of {} by {} for {:.1} s\n\n",
+            "{}, object size {}, concurrency {}, duration {:.1} s\n\n",
             name(self.operation),
             ByteCount(self.object_bytes),
             self.concurrency,
@@ -123,7 +123,7 @@ impl BenchReport {
             text.push_str(&format!("{count} failed: {kind}\n"));
         }
         for damage in &self.damage {
-            text.push_str(&format!("WRONG BYTES  {damage}\n"));
+            text.push_str(&format!("CORRUPT DATA  {damage}\n"));
         }
         if let Some(servers) = &self.servers {
             text.push_str(&format!("\nServers  {}", servers.line()));

@@ -1,14 +1,14 @@
-//! Latencies, counted in buckets that are 1.6 % wide.
+//! Latency histogram with buckets that are 1.6% wide.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// Buckets per doubling, as a power of two.
+/// Base-2 logarithm of the number of buckets per doubling of the latency.
 const PRECISION_BITS: u32 = 6;
 const BUCKETS: usize = 64 * 60;
 
-/// How often each latency occurred, in microseconds. It takes 30 KiB however many there are.
+/// Histogram of latencies in microseconds. It uses 30 KiB regardless of the number of samples.
 #[derive(Clone)]
 pub(super) struct Histogram {
     counts: Vec<u64>,
@@ -17,7 +17,7 @@ pub(super) struct Histogram {
     max: u64,
 }
 
-/// The figures of a histogram, in milliseconds.
+/// Summary statistics of a histogram, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(super) struct Latencies {
     pub(super) mean: f64,
@@ -33,7 +33,7 @@ fn bucket_of(micros: u64) -> usize {
     ((u64::from(shift) << PRECISION_BITS) + (micros >> shift)) as usize
 }
 
-/// The greatest value that falls into a bucket.
+/// Returns the largest value that falls into a bucket.
 fn top_of(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     let shift = (bucket >> PRECISION_BITS).saturating_sub(1);
@@ -42,14 +42,14 @@ fn top_of(bucket: usize) -> u64 {
 }
 
 impl Histogram {
-    /// No latencies yet.
+    /// Creates an empty histogram.
     pub(super) fn new() -> Self {
         Self { counts: vec![0; BUCKETS], count: 0, sum: 0, max: 0 }
     }
 
-    /// Counts one.
+    /// Records one latency.
     pub(super) fn record(&mut self, latency: Duration) {
-        // A day is longer than any request may take.
+        // The value is capped at one day, which exceeds any request timeout.
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(86_400_000_000);
         self.counts[bucket_of(micros)] += 1;
         self.count += 1;
@@ -57,7 +57,7 @@ impl Histogram {
         self.max = self.max.max(micros);
     }
 
-    /// Adds all of another's.
+    /// Adds all samples of `other`.
     pub(super) fn merge(&mut self, other: &Self) {
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
@@ -67,12 +67,12 @@ impl Histogram {
         self.max = self.max.max(other.max);
     }
 
-    /// How many were counted.
+    /// Returns the number of samples.
     pub(super) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The latency that `part` (0 to 1) of all did not exceed, in microseconds.
+    /// Returns the latency in microseconds at quantile `part`, which is between 0 and 1.
     fn quantile(&self, part: f64) -> u64 {
         let rank = ((self.count as f64 * part).ceil() as u64).max(1);
         let mut seen = 0;
@@ -85,7 +85,7 @@ impl Histogram {
         self.max
     }
 
-    /// The usual figures.
+    /// Returns the mean, the percentiles and the maximum.
     pub(super) fn latencies(&self) -> Latencies {
         if self.count == 0 {
             return Latencies::default();

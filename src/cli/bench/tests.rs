@@ -1,4 +1,4 @@
-//! The benchmark against a bucket in memory, over loopback.
+//! Tests that run the benchmark over loopback against an in-memory bucket.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use crate::cli::report::Exit;
 use crate::env::{OsClock, TokioTasks};
 use crate::http::{Environment, Limits, Listener, Server};
 
-/// How well the bucket keeps what it is given.
+/// Behavior of the mock bucket.
 #[derive(Clone, Copy, PartialEq)]
 enum Care {
     Good,
@@ -30,7 +30,7 @@ enum Care {
 
 type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
 
-/// Whether what stands is as the request demands.
+/// Returns whether the stored object satisfies the request's preconditions.
 fn is_met(headers: &HeaderMap, found: Option<&Bytes>) -> bool {
     match (headers.get("if-none-match"), headers.get("if-match")) {
         (Some(_), _) => found.is_none(),
@@ -102,7 +102,7 @@ struct Line {
     bench: BenchArgs,
 }
 
-/// Runs the operation for a moment and gives its JSON and its end.
+/// Runs the workload briefly and returns its JSON report and exit status.
 async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
     let url = format!("http://{}", server.address());
     let line = format!(
@@ -133,7 +133,7 @@ async fn every_operation_is_measured() {
 #[tokio::test]
 async fn conditions_are_sent() {
     let (server, objects) = bucket(Care::Good).await;
-    // It writes all keys first, however long that takes.
+    // The `get` workload first writes all keys, regardless of the duration.
     bench(&server, "get").await;
 
     let (again, _) = bench(&server, "create").await;
@@ -163,7 +163,7 @@ async fn deletes_end_when_nothing_is_left() {
 
     bench(&server, "delete").await;
 
-    // The bucket itself stays.
+    // Only the entry of the bucket itself remains.
     assert_eq!(objects.lock().len(), 1);
 }
 

@@ -1,35 +1,35 @@
-//! CPU time and memory of processes, from `/proc` (proc(5)).
+//! CPU time and memory usage of processes, read from `/proc` (see proc(5)).
 
 use anyhow::{Context, bail};
 
 use crate::types::ByteCount;
 
-/// Ticks of `/proc/P/stat` per second: `USER_HZ`, 100 on every architecture of Linux that
-/// Quorate runs on, whatever the kernel's own tick.
+/// Clock ticks per second in `/proc/PID/stat` (`USER_HZ`). The value is 100 on every Linux
+/// architecture that Quorate supports, regardless of the kernel's tick rate.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What processes used.
+/// Resource usage of one or more processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Usage {
-    /// User and system time.
+    /// User plus system CPU time, in seconds.
     pub(super) cpu_seconds: f64,
-    /// The sum of their greatest resident sizes since they started.
+    /// Sum of the processes' peak resident set sizes.
     pub(super) rss_max: ByteCount,
 }
 
 impl Usage {
-    /// What the processes `pids` used together since they started.
+    /// Returns the combined usage of the processes `pids` since they started.
     pub(super) fn of(pids: &[u32]) -> anyhow::Result<Self> {
         let each = pids.iter().map(|pid| read(&pid.to_string()));
         each.sum::<anyhow::Result<Self>>()
     }
 
-    /// What this process used.
+    /// Returns the usage of the current process.
     pub(super) fn own() -> anyhow::Result<Self> {
         read("self")
     }
 
-    /// The CPU time since `earlier`; the memory as it is.
+    /// Returns the CPU time used since `earlier`, together with the current peak memory.
     pub(super) fn since(self, earlier: &Self) -> Self {
         Self { cpu_seconds: self.cpu_seconds - earlier.cpu_seconds, rss_max: self.rss_max }
     }
@@ -47,18 +47,20 @@ impl std::iter::Sum for Usage {
 fn read(process: &str) -> anyhow::Result<Usage> {
     let file = |name: &str| {
         let path = format!("/proc/{process}/{name}");
-        std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}: does it run?"))
+        std::fs::read_to_string(&path)
+            .with_context(|| format!("cannot read {path}; check that the process is running"))
     };
     let (stat, status) = (file("stat")?, file("status")?);
     match (cpu_ticks(&stat), rss_max(&status)) {
         (Some(ticks), Some(rss_max)) => {
             Ok(Usage { cpu_seconds: ticks as f64 / TICKS_PER_SECOND, rss_max })
         }
-        _ => bail!("/proc/{process} has another form than proc(5) says"),
+        _ => bail!("cannot parse /proc/{process}: the format differs from proc(5)"),
     }
 }
 
-/// Fields 14 and 15, counted from the closing parenthesis: a process' name may hold anything.
+/// Returns the sum of fields 14 and 15 (user and system ticks). Fields are located from the last
+/// closing parenthesis, because a process name can contain any character.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);

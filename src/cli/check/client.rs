@@ -1,4 +1,5 @@
-//! Small objects of one bucket, written with conditions through several endpoints in turn.
+//! S3 client of the checks. It reads and conditionally writes small objects in one bucket, using
+//! the endpoints in round-robin order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,38 +14,41 @@ use crate::cli::endpoints::Endpoints;
 use crate::client::{Answer, Call, Client, Condition, Silence, target};
 use crate::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
 
-/// The longest wait before a second try, and before any, in milliseconds.
+/// Upper bound of the first retry delay, in milliseconds. The bound doubles with each retry, up to
+/// `PAUSE_MAX`.
 const PAUSE_FIRST: u64 = 200;
 const PAUSE_MAX: u64 = 2_000;
-/// An endpoint that broke off or refused a connection is passed over for so long.
+/// Time for which an endpoint is skipped after it refused or dropped a connection.
 const AWAY: Duration = Duration::from_secs(1);
-/// And one that said nothing at all: each question to it costs all patience.
+/// Time for which an endpoint is skipped after a timeout. It is long because each further attempt
+/// may cost a full timeout.
 const AWAY_MUTE: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How a write ended, as far as its answer tells.
+/// Outcome of a write, as far as the response shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// It happened.
+    /// The write took effect.
     Done,
-    /// It did not: what was asked for is not so (412, 404), or may not be for long (409).
+    /// The write had no effect, because its precondition failed (412, 404) or it conflicted with
+    /// another write (409).
     NotMet(String),
-    /// It did not: the request, or its condition, is not served.
+    /// The write had no effect, because the store does not support the request or its condition.
     NotServed(String),
-    /// Nobody knows.
+    /// The write may or may not have taken effect.
     InDoubt(String),
 }
 
-/// An object as it was read.
+/// Object returned by a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Object {
-    /// Its ETag, quoted as it came.
+    /// ETag, quoted as in the response.
     pub(super) etag: String,
-    /// Its bytes.
+    /// Body of the object.
     pub(super) text: String,
 }
 
-/// That an endpoint did not answer.
+/// Error for a request that got no response from an endpoint.
 #[derive(Debug, thiserror::Error)]
 #[error("{via}: {silence}")]
 struct Unheard {
@@ -52,19 +56,20 @@ struct Unheard {
     silence: Silence,
 }
 
-/// Whether a request was refused for the load before anything was done. S3 says SlowDown then. A server that
-/// stands before it and knows no S3, as a balancer or a listener that is full, says 503 and no code.
+/// Returns whether a request was rejected because of overload, before it had any effect. S3 returns
+/// `SlowDown` in that case. A load balancer or a full listener in front of the store returns 503
+/// without an S3 error code.
 fn is_too_busy(answer: &Answer) -> bool {
     matches!(answer.kind().as_str(), "503 SlowDown" | "503")
 }
 
-/// Pauses that grow until there is no time left.
+/// State of an exponential backoff with a deadline.
 struct BackOff {
     most: u64,
     until: Monotonic,
 }
 
-/// Talks to one bucket, and knows what it wrote there.
+/// Client for one bucket that tracks the keys that it has written.
 pub(super) struct CheckClient {
     endpoints: Endpoints,
     bucket: String,
@@ -76,7 +81,7 @@ pub(super) struct CheckClient {
 }
 
 impl CheckClient {
-    /// A client of `bucket`, whose keys have `nonce` in them.
+    /// Creates a client for `bucket` whose keys contain `nonce`.
     pub(super) fn new(
         urls: &[String],
         bucket: &str,
@@ -96,12 +101,12 @@ impl CheckClient {
         })
     }
 
-    /// The endpoints that did not always answer, and why.
+    /// Returns the URL and the first error of each endpoint that has ever failed to respond.
     pub(super) fn silent(&self) -> BTreeMap<String, String> {
         self.endpoints.silent()
     }
 
-    /// A key that nobody else uses.
+    /// Returns a key that is unique to this run.
     pub(super) fn key(&self, name: &str) -> String {
         format!("quorate-check/{}/{name}", self.nonce)
     }
@@ -121,20 +126,20 @@ impl CheckClient {
         match answer.status.is_success() {
             true => Ok(()),
             false => bail!(
-                "bucket '{}' cannot be created: {}\nNext: name one that is there with --bucket",
+                "cannot create bucket '{}': {}\nNext: select an existing bucket with --bucket",
                 self.bucket,
                 answer.kind()
             ),
         }
     }
 
-    /// Writes `text` under a key, if the condition is met.
+    /// Writes `text` to `key`, subject to `condition`.
     pub(super) async fn put(&self, key: &str, text: String, condition: Condition<'_>) -> Ending {
         self.written.lock().insert(key.to_owned());
         self.write(Method::PUT, key, text, condition).await
     }
 
-    /// Deletes a key, if the condition is met.
+    /// Deletes `key`, subject to `condition`.
     pub(super) async fn delete(&self, key: &str, condition: Condition<'_>) -> Ending {
         self.write(Method::DELETE, key, String::new(), condition).await
     }
@@ -165,7 +170,7 @@ impl CheckClient {
         }
     }
 
-    /// What is under a key, through any endpoint.
+    /// Reads `key` through any endpoint that responds.
     pub(super) async fn read(&self, key: &str) -> anyhow::Result<Option<Object>> {
         let mut number = self.next();
         let mut answer = self.read_via(number, key).await;
@@ -179,7 +184,8 @@ impl CheckClient {
         self.object(number, answer?)
     }
 
-    /// What is under a key, through each endpoint that answers; with its name.
+    /// Reads `key` through every endpoint that responds, and returns each result with the
+    /// endpoint's URL.
     pub(super) async fn read_everywhere(
         &self,
         key: &str,
@@ -200,7 +206,7 @@ impl CheckClient {
         }
     }
 
-    /// The object that a read through this endpoint found.
+    /// Converts the response to a read into an object, or `None` for a 404.
     fn object(&self, number: usize, answer: Answer) -> anyhow::Result<Option<Object>> {
         match answer.status {
             StatusCode::NOT_FOUND => Ok(None),
@@ -210,13 +216,12 @@ impl CheckClient {
             })),
             _ => {
                 let via = self.endpoints.get(number);
-                bail!("a read via {via} ended with {}", answer.kind())
+                bail!("read via {via} failed with {}", answer.kind())
             }
         }
     }
 
-    /// Reads through one endpoint. A read changes nothing, so an endpoint that cannot serve it yet is asked
-    /// again.
+    /// Reads through one endpoint. Reads have no side effects, so a 503 response is retried.
     async fn read_via(&self, number: usize, key: &str) -> Result<Answer, Unheard> {
         let call = Call { target: self.target(key), ..Call::default() };
         let mut back_off = self.back_off();
@@ -229,7 +234,7 @@ impl CheckClient {
         }
     }
 
-    /// Removes what was written.
+    /// Deletes all objects that this client wrote.
     pub(super) async fn remove_objects(&self) -> anyhow::Result<()> {
         let written = std::mem::take(&mut *self.written.lock());
         for key in &written {
@@ -241,14 +246,14 @@ impl CheckClient {
         Ok(())
     }
 
-    /// Removes the bucket.
+    /// Deletes the bucket.
     pub(super) async fn remove_bucket(&self) -> anyhow::Result<()> {
         let target = target(&format!("/{}", self.bucket), &[]);
         let call = Call { method: Method::DELETE, target, ..Call::default() };
         let answer = self.send(call).await?;
         match answer.status.is_success() {
             true => Ok(()),
-            false => bail!("the bucket itself: {}", answer.kind()),
+            false => bail!("cannot delete the bucket: {}", answer.kind()),
         }
     }
 
@@ -264,7 +269,8 @@ impl CheckClient {
         BackOff { most: PAUSE_FIRST, until: self.clock.monotonic() + PATIENCE }
     }
 
-    /// Waits before another try; false if it is too late for one.
+    /// Sleeps before a retry. Returns `false` without sleeping if the retry would miss the
+    /// deadline.
     async fn pause(&self, back_off: &mut BackOff) -> bool {
         let pause = Duration::from_millis(self.entropy.below(back_off.most));
         back_off.most = (back_off.most * 2).min(PAUSE_MAX);
@@ -275,8 +281,8 @@ impl CheckClient {
         is_in_time
     }
 
-    /// Sends a request to the endpoint whose turn it is, and again as long as it is certain that nothing was
-    /// done: it reached nobody, or was refused for the load.
+    /// Sends a request to the next endpoint. Retries only if the request certainly had no effect,
+    /// which means that it was never sent or was rejected because of overload.
     async fn send(&self, call: Call) -> Result<Answer, Unheard> {
         let (mut back_off, mut unheard) = (self.back_off(), 0);
         loop {
@@ -294,7 +300,7 @@ impl CheckClient {
         }
     }
 
-    /// Sends a request to one endpoint, once.
+    /// Sends a request to one endpoint without retrying.
     async fn ask(&self, number: usize, call: Call) -> Result<Answer, Unheard> {
         let endpoint = self.endpoints.get(number);
         self.client.ask(endpoint, call).await.map_err(|silence| {

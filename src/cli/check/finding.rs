@@ -1,29 +1,29 @@
-//! What a check found.
+//! Result types of the checks.
 
 use serde::Serialize;
 
-/// What a check says of the endpoints.
+/// Conclusion of a check about the endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Verdict {
-    /// They do what S3 does.
+    /// The endpoints behave like S3.
     Holds,
-    /// They refuse the request by name: nobody is misled.
+    /// The endpoints reject the request explicitly, so clients are not misled.
     NotServed,
-    /// They wrote although the condition was not met.
+    /// The endpoints applied a write whose condition was not met.
     Ignored,
-    /// They said one thing, and did another.
+    /// The responses contradict the stored data.
     Broken,
-    /// Too many answers were lost, or odd, to tell.
+    /// Too many responses were lost or unexpected to reach a conclusion.
     Unclear,
 }
 
 impl Verdict {
-    /// The verdict as it stands in a table: what is dangerous stands out.
+    /// Returns the label for table output. Dangerous verdicts are in capitals.
     pub(super) const fn text(self) -> &'static str {
         match self {
             Self::Holds => "holds",
-            Self::NotServed => "not served",
+            Self::NotServed => "unsupported",
             Self::Ignored => "IGNORED",
             Self::Broken => "BROKEN",
             Self::Unclear => "unclear",
@@ -31,31 +31,31 @@ impl Verdict {
     }
 }
 
-/// Whether somebody who builds on conditional writes needs what a check looks at.
+/// Importance of a checked behavior to applications that rely on conditional writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Need {
-    /// Locks and commits are built on it.
+    /// Locks and commit protocols depend on the behavior.
     Required,
-    /// It may be refused, but not ignored.
+    /// The store may reject the request, but must not ignore its condition.
     Optional,
 }
 
-/// One check and what came of it.
+/// Result of one check.
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
-    /// What was looked at.
+    /// Name of the check.
     pub(super) name: &'static str,
-    /// Whether one can do without it.
+    /// Whether the checked behavior is required.
     pub(super) need: Need,
-    /// What it says.
+    /// Conclusion of the check.
     pub(super) verdict: Verdict,
-    /// What was seen, in a line.
+    /// One-line description of the observed behavior.
     pub(super) seen: String,
 }
 
 impl Finding {
-    /// Whether it stands in nobody's way.
+    /// Returns whether the result is acceptable for applications that rely on conditional writes.
     pub(super) fn is_fine(&self) -> bool {
         match self.verdict {
             Verdict::Holds => true,
@@ -65,14 +65,14 @@ impl Finding {
     }
 }
 
-/// Why a check ended before its end, with a line that says what was seen.
+/// Early end of a check, with its verdict and a one-line description of the observed behavior.
 #[derive(Debug)]
 pub(super) struct Stopped(pub(super) Verdict, pub(super) String);
 
-/// What a check has seen, or why it ended.
+/// Observation of a check that passed, or the reason why the check ended early.
 pub(super) type Seen = Result<String, Stopped>;
 
-/// The finding that a check's end comes to.
+/// Converts the result of a check into a finding.
 pub(super) fn conclude(name: &'static str, need: Need, seen: Seen) -> Finding {
     let (verdict, seen) = match seen {
         Ok(seen) => (Verdict::Holds, seen),

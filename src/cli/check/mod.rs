@@ -1,12 +1,13 @@
-//! `quorate check`: what S3 endpoints, of whatever maker, can be relied on for.
+//! The `quorate check` command, which tests the guarantees of any vendor's S3 endpoints.
 //!
 //! # Invariants
-//! 1. A check holds only if the endpoints could have shown otherwise; what a lost answer leaves open
-//!    is told as unclear, never as held.
-//! 2. A write is sent again only if it is certain that nothing was done. A repeated conditional write
-//!    can fail on its own success.
-//! 3. An endpoint that does not answer is passed over as long as others do, and named.
-//! 4. What a check wrote is removed when it ends.
+//! 1. A check passes only if the endpoints had a chance to fail it. If a lost response leaves the
+//!    result open, the verdict is "unclear", never "holds".
+//! 2. A write is retried only if it certainly had no effect, because a retried conditional write
+//!    can fail against its own first attempt.
+//! 3. An endpoint that does not respond is reported, and it is skipped as long as other endpoints
+//!    respond.
+//! 4. A check deletes the objects that it wrote when it finishes.
 
 mod client;
 mod finding;
@@ -37,36 +38,39 @@ use finding::{Finding, Verdict};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum CheckCommand {
-    /// Are conditional writes (If-None-Match, If-Match) atomic, through all endpoints at once?
+    /// Test whether conditional writes (If-None-Match, If-Match) are atomic across all endpoints
     S3Cas(CasArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct CasArgs {
-    /// S3 endpoints of one store; requests go round them, and races run over all
+    /// S3 endpoint URLs of one store; requests are spread round-robin, so concurrent writes use all
+    /// of them
     #[arg(value_name = "ENDPOINT", env = "AWS_ENDPOINT_URL", value_parser = given::text, required = true)]
     endpoints: Vec<String>,
-    /// A bucket that is there, and stays (if not given, one is created and deleted)
+    /// Existing bucket to use, which is kept afterwards [default: create and delete a temporary
+    /// bucket]
     #[arg(long)]
     bucket: Option<String>,
-    /// Keys that are raced for, and times that a counter is raised
+    /// Number of keys in the concurrent creation test, and of increments in the counter test
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     keys: u32,
-    /// Clients that race to create a key (of those who raise a counter there are 32 at most)
+    /// Number of concurrent clients; the counter test uses at most 32
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(2..=1_024))]
     clients: u32,
     #[command(flatten)]
     caller: Caller,
 }
 
-/// The answer of `quorate check s3-cas`.
+/// Output of `quorate check s3-cas`.
 #[derive(Debug, Serialize)]
 struct CasReport {
     endpoints: Vec<String>,
     bucket: String,
-    /// Whether locks and commits can be built on these endpoints.
+    /// Whether locks and commit protocols can safely be built on these endpoints.
     reliable: bool,
-    /// Endpoints that did not always answer, and why. They were passed over meanwhile.
+    /// Endpoints that were temporarily skipped because they did not respond, each with its first
+    /// error.
     silent: BTreeMap<String, String>,
     checks: Vec<Finding>,
 }
@@ -74,7 +78,7 @@ struct CasReport {
 /// Runs `quorate check`.
 pub(super) async fn run(command: CheckCommand, output: Output) -> anyhow::Result<Report> {
     let CheckCommand::S3Cas(args) = command;
-    // Each client has a connection of its own.
+    // Each client needs its own connection.
     raise_descriptor_limit();
     let nonce = format!("{:016x}", OsEntropy::new().next_u64());
     let own = args.bucket.is_none();
@@ -89,7 +93,10 @@ pub(super) async fn run(command: CheckCommand, output: Output) -> anyhow::Result
         cleaned = client.remove_bucket().await;
     }
     if let Err(error) = cleaned {
-        let note = format!("left in bucket '{bucket}': {}\n", with_causes(error.as_ref()));
+        let note = format!(
+            "warning: cannot clean up bucket '{bucket}': {}\n",
+            with_causes(error.as_ref())
+        );
         drop(std::io::stderr().write_all(note.as_bytes()));
     }
     let reliable = checks.iter().all(Finding::is_fine);
@@ -101,7 +108,8 @@ pub(super) async fn run(command: CheckCommand, output: Output) -> anyhow::Result
 
 async fn look(client: &CheckClient, args: &CasArgs) -> Vec<Finding> {
     let mut found = rules::check_all(client).await;
-    // Who does not know conditions, or does not heed them, is not asked a thousand times more.
+    // The races send many requests, so they are skipped if the store rejects or ignores the most
+    // basic condition.
     if found.first().is_some_and(|first| first.verdict == Verdict::Holds) {
         found.push(races::creators(client, args.keys, args.clients).await);
         found.push(races::counter(client, args.keys, args.clients).await);
@@ -110,16 +118,18 @@ async fn look(client: &CheckClient, args: &CasArgs) -> Vec<Finding> {
 }
 
 fn render(report: &CasReport) -> String {
-    let mut table = Table::new(&["Verdict", "Check", "Seen"]);
+    let mut table = Table::new(&["Verdict", "Check", "Observed"]);
     for Finding { name, verdict, seen, .. } in &report.checks {
         table.row([verdict.text().to_owned(), (*name).to_owned(), seen.clone()]);
     }
     let conclusion = match report.reliable {
-        true => "Conditional writes can be relied on: nothing here broke them.",
-        false => "Do NOT build locks or commits on conditional writes of these endpoints.",
+        true => "Conditional writes are reliable: no check found a violation.",
+        false => {
+            "Do NOT build locks or commit protocols on the conditional writes of these endpoints."
+        }
     };
     let passed_over = |(endpoint, cause): (&String, &String)| {
-        format!("{endpoint} did not always answer and was passed over: {cause}\n")
+        format!("{endpoint} was skipped at times because it did not respond: {cause}\n")
     };
     let silent: String = report.silent.iter().map(passed_over).collect();
     format!("{}\n{silent}{conclusion}\n", table.render())

@@ -1,4 +1,5 @@
-//! Many clients at once: is a condition still so when its write takes effect?
+//! Concurrency checks, which test whether a condition still holds at the moment its write takes
+//! effect.
 
 use std::cell::Cell;
 
@@ -11,19 +12,21 @@ use super::client::{CheckClient, Ending};
 use super::finding::{Finding, Need, Seen, Stopped, Verdict, conclude};
 use super::rules::shown;
 
-/// Tries of each client for each time that the counter is to be raised: all but one may lose.
+/// Attempts per client for each required increment. All clients but one may lose each attempt.
 const TRIES: u64 = 4;
-/// Clients that raise a counter. All but one of them lose each time, and more of them show no more.
+/// Maximum number of clients in the counter check. Only one client can win each increment, so more
+/// clients would reveal nothing new.
 const COUNTERS_MAX: u32 = 32;
 
-/// Clients race to create each key; one may win.
+/// Has the clients race to create each key, and checks that at most one of them wins.
 pub(super) async fn creators(client: &CheckClient, keys: u32, clients: u32) -> Finding {
     conclude("racing creators", Need::Required, race(client, keys, clients).await)
 }
 
 async fn race(client: &CheckClient, keys: u32, clients: u32) -> Seen {
     let raced = |number: u32| client.key(&format!("raced/{number}"));
-    // Each looks first. That opens its connection, which is kept, so that the writes leave together.
+    // Each client reads first. The read opens a connection that is then reused, so the writes are
+    // sent at the same time.
     let first = raced(0);
     join_all((0..clients).map(|_| client.read(&first))).await;
     let (mut won, mut untold) = (0, 0);
@@ -40,22 +43,22 @@ async fn race(client: &CheckClient, keys: u32, clients: u32) -> Seen {
     }
     let had_one = won + untold;
     match had_one {
-        0 => Err(Stopped(Verdict::Unclear, format!("nobody won any of {keys} races"))),
+        0 => Err(Stopped(Verdict::Unclear, format!("no client won a race (races run: {keys})"))),
         _ => Ok(format!(
-            "{keys} keys, {clients} creators each: {had_one} had one winner, {untold} of them were \
-             not told, {} had none",
+            "keys: {keys}, clients per key: {clients}, races with one winner: {had_one} \
+             ({untold} unacknowledged), without a winner: {}",
             keys - had_one
         )),
     }
 }
 
-/// How a race for a key ended.
+/// Outcome of the race for one key.
 enum Race {
-    /// One creator was told that it had won.
+    /// One client received a success response.
     Won,
-    /// The winner's answer was lost.
+    /// A write took effect, but its response was lost.
     Untold,
-    /// Nobody has won, as far as can be seen.
+    /// No write is visible.
     Open,
 }
 
@@ -73,26 +76,31 @@ async fn judge(client: &CheckClient, key: &str, endings: &[Ending]) -> Result<Ra
     let winners = who(|ending| *ending == Ending::Done);
     let in_doubt = who(|ending| matches!(ending, Ending::InDoubt(_)));
     if winners.len() > 1 {
-        return broken(format!("{} creators of one key were told that they won", winners.len()));
+        return broken(format!("{} clients created the same key successfully", winners.len()));
     }
     let may_stand = if winners.is_empty() { &in_doubt } else { &winners };
     let reads = client.read_everywhere(key).await;
     let reads = reads.map_err(|error| Stopped(Verdict::Unclear, with_causes(error.as_ref())))?;
-    // Until it is seen for the first time, what was in doubt may still happen.
+    // A write with an unknown outcome may still take effect, up to the first read that returns a
+    // value.
     let mut standing: Option<(&str, &str)> = None;
     for (via, read) in &reads {
         let found = shown(read.as_ref());
         let text = read.as_ref().map(|object| &*object.text);
         if let Some((before, first)) = standing.filter(|(_, first)| text != Some(*first)) {
-            return broken(format!("{before} showed '{first}', and then {via} {found}"));
+            return broken(format!(
+                "{before} returned '{first}', but {via} later returned {found}"
+            ));
         }
         let stands = match text {
             Some(text) => may_stand.iter().any(|creator| creator == text),
             None => winners.is_empty(),
         };
         if !stands {
-            let told = winners.first().map_or("nobody", |winner| winner);
-            return broken(format!("{told} was told that it won, and {via} shows {found}"));
+            let told = winners.first().map_or("no client", |winner| winner);
+            return broken(format!(
+                "{told} received a success response, but {via} returned {found}"
+            ));
         }
         standing = text.map(|text| (&**via, text));
     }
@@ -103,14 +111,15 @@ async fn judge(client: &CheckClient, key: &str, endings: &[Ending]) -> Result<Ra
     })
 }
 
-/// Clients raise one counter, each by what it read; no increment may be lost.
+/// Has the clients increment one counter with compare-and-swap, and checks that no increment is
+/// lost.
 pub(super) async fn counter(client: &CheckClient, times: u32, clients: u32) -> Finding {
     let clients = clients.min(COUNTERS_MAX);
     let seen = count(client, u64::from(times), u64::from(clients)).await;
     conclude("racing counters", Need::Required, seen)
 }
 
-/// What all clients of a counter have done.
+/// Combined results of all clients in the counter check.
 #[derive(Default)]
 struct Tally {
     acknowledged: Cell<u64>,
@@ -127,7 +136,7 @@ async fn count(client: &CheckClient, times: u64, clients: u64) -> Seen {
     let created = client.put(&key, "0".to_owned(), Condition::Absent).await;
     let is_lost = matches!(created, Ending::InDoubt(_));
     if created != Ending::Done && !(is_lost && is_zero(client, &key).await) {
-        return Err(Stopped(Verdict::Unclear, format!("no counter: {created:?}")));
+        return Err(Stopped(Verdict::Unclear, format!("cannot create the counter: {created:?}")));
     }
     let tally = Tally::default();
     let work = (0..clients).map(|number| raise(client, &key, (number, times), &tally));
@@ -140,8 +149,8 @@ async fn count(client: &CheckClient, times: u64, clients: u64) -> Seen {
     let total = read.and_then(|object| value_of(&object.text)).unwrap_or(0);
     let (acknowledged, in_doubt) = (tally.acknowledged.get(), tally.in_doubt.get());
     let seen = format!(
-        "{acknowledged} increments were acknowledged, {in_doubt} are in doubt, {} were refused; \
-         the counter shows {found}",
+        "increments: {acknowledged} acknowledged, {in_doubt} with unknown outcome, {} rejected; \
+         final counter: {found}",
         tally.lost.get()
     );
     match (acknowledged..=acknowledged + in_doubt).contains(&total) {
@@ -151,12 +160,13 @@ async fn count(client: &CheckClient, times: u64, clients: u64) -> Seen {
     }
 }
 
-/// Whether the counter is there after all, though the answer to its creation was lost.
+/// Returns whether the counter exists with the value 0. This is used when the response to its
+/// creation was lost.
 async fn is_zero(client: &CheckClient, key: &str) -> bool {
     client.read(key).await.is_ok_and(|read| read.is_some_and(|object| object.text == "0"))
 }
 
-/// Raises the counter again and again, until it was raised `times` times by all together.
+/// Increments the counter repeatedly until all clients together have made `times` increments.
 async fn raise(
     client: &CheckClient,
     key: &str,
@@ -169,7 +179,8 @@ async fn raise(
         }
         let Ok(Some(object)) = client.read(key).await else { continue };
         let Some(value) = value_of(&object.text) else { continue };
-        // Contents are unique, or two of the same value would have one ETag.
+        // Each body is unique, because two writes of the same value would otherwise have the same
+        // ETag.
         let text = format!("{} by client {number} in attempt {attempt}", value + 1);
         match client.put(key, text, Condition::Matches(&object.etag)).await {
             Ending::Done => one_more(&tally.acknowledged),

@@ -1,6 +1,7 @@
-//! One request after the other: is each condition heeded?
+//! Sequential checks, which test whether the store honors each kind of condition.
 //!
-//! Requests go round the endpoints, so that what one wrote is a condition for the next.
+//! Requests rotate through the endpoints, so each condition is evaluated against data written
+//! through another endpoint.
 
 use crate::client::Condition;
 use crate::types::with_causes;
@@ -8,7 +9,7 @@ use crate::types::with_causes;
 use super::client::{CheckClient, Ending, Object};
 use super::finding::{Finding, Need, Seen, Stopped, Verdict, conclude};
 
-/// Checks every rule. The first is the one that all others are useless without.
+/// Runs all sequential checks. The first check is a prerequisite for all the others.
 pub(super) async fn check_all(client: &CheckClient) -> Vec<Finding> {
     let (must, may) = (Need::Required, Need::Optional);
     vec![
@@ -22,38 +23,39 @@ pub(super) async fn check_all(client: &CheckClient) -> Vec<Finding> {
 
 async fn create_if_absent(client: &CheckClient) -> Seen {
     let key = client.key("created");
-    done("the first creation", client.put(&key, text("first"), Condition::Absent).await)?;
+    done("first create", client.put(&key, text("first"), Condition::Absent).await)?;
     let second = client.put(&key, text("second"), Condition::Absent).await;
-    let refusal = refused("an object that was there was written over", second)?;
+    let refusal = refused("an existing object was overwritten", second)?;
     expect(client, &key, Some("first")).await?;
-    Ok(format!("the second creation: {refusal}"))
+    Ok(format!("second create: {refusal}"))
 }
 
 async fn replace_if_unchanged(client: &CheckClient) -> Seen {
     let key = client.key("replaced");
-    done("a plain write", client.put(&key, text("first"), Condition::None).await)?;
+    done("unconditional write", client.put(&key, text("first"), Condition::None).await)?;
     let first = expect(client, &key, Some("first")).await?;
     let fresh = client.put(&key, text("second"), Condition::Matches(&first)).await;
-    done("a write with the object's ETag", fresh)?;
+    done("write with the current ETag", fresh)?;
     let stale = client.put(&key, text("third"), Condition::Matches(&first)).await;
-    let refusal = refused("a write with a stale ETag was done", stale)?;
+    let refusal = refused("a write with a stale ETag succeeded", stale)?;
     expect(client, &key, Some("second")).await?;
-    Ok(format!("a stale ETag: {refusal}"))
+    Ok(format!("stale ETag: {refusal}"))
 }
 
 async fn replace_nothing(client: &CheckClient) -> Seen {
     let key = client.key("never");
     let etag = "\"0123456789abcdef0123456789abcdef\"";
     let ending = client.put(&key, text("first"), Condition::Matches(etag)).await;
-    let refusal = refused("an ETag matched where nothing was", ending)?;
+    let refusal = refused("If-Match succeeded on a nonexistent object", ending)?;
     expect(client, &key, None).await?;
     Ok(refusal)
 }
 
-/// S3 takes `If-None-Match` of a write with `*` only. Who does not know a condition has to say so.
+/// Checks that an unsupported condition is rejected, not ignored. On writes, S3 supports
+/// `If-None-Match` only with `*`.
 async fn unknown_condition(client: &CheckClient) -> Seen {
     let key = client.key("kept");
-    done("a plain write", client.put(&key, text("first"), Condition::None).await)?;
+    done("unconditional write", client.put(&key, text("first"), Condition::None).await)?;
     let etag = expect(client, &key, Some("first")).await?;
     let ending = client.put(&key, text("second"), Condition::Differs(&etag)).await;
     let refusal = match refused("If-None-Match with the object's ETag was ignored", ending) {
@@ -66,23 +68,23 @@ async fn unknown_condition(client: &CheckClient) -> Seen {
 
 async fn delete_if_unchanged(client: &CheckClient) -> Seen {
     let key = client.key("deleted");
-    done("a plain write", client.put(&key, text("first"), Condition::None).await)?;
+    done("unconditional write", client.put(&key, text("first"), Condition::None).await)?;
     let first = expect(client, &key, Some("first")).await?;
-    done("a second write", client.put(&key, text("second"), Condition::None).await)?;
+    done("second write", client.put(&key, text("second"), Condition::None).await)?;
     let stale = client.delete(&key, Condition::Matches(&first)).await;
-    let refusal = refused("a deletion with a stale ETag was done", stale)?;
+    let refusal = refused("a delete with a stale ETag succeeded", stale)?;
     let second = expect(client, &key, Some("second")).await?;
     let fresh = client.delete(&key, Condition::Matches(&second)).await;
-    done("a deletion with the object's ETag", fresh)?;
+    done("delete with the current ETag", fresh)?;
     expect(client, &key, None).await?;
-    Ok(format!("a stale ETag: {refusal}"))
+    Ok(format!("stale ETag: {refusal}"))
 }
 
 fn text(text: &str) -> String {
     text.to_owned()
 }
 
-/// The write must have happened.
+/// Fails the check unless the write took effect.
 fn done(what: &str, ending: Ending) -> Result<(), Stopped> {
     match ending {
         Ending::Done => Ok(()),
@@ -92,7 +94,8 @@ fn done(what: &str, ending: Ending) -> Result<(), Stopped> {
     }
 }
 
-/// The write must have been refused for its condition; how it was.
+/// Fails the check unless the write was rejected because of its condition. Returns the status and
+/// error code of the rejection.
 fn refused(otherwise: &str, ending: Ending) -> Seen {
     match ending {
         Ending::Done => Err(Stopped(Verdict::Ignored, otherwise.to_owned())),
@@ -102,7 +105,7 @@ fn refused(otherwise: &str, ending: Ending) -> Seen {
     }
 }
 
-/// Every endpoint must show this under the key; its ETag.
+/// Fails the check unless every endpoint returns `wanted` for `key`. Returns the object's ETag.
 async fn expect(client: &CheckClient, key: &str, wanted: Option<&str>) -> Seen {
     let mut etag = String::new();
     let reads = client.read_everywhere(key).await;
@@ -111,14 +114,17 @@ async fn expect(client: &CheckClient, key: &str, wanted: Option<&str>) -> Seen {
     {
         if read.as_ref().map(|object| &*object.text) != wanted {
             let (found, wanted) = (shown(read.as_ref()), wanted.unwrap_or("nothing"));
-            return Err(Stopped(Verdict::Broken, format!("{via} shows {found}, not {wanted}")));
+            return Err(Stopped(
+                Verdict::Broken,
+                format!("{via} returned {found}, expected {wanted}"),
+            ));
         }
         etag = read.map(|object| object.etag).unwrap_or_default();
     }
     Ok(etag)
 }
 
-/// What was read, for people.
+/// Formats the result of a read for a message.
 pub(super) fn shown(read: Option<&Object>) -> String {
     read.map_or_else(|| "nothing".to_owned(), |object| format!("'{}'", object.text))
 }

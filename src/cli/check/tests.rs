@@ -1,4 +1,5 @@
-//! The check against buckets in memory that heed conditions, or only seem to.
+//! Tests that run the checks against in-memory stores that handle conditions correctly or
+//! incorrectly.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,22 +22,22 @@ use crate::cli::report::Exit;
 use crate::env::{Clock, OsClock, TokioTasks};
 use crate::http::{Environment, Limits, Listener, Server};
 
-/// How a store treats conditions.
+/// Handling of conditions by the mock store.
 #[derive(Clone, Copy, PartialEq)]
 enum Care {
-    /// Each is judged and its write done in one step.
+    /// Evaluates the condition and applies the write atomically.
     Atomic,
-    /// They are not looked at.
+    /// Ignores conditions.
     Ignores,
-    /// They are refused.
+    /// Rejects all conditional requests.
     Refuses,
-    /// Each is judged, and its write done a little later.
+    /// Evaluates the condition, but applies the write slightly later.
     LooksFirst,
-    /// As `Atomic`; deletions with a condition are refused.
+    /// Like `Atomic`, but rejects conditional deletes.
     KeepsWhatIsThere,
-    /// As `Atomic`; every eighth write is refused for the load.
+    /// Like `Atomic`, but rejects every eighth write with `SlowDown`.
     IsBusy,
-    /// As `Atomic`; who wins a race is not told.
+    /// Like `Atomic`, but returns an error to the winner of a race.
     LosesAnswers,
 }
 
@@ -44,7 +45,7 @@ static WRITES_OF_THE_BUSY: AtomicUsize = AtomicUsize::new(0);
 
 type Objects = Arc<Mutex<BTreeMap<String, (String, Bytes)>>>;
 
-/// What a write with these headers ends with; `None` if it may be done.
+/// Returns the error status for a write with these headers, or `None` if the write may proceed.
 fn refusal(care: Care, method: &Method, headers: &HeaderMap, found: Option<&str>) -> Option<u16> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let (matches, differs) = (text("if-match"), text("if-none-match"));
@@ -123,7 +124,7 @@ struct Line {
     check: CheckCommand,
 }
 
-/// What the check says of these endpoints.
+/// Runs the checks against these endpoints and returns the JSON report and exit status.
 async fn report(urls: &[String]) -> (Value, Exit) {
     let line = format!(
         "check s3-cas {} --bucket b --keys 5 --clients 4 --access-key-id id --secret-access-key s",
@@ -140,7 +141,7 @@ fn url(server: &Server) -> String {
     format!("http://{}", server.address())
 }
 
-/// The verdicts on these endpoints, by the names of the check's parts.
+/// Runs the checks against these servers and returns the verdicts by check name.
 async fn check(servers: &[&Server]) -> (BTreeMap<String, String>, Exit) {
     let urls: Vec<String> = servers.iter().map(|server| url(server)).collect();
     let (value, exit) = report(&urls).await;
@@ -229,7 +230,7 @@ async fn what_is_refused_for_the_load_is_asked_for_again() {
 #[tokio::test]
 async fn a_dead_endpoint_is_passed_over_and_named() {
     let (server, _) = store(Care::Atomic).await;
-    // Nobody listens there.
+    // No server listens on this port.
     let dead = "http://127.0.0.1:1".to_owned();
 
     let (report, exit) = report(&[dead.clone(), url(&server)]).await;
@@ -246,5 +247,8 @@ async fn who_has_won_and_was_not_told_counts_as_the_winner() {
 
     let races = report["checks"][5]["seen"].as_str().unwrap();
     assert_eq!(exit, Exit::Ok, "{report}");
-    assert!(races.contains("5 had one winner, 5 of them were not told, 0 had none"), "{races}");
+    assert!(
+        races.contains("races with one winner: 5 (5 unacknowledged), without a winner: 0"),
+        "{races}"
+    );
 }

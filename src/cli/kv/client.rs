@@ -1,4 +1,4 @@
-//! The client of the key-value API: signed requests, answers with their headers.
+//! Client for the key-value API. It signs requests and returns responses with their headers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::env::OsClock;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Where the API is, and as whom to call it.
+/// Endpoint and credential flags for the key-value API.
 #[derive(Args, Debug)]
 pub(super) struct ClientArgs {
-    /// Any node's key-value API
+    /// URL of the key-value API of any node
     #[arg(
         long,
         env = "QUORATE_KV_URL",
@@ -34,24 +34,25 @@ pub(super) struct ClientArgs {
     caller: Caller,
 }
 
-/// An error of the API.
+/// Error response from the key-value API.
 #[derive(Debug, Deserialize, thiserror::Error)]
 #[error("{message} ({code}, request {request_id}){doubt}")]
 pub(super) struct Refusal {
-    /// Its stable code.
+    /// Stable error code.
     pub(super) code: String,
     message: String,
     request_id: String,
-    /// The context of the deletions that stand there.
+    /// Causal context of the key's tombstones, if any.
     #[serde(skip)]
     pub(super) context: Option<String>,
-    /// That it may have happened all the same, if that is so.
+    /// Note that the request may still take effect. It is empty if the outcome is known.
     #[serde(skip)]
     doubt: String,
 }
 
 impl Refusal {
-    /// The error in an answer to a request by `method`, if it is one of the API's.
+    /// Parses the response to a `method` request as an API error. Returns `None` if the body has
+    /// another format.
     fn read(answer: &Answer, method: &Method) -> Option<Self> {
         let refusal = serde_json::from_slice::<Self>(&answer.body).ok()?;
         let doubt = match answer.header("x-quorate-outcome").as_deref() {
@@ -62,30 +63,30 @@ impl Refusal {
     }
 }
 
-/// What is sent.
+/// Request to the key-value API.
 pub(super) struct Asked<'a> {
-    /// The method.
+    /// HTTP method.
     pub(super) method: Method,
-    /// The bucket.
+    /// Bucket name.
     pub(super) bucket: &'a str,
-    /// The key; empty for scans.
+    /// Key name, which is empty for a listing.
     pub(super) key: &'a str,
     /// Query parameters.
     pub(super) query: Vec<(&'static str, String)>,
-    /// What a write builds on.
+    /// Causal context or precondition of a write.
     pub(super) base: Base<'a>,
-    /// The value.
+    /// Request body.
     pub(super) value: Bytes,
 }
 
-/// Talks to one node's key-value API.
+/// Client for the key-value API of one node.
 pub(super) struct KvClient {
     endpoints: Endpoints,
     client: Client,
 }
 
 impl KvClient {
-    /// A client as the arguments say.
+    /// Creates a client from the command-line flags.
     pub(super) fn new(args: &ClientArgs) -> anyhow::Result<Self> {
         let endpoints = Endpoints::parse(std::slice::from_ref(&args.endpoint))?;
         let trust = endpoints.trust(&args.caller);
@@ -94,7 +95,7 @@ impl KvClient {
         Ok(Self { endpoints, client })
     }
 
-    /// Asks, and takes any answer that is no error.
+    /// Sends a request and returns the response if its status is 2xx or 300 (siblings).
     pub(super) async fn ask(&self, asked: Asked<'_>) -> anyhow::Result<Answer> {
         let (endpoint, method) = (self.endpoints.get(0), &asked.method);
         let query: Vec<(&str, &str)> =
@@ -108,7 +109,7 @@ impl KvClient {
             body: asked.value.into(),
         };
         let answer = self.client.ask(endpoint, call).await.map_err(|silence| {
-            let next = "name a node that runs with --endpoint or QUORATE_KV_URL";
+            let next = "select a running node with --endpoint or QUORATE_KV_URL";
             unheard(&silence, (endpoint, method), ("the key-value API", next))
         })?;
         if answer.status.is_success() || answer.status == StatusCode::MULTIPLE_CHOICES {
@@ -116,7 +117,10 @@ impl KvClient {
         }
         match Refusal::read(&answer, method) {
             Some(refusal) => Err(refusal.into()),
-            None => bail!("{endpoint} answered {}: is this the key-value API?", answer.status),
+            None => bail!(
+                "{endpoint} returned {}; check that this URL points to the key-value API",
+                answer.status
+            ),
         }
     }
 }
@@ -141,7 +145,7 @@ mod tests {
             Refusal::read(&answer, &Method::PUT).unwrap().to_string()
         };
 
-        assert!(told("unknown").contains("may still happen"));
-        assert!(!told("none").contains("may still happen"));
+        assert!(told("unknown").contains("may still take effect"));
+        assert!(!told("none").contains("may still take effect"));
     }
 }

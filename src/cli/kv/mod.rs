@@ -1,4 +1,4 @@
-//! `quorate kv`: read, write, delete and list keys of the key-value API.
+//! The `quorate kv` command, which reads, writes, deletes and lists keys through the key-value API.
 
 mod client;
 
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Answer, Base};
 use crate::replication::Level;
+use crate::types::counted;
 
 use super::Output;
 use super::report::{Exit, Report};
@@ -22,55 +23,56 @@ use super::table::{Table, moment};
 
 use client::{Asked, ClientArgs, KvClient, Refusal};
 
-/// Entries of a page; more are fetched page by page.
+/// Maximum number of entries requested per page of a listing.
 const PAGE: usize = 1_000;
-/// So many characters of a value are shown beside others.
+/// Maximum number of characters shown for each sibling value.
 const PREVIEW_CHARS: usize = 48;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum KvCommand {
-    /// Print a key's value; concurrent values are shown side by side (exit code 3)
+    /// Print a key's value, or a table of its siblings if it has concurrent values (exit code 3)
     Get {
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
         reads: ReadArgs,
     },
-    /// Write a value
+    /// Write a value to a key
     Put {
         #[command(flatten)]
         key: KeyArgs,
-        /// The value; read from the standard input if it is - or not given
+        /// Value to write; read from stdin if omitted or "-"
         #[arg(conflicts_with = "file")]
         value: Option<String>,
         /// Read the value from this file
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Write it only if there is no such key: where keys are strong
+        /// Write only if the key does not exist (requires a bucket created with --kv strong)
         #[arg(long, conflicts_with = "context")]
         if_absent: bool,
         #[command(flatten)]
         writes: WriteArgs,
     },
-    /// Delete a key: what the context covers, or without one what is there now
+    /// Delete the values that --context covers, or all current values if no context is given
     Delete {
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
         writes: WriteArgs,
-        /// How many replicas must answer the read before
+        /// Number of replicas that must respond to the read that precedes the delete [default: set
+        /// by the bucket's level]
         #[arg(long, conflicts_with = "level")]
         r: Option<u8>,
     },
-    /// List keys in order
+    /// List keys in sorted order
     List(ListArgs),
 }
 
 #[derive(Args, Debug)]
 pub(super) struct KeyArgs {
-    /// The bucket
+    /// Bucket name
     bucket: String,
-    /// The key
+    /// Key name
     key: String,
     #[command(flatten)]
     client: ClientArgs,
@@ -78,41 +80,44 @@ pub(super) struct KeyArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct ReadArgs {
-    /// The consistency level: eventual, quorum, strict, all, or r=1,w=2
+    /// Consistency level: eventual, quorum, strict, all, or explicit quorums such as r=1,w=2
+    /// [default: the bucket's level]
     #[arg(long)]
     level: Option<Level>,
-    /// How many replicas must answer
+    /// Number of replicas that must respond to the read [default: set by the bucket's level]
     #[arg(long, conflicts_with = "level")]
     r: Option<u8>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct WriteArgs {
-    /// What the writer has seen: the context of a read or of an earlier write
+    /// Causal context from an earlier read or write; the operation supersedes the values that it
+    /// covers
     #[arg(long, allow_hyphen_values = true)]
     context: Option<String>,
-    /// The consistency level: eventual, quorum, strict, all, or r=1,w=2
+    /// Consistency level: eventual, quorum, strict, all, or explicit quorums such as r=1,w=2
+    /// [default: the bucket's level]
     #[arg(long)]
     level: Option<Level>,
-    /// How many replicas must have the write on stable storage
+    /// Number of replicas that must store the write durably [default: set by the bucket's level]
     #[arg(long, conflicts_with = "level")]
     w: Option<u8>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ListArgs {
-    /// The bucket
+    /// Bucket name
     bucket: String,
-    /// Only keys that begin so
+    /// List only keys that start with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Groups keys that share what comes before this after the prefix
+    /// Group keys that are identical up to the first occurrence of this delimiter after the prefix
     #[arg(long)]
     delimiter: Option<String>,
-    /// Only keys after this one
+    /// List only keys that sort after this key
     #[arg(long)]
     after: Option<String>,
-    /// At most so many entries
+    /// Maximum number of entries to list
     #[arg(long, default_value_t = 10_000)]
     limit: usize,
     #[command(flatten)]
@@ -121,7 +126,7 @@ pub(super) struct ListArgs {
     client: ClientArgs,
 }
 
-/// A key's values, as the API sends and `-o json` prints them.
+/// Values of a key, as returned by the API and printed by `-o json`.
 #[derive(Serialize, Deserialize)]
 struct Values {
     context: Option<String>,
@@ -138,7 +143,7 @@ struct Value {
     stamp: String,
 }
 
-/// What a write left.
+/// Result of a write.
 #[derive(Serialize)]
 struct Written {
     siblings: u64,
@@ -198,7 +203,7 @@ fn value_of(value: Option<String>, file: Option<PathBuf>) -> anyhow::Result<Byte
         _ => {
             let mut bytes = Vec::new();
             let read = std::io::stdin().read_to_end(&mut bytes);
-            read.context("the standard input cannot be read")?;
+            read.context("cannot read the value from stdin")?;
             Ok(bytes.into())
         }
     }
@@ -219,20 +224,23 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: Output) -> anyhow::Result<
         Err(error) => return absent(error, output),
     };
     let values: Values = serde_json::from_slice(&answer.body)
-        .context("the answer is not what this release expects")?;
+        .context("cannot parse the response; the node may run a different release")?;
     let exit = if values.siblings.len() > 1 { Exit::Warn } else { Exit::Ok };
     match (output, values.siblings.as_slice()) {
         (Output::Table, [one]) => {
-            // Raw bytes, which need not be text.
-            let bytes = STANDARD.decode(&one.value).context("the value is not what was sent")?;
-            std::io::stdout().write_all(&bytes).context("stdout is closed")?;
+            // The value is written as raw bytes, because it may not be text.
+            let bytes = STANDARD
+                .decode(&one.value)
+                .context("the value in the response is not valid base64")?;
+            std::io::stdout().write_all(&bytes).context("cannot write to stdout")?;
             Ok(Report::text(""))
         }
         _ => Ok(Report::of(output, &values, |values| side_by_side(key, values))?.exit(exit)),
     }
 }
 
-/// A key that is not there; for programs with the context of its deletion.
+/// Handles a failed read. With JSON output, a missing key is reported as an empty value list with
+/// the context of its deletion.
 fn absent(error: anyhow::Error, output: Output) -> anyhow::Result<Report> {
     match error.downcast_ref::<Refusal>() {
         Some(refusal) if refusal.code == "no_such_key" && output == Output::Json => {
@@ -255,18 +263,23 @@ fn side_by_side(key: &KeyArgs, values: &Values) -> String {
         ]);
     }
     format!(
-        "{} values of '{}' stand side by side:\n{}Context: {}\n\
-         Next: make one of them, and write it with: quorate kv put {} {} VALUE --context CONTEXT\n",
+        "{} values of '{}' were written concurrently:\n\
+         {}Context: {}\n\
+         Next: merge them and write the result with: quorate kv put {} {} VALUE --context \
+         CONTEXT\n",
         values.siblings.len(),
         key.key,
         table.render(),
-        values.context.as_deref().unwrap_or("none: it is too long; delete the key first"),
+        values
+            .context
+            .as_deref()
+            .unwrap_or("unavailable because it is too long; delete the key first"),
         key.bucket,
         quoted(&key.key),
     )
 }
 
-/// `text` as a shell takes it for one word.
+/// Quotes `text` as a single shell word.
 fn quoted(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
     match text.bytes().all(is_plain) {
@@ -275,7 +288,8 @@ fn quoted(text: &str) -> String {
     }
 }
 
-/// `key` without what would steer the terminal: somebody else may have written it.
+/// Escapes control characters in `key`, because a key written by another client could contain
+/// terminal escape sequences.
 fn shown(key: &str) -> String {
     match key.chars().any(char::is_control) {
         true => key.escape_debug().to_string(),
@@ -283,12 +297,13 @@ fn shown(key: &str) -> String {
     }
 }
 
-/// The beginning of a value, if it is text.
+/// Returns the start of a base64-encoded value, or a placeholder if the value is not printable
+/// text.
 fn preview(value: &str) -> String {
     let bytes = STANDARD.decode(value).unwrap_or_default();
-    let Ok(text) = std::str::from_utf8(&bytes) else { return "(no text)".into() };
+    let Ok(text) = std::str::from_utf8(&bytes) else { return "(binary)".into() };
     if text.chars().any(char::is_control) {
-        return "(no plain text)".into();
+        return "(contains control characters)".into();
     }
     match text.char_indices().nth(PREVIEW_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -296,7 +311,7 @@ fn preview(value: &str) -> String {
     }
 }
 
-/// The time in a stamp: its Unix milliseconds stand first.
+/// Formats the time of an HLC timestamp, whose first component is in Unix milliseconds.
 fn written_at(stamp: &str) -> String {
     let millis = stamp.split('.').next().and_then(|millis| millis.parse().ok());
     millis.map(moment).unwrap_or_default()
@@ -314,7 +329,8 @@ async fn write(
     let answer = KvClient::new(&key.client)?.ask(asked).await?;
     let written = written(&answer);
     Report::of(output, &written, |written| {
-        // With a context it stands alone, or beside deletions.
+        // If the response has a context, the new value is the only live value. Any other siblings
+        // are tombstones.
         let others = match written.context {
             Some(_) => 0,
             None => written.siblings.saturating_sub(1),
@@ -322,8 +338,9 @@ async fn write(
         match others {
             0 => "Done.\n".to_owned(),
             _ => format!(
-                "Done. {others} other values stand beside it.\n\
+                "Done. The key also has {}.\n\
                  Next: quorate kv get {bucket} {}\n",
+                counted(others, "concurrent value"),
                 quoted(name)
             ),
         }
@@ -345,7 +362,7 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
     let mut all = Page { bucket: args.bucket.clone(), entries: Vec::new(), next: None };
     let mut start = args.after.clone().map(|after| ("after", after));
     if args.limit == 0 {
-        bail!("--limit must be 1 at least");
+        bail!("--limit must be at least 1");
     }
     while all.entries.len() < args.limit {
         let left = args.limit - all.entries.len();
@@ -364,7 +381,7 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
         };
         let answer = client.ask(asked).await?;
         let page: Page = serde_json::from_slice(&answer.body)
-            .context("the answer is not what this release expects")?;
+            .context("cannot parse the response; the node may run a different release")?;
         all.entries.extend(page.entries);
         all.next.clone_from(&page.next);
         match page.next {
@@ -396,14 +413,16 @@ fn render(args: &ListArgs, page: &Page) -> String {
         }
     }
     let more = match page.next {
-        Some(_) if shown(last) != last => "There are more: raise --limit.\n".to_owned(),
-        Some(_) => format!("There are more. Next: {}\n", list_after(args, last)),
+        Some(_) if shown(last) != last => {
+            "More keys exist. Increase --limit to list them.\n".to_owned()
+        }
+        Some(_) => format!("More keys exist. Next: {}\n", list_after(args, last)),
         None => String::new(),
     };
     table.render() + &more
 }
 
-/// The command that lists what comes after `last`, as a shell takes it.
+/// Returns the shell command that continues the listing after `last`.
 fn list_after(args: &ListArgs, last: &str) -> String {
     let prefix = Some(args.prefix.as_str()).filter(|prefix| !prefix.is_empty());
     let options =
@@ -478,8 +497,8 @@ mod tests {
 
     #[test]
     fn values_that_are_no_plain_text_do_not_reach_the_terminal() {
-        assert_eq!(preview(&STANDARD.encode([0xff, 0xfe])), "(no text)");
-        assert_eq!(preview(&STANDARD.encode("\x1b[31mred")), "(no plain text)");
+        assert_eq!(preview(&STANDARD.encode([0xff, 0xfe])), "(binary)");
+        assert_eq!(preview(&STANDARD.encode("\x1b[31mred")), "(contains control characters)");
         assert_eq!(preview(&STANDARD.encode("x".repeat(60))).chars().count(), 49);
         assert_eq!(written_at("nonsense"), "");
     }
