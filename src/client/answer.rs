@@ -1,4 +1,4 @@
-//! What came back, or why nothing did.
+//! Buffered HTTP responses, and the errors for requests that get no response.
 
 use std::error::Error;
 use std::time::Duration;
@@ -8,53 +8,53 @@ use http::{HeaderMap, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 
-/// No answer that is taken as a whole is longer.
+/// Maximum size in bytes of a buffered response body.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Why there is no answer.
+/// Reason why a request got no complete response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Silence {
-    /// It can be no request.
-    #[error("the request is odd: {0}")]
+    /// The request is invalid and was not sent.
+    #[error("invalid request: {0}")]
     Odd(String),
-    /// Nobody could be connected to.
-    #[error("not connected: {0}")]
+    /// The connection could not be established.
+    #[error("cannot connect: {0}")]
     Unreached(String),
-    /// The connection broke before an answer began.
-    #[error("broken off: {0}")]
+    /// The connection failed before the response headers arrived.
+    #[error("connection lost before the response: {0}")]
     BrokenOff(String),
-    /// The answer broke off.
-    #[error("the answer broke off: {0}")]
+    /// The response body was cut off or exceeded the size limit.
+    #[error("incomplete response: {0}")]
     CutShort(String),
-    /// Nothing came in time.
-    #[error("no answer in {0:?}")]
+    /// The response did not arrive within the timeout.
+    #[error("no response within {0:?}")]
     TooLate(Duration),
 }
 
 impl Silence {
-    /// Whether it is certain that nobody has seen the request.
+    /// Returns whether the request certainly did not reach the server.
     #[must_use]
     pub const fn is_unsent(&self) -> bool {
         matches!(self, Self::Odd(_) | Self::Unreached(_))
     }
 }
 
-/// An answer, whatever it says.
+/// Complete HTTP response with any status.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// The status.
+    /// HTTP status code.
     pub status: StatusCode,
-    /// The headers.
+    /// Response headers.
     pub headers: HeaderMap,
-    /// The whole body.
+    /// Complete response body.
     pub body: Bytes,
 }
 
 impl Answer {
-    /// The answer that begins with `response`, when it is there to its end.
+    /// Reads the body of `response` to its end.
     ///
     /// # Errors
-    /// [`Silence::CutShort`] if it breaks off or is too long.
+    /// Returns [`Silence::CutShort`] if the body is cut off or too long.
     pub async fn of(response: Response<Incoming>) -> Result<Self, Silence> {
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BYTES_MAX).collect().await;
@@ -62,19 +62,19 @@ impl Answer {
         Ok(Self { status: head.status, headers: head.headers, body: body.to_bytes() })
     }
 
-    /// A header as text.
+    /// Returns the value of a header, if it is present and is valid text.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<String> {
         self.headers.get(name)?.to_str().ok().map(str::to_owned)
     }
 
-    /// The texts of all elements of this name in the body.
+    /// Returns the text of every XML element called `name` in the body.
     #[must_use]
     pub fn elements(&self, name: &str) -> Vec<String> {
         elements(&String::from_utf8_lossy(&self.body), name)
     }
 
-    /// `412 PreconditionFailed`: the status and S3's code, if there is one.
+    /// Returns the status followed by the S3 error code, if any, such as `412 PreconditionFailed`.
     #[must_use]
     pub fn kind(&self) -> String {
         let status = self.status.as_u16();
@@ -85,7 +85,8 @@ impl Answer {
     }
 }
 
-/// The texts of all elements of this name. Enough for codes, and for names that hold nothing that XML escapes.
+/// Returns the text of every XML element called `name`. Entities are not decoded, so this is
+/// suitable only for error codes and for names without escaped characters.
 #[must_use]
 pub fn elements(xml: &str, name: &str) -> Vec<String> {
     let (open, close) = (format!("<{name}>"), format!("</{name}>"));
@@ -96,7 +97,8 @@ pub fn elements(xml: &str, name: &str) -> Vec<String> {
         .collect()
 }
 
-/// The innermost reason: "Connection refused" says more than "client error".
+/// Returns the message of the innermost error, because "Connection refused" is more useful than
+/// "client error".
 pub(super) fn root_cause(error: &dyn Error) -> String {
     let mut cause = error;
     while let Some(inner) = cause.source() {

@@ -1,20 +1,20 @@
-//! What must be so for a write to happen, as clients say it.
+//! Write preconditions and the request headers that express them.
 
-/// What an S3 object must be for a write to happen.
+/// Precondition of an S3 write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition<'a> {
-    /// Anything.
+    /// The write is unconditional.
     None,
-    /// Not there.
+    /// The object must not exist.
     Absent,
-    /// The one with this ETag, in quotes or not.
+    /// The object must have this ETag, which may be quoted or unquoted.
     Matches(&'a str),
-    /// Another than the one with this ETag: S3 knows that for reads only.
+    /// The object must not have this ETag. S3 supports this condition only for reads.
     Differs(&'a str),
 }
 
 impl Condition<'_> {
-    /// The header that says it.
+    /// Returns the request header for this condition, if it needs one.
     #[must_use]
     pub fn header(self) -> Option<(&'static str, String)> {
         let quoted = |etag: &str| format!("\"{}\"", etag.trim_matches('"'));
@@ -27,19 +27,19 @@ impl Condition<'_> {
     }
 }
 
-/// What a write or a deletion of the key-value API builds on.
+/// Causal context or precondition of a write or delete in the key-value API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Base<'a> {
-    /// Nothing that the client knows of.
+    /// The client supplies no context.
     Anything,
-    /// What it was given this context for.
+    /// The write supersedes the values that this context covers.
     Seen(&'a str),
-    /// There being no such key. Only where keys have one value.
+    /// The key must not exist. Only buckets with one value per key (`strong` mode) support this.
     Nothing,
 }
 
 impl Base<'_> {
-    /// The header that says it.
+    /// Returns the request header for this context or precondition, if it needs one.
     #[must_use]
     pub fn header(self) -> Option<(&'static str, String)> {
         match self {

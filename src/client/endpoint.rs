@@ -1,11 +1,11 @@
-//! Where an API is served.
+//! Base URL of an API.
 
 use std::fmt;
 use std::net::SocketAddr;
 
 use http::Uri;
 
-/// Scheme, host and port of an API, and the path that all of it is below, if there is one.
+/// Scheme, host, port and optional base path of an API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     base: String,
@@ -13,12 +13,13 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// The endpoint at `url`; `None` if that is no absolute URL of HTTP.
+    /// Returns the endpoint at `url`, or `None` if `url` is not an absolute HTTP or HTTPS URL.
     #[must_use]
     pub fn of(url: &Uri) -> Option<Self> {
         let authority = url.authority()?;
         let host = match (url.scheme_str()?, url.port_u16()) {
-            // Clients leave a scheme's own port out of the Host header, and so out of the signature.
+            // Clients omit the scheme's default port from the Host header, and therefore from the
+            // signature.
             ("http", Some(80)) | ("https", Some(443)) => authority.host().to_owned(),
             ("http" | "https", _) => authority.as_str().to_owned(),
             _ => return None,
@@ -26,13 +27,13 @@ impl Endpoint {
         Some(Self { base: url.to_string().trim_end_matches('/').to_owned(), host })
     }
 
-    /// Whether certificates are needed.
+    /// Returns whether the endpoint uses HTTPS.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.base.starts_with("https")
     }
 
-    /// What the `host` header says.
+    /// Returns the value of the `Host` header.
     pub(super) fn host(&self) -> &str {
         &self.host
     }

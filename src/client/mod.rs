@@ -1,10 +1,13 @@
-//! Requests to nodes, or to any S3 endpoint, as clients send them: signed, with a token, or plain.
+//! HTTP client for Quorate nodes and other S3 endpoints. Requests can be signed, carry a bearer
+//! token, or be anonymous.
 //!
-//! The command line's tools and the partition tests build on it. What an answer means is their affair.
+//! The command-line tools and the network partition tests use this client. Callers interpret the
+//! responses themselves.
 //!
 //! # Invariants
-//! 1. A request is sent once. If its connection breaks, the caller learns whether it may have arrived.
-//! 2. An answer counts when it is there to its end.
+//! 1. A request is sent only once. If the connection fails, the error shows whether the request may
+//!    have reached the server.
+//! 2. A response counts as received only when its entire body has arrived.
 
 mod answer;
 mod condition;
@@ -34,34 +37,34 @@ pub use condition::{Base, Condition};
 pub use endpoint::Endpoint;
 pub use trust::{Trust, TrustError};
 
-/// Connections that nobody used for so long are not used again. The end of one whose node was killed may have
-/// been lost on the way.
+/// Idle time after which a connection is no longer reused. If a node was killed, the packet that
+/// closes the connection may have been lost.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 
-/// How a request shows who sends it.
+/// Authentication method for requests.
 pub enum Authorization {
-    /// It does not.
+    /// Requests are anonymous.
     Nobody,
-    /// By a bearer token.
+    /// Requests carry a bearer token.
     Token(String),
-    /// By a signature.
+    /// Requests are signed with AWS Signature Version 4.
     Signature(Signer),
 }
 
-/// What is asked.
+/// HTTP request to send to an endpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Call<B = Full<Bytes>> {
-    /// GET, PUT, …
+    /// HTTP method.
     pub method: Method,
-    /// Path and query as they go into the request line; see [`target`].
+    /// Percent-encoded path and query, as they appear in the request line. See [`target`].
     pub target: String,
-    /// Headers, besides those that every request has.
+    /// Request headers, in addition to those that the client adds to every request.
     pub headers: Vec<(&'static str, String)>,
-    /// The body.
+    /// Request body.
     pub body: B,
 }
 
-/// `text` as it may stand in one segment of a path, or in a query.
+/// Percent-encodes `text` for use as one path segment or query component.
 #[must_use]
 pub fn encoded(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -69,7 +72,7 @@ pub fn encoded(text: &str) -> String {
     out
 }
 
-/// A path and its query as they go into a request line. Both are given as they are meant, not escaped.
+/// Builds a percent-encoded request target from an unencoded path and query.
 #[must_use]
 pub fn target(path: &str, query: &[(&str, &str)]) -> String {
     let mut target = percent::encode_path(path);
@@ -82,7 +85,7 @@ pub fn target(path: &str, query: &[(&str, &str)]) -> String {
     target
 }
 
-/// Sends requests, and keeps their connections.
+/// HTTP client with a connection pool.
 pub struct Client<B = Full<Bytes>> {
     connections: Connections<HttpsConnector<HttpConnector>, B>,
     authorization: Authorization,
@@ -96,10 +99,10 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    /// A client that waits for `patience` for each answer.
+    /// Creates a client that waits at most `patience` for each response.
     ///
     /// # Errors
-    /// If the certificates to trust cannot be read.
+    /// Returns an error if the trusted certificates cannot be loaded.
     pub fn new(
         authorization: Authorization,
         trust: &Trust,
@@ -113,17 +116,18 @@ where
         Ok(Self { connections, authorization, clock, patience })
     }
 
-    /// The same client, waiting for another time for each answer.
+    /// Returns this client with a different response timeout.
     #[must_use]
     pub fn patient(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Asks, and waits for the whole answer.
+    /// Sends a request and waits for the complete response, up to the client's timeout.
     ///
     /// # Errors
-    /// [`Silence`] if there is none; an answer that refuses is one.
+    /// Returns [`Silence`] if no complete response arrives. A response with an error status is
+    /// returned as `Ok`.
     pub async fn ask(&self, endpoint: &Endpoint, call: Call<B>) -> Result<Answer, Silence> {
         let exchange = async { Answer::of(self.send(endpoint, call).await?).await };
         let deadline = self.clock.monotonic() + self.patience;
@@ -131,10 +135,11 @@ where
         answer.unwrap_or(Err(Silence::TooLate(self.patience)))
     }
 
-    /// Asks, and waits for the beginning of the answer, however long it takes.
+    /// Sends a request and waits for the response headers, without a timeout.
     ///
     /// # Errors
-    /// As [`Client::ask`].
+    /// Returns [`Silence`] if the request is invalid or the connection fails before the headers
+    /// arrive.
     pub async fn send(
         &self,
         endpoint: &Endpoint,

@@ -1,4 +1,4 @@
-//! Whose certificates a client takes.
+//! TLS trust policies of the client.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,39 +14,39 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 
 use crate::types::text_of;
 
-/// Whose certificates are good.
+/// Policy for verifying server certificates.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// Those that the system trusts.
+    /// Trusts the system's root certificates.
     System,
-    /// Those in this PEM file.
+    /// Trusts only the certificates in this PEM file.
     File(PathBuf),
-    /// All: for self-signed servers on one's own machine.
+    /// Accepts any certificate. This is intended for local servers with self-signed certificates.
     Anyone,
-    /// None: for plain HTTP, on machines that may have no certificates.
+    /// Trusts no certificate. This is for plain HTTP on machines that may have no trust store.
     Nobody,
 }
 
-/// Why certificates cannot be told good from bad.
+/// Error in setting up certificate verification.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// The system's certificates.
-    #[error("the system's certificates cannot be read; use --ca-file or --insecure")]
+    /// The system's root certificates could not be loaded.
+    #[error("cannot load the system's root certificates; use --ca-file or --insecure")]
     System(#[source] io::Error),
-    /// A file of certificates.
+    /// A certificate file is unreadable or invalid.
     #[error("'{}' {problem}", .file.display())]
     File {
-        /// Which.
+        /// Path of the file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// Description of the problem.
         problem: String,
     },
-    /// The library.
-    #[error("TLS cannot be set up")]
+    /// The TLS library rejected the configuration.
+    #[error("cannot initialize TLS")]
     Library(#[from] rustls::Error),
 }
 
-/// A connector for http and https.
+/// Builds a connector for both HTTP and HTTPS.
 pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, TrustError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut plain = HttpConnector::new();
@@ -86,19 +86,21 @@ fn roots(file: &Path) -> Result<RootCertStore, TrustError> {
     let bad = |problem: String| TrustError::File { file: file.to_owned(), problem };
     let mut roots = RootCertStore::empty();
     let bytes = std::fs::read(file).map_err(|error| bad(format!("cannot be read: {error}")))?;
-    let pem = text_of(bytes).map_err(|error| bad(format!("is no PEM: {error}")))?;
+    let pem = text_of(bytes).map_err(|error| bad(format!("is not a valid PEM file: {error}")))?;
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| bad(format!("is no PEM: {error}")))?;
+        let certificate =
+            certificate.map_err(|error| bad(format!("is not a valid PEM file: {error}")))?;
         let added = roots.add(certificate);
-        added.map_err(|error| bad(format!("holds an odd certificate: {error}")))?;
+        added.map_err(|error| bad(format!("contains an invalid certificate: {error}")))?;
     }
     match roots.is_empty() {
-        true => Err(bad("holds no certificate".to_owned())),
+        true => Err(bad("contains no certificates".to_owned())),
         false => Ok(roots),
     }
 }
 
-/// Takes any certificate whose key the server proves to have: for `--insecure`.
+/// Verifier for `--insecure`. It accepts any certificate, provided that the server proves
+/// possession of its private key.
 #[derive(Debug)]
 struct Anyone(Arc<CryptoProvider>);
 
