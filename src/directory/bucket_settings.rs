@@ -1,4 +1,4 @@
-//! Changes of what owners set on their buckets.
+//! Changes to a bucket's settings, versioning state and object lock configuration.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::service::Directory;
 use super::settings::SettingsChange;
 
 impl Directory {
-    /// Makes a change of `bucket`, and returns the bucket as it is then.
+    /// Applies a change to `bucket` and returns the updated bucket.
     pub(super) async fn change_bucket(
         &self,
         change: DirectoryRequest,
@@ -25,12 +25,15 @@ impl Directory {
         self.bucket(bucket.name.as_str()).ok_or(DirectoryError::NoSuchBucket)
     }
 
-    /// Changes one setting of a bucket. All members that are up have it on stable storage when this returns, and
-    /// judge by it at once; a request that began before may be judged by what held before.
+    /// Changes one setting of a bucket.
+    ///
+    /// When this returns, every member that is up has stored the setting durably and applies it to
+    /// new requests. A request that started earlier may still use the old setting.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchBucket`], or unavailable without a majority, and as long as a member does not know
-    /// the setting.
+    /// Returns [`DirectoryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum, or if a member's
+    /// release does not support the setting.
     pub async fn change_settings(
         &self,
         bucket: &BucketRecord,
@@ -46,18 +49,20 @@ impl Directory {
         self.change_bucket(DirectoryRequest::ChangeSettings { name, id, change }, bucket).await
     }
 
-    /// Refuses a setting that some member would forget when it changes another one.
+    /// Rejects a newer setting if any member runs a release that would drop it while changing
+    /// another setting.
     pub(super) fn check_members_know(&self) -> Result<(), DirectoryError> {
         let Some(behind) = self.coordinator.member_behind()? else { return Ok(()) };
-        let reason =
-            format!("node {behind} is of a release that does not know this setting: upgrade it");
+        let reason = format!(
+            "node {behind} runs a release that does not support this setting; upgrade it first"
+        );
         Err(DirectoryError::Unavailable { outcome: Outcome::None, reason })
     }
 
     /// Rejects the use of `feature` until every member has feature revision 1 or later.
     ///
     /// # Errors
-    /// Unavailable, with the name of a member to upgrade.
+    /// Returns [`DirectoryError::Unavailable`] with the name of a member that must be upgraded.
     pub fn require_upgraded_members(&self, feature: &str) -> Result<(), DirectoryError> {
         let Some(older) = self.coordinator.member_below(1)? else { return Ok(()) };
         let reason = format!(
@@ -79,12 +84,13 @@ impl Directory {
         self.replace(Some(&known), &row, Reach::Decided).await.map(drop)
     }
 
-    /// Lets a bucket keep versions, or keep no more. When this returns, no write that was begun before
-    /// can be acknowledged any more.
+    /// Enables or suspends versioning. When this returns, no write that started before the change
+    /// can be acknowledged.
     ///
     /// # Errors
-    /// [`DirectoryError::Unversionable`], [`DirectoryError::NoSuchBucket`], or unavailable if more members
-    /// are away than the owners of a key can do without.
+    /// Returns [`DirectoryError::Unversionable`] if the bucket's level is not `strong`, and
+    /// [`DirectoryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`DirectoryError::Unavailable`] if so many members are down that some key may lack a quorum.
     pub async fn set_versioning(
         &self,
         bucket: &BucketRecord,
@@ -107,14 +113,16 @@ impl Directory {
                 Err(DirectoryError::Lockless { reason: reason.to_owned() })
             }
             Level::Strong if versioning.is_never() => {
-                let reason = "a bucket that kept versions can only suspend that".to_owned();
+                let reason =
+                    "versioning cannot be disabled once it was enabled; suspend it instead"
+                        .to_owned();
                 Err(DirectoryError::Refused { reason })
             }
             Level::Strong => Ok(BucketRow { versioning, ..row.clone() }),
             level => Err(DirectoryError::Unversionable { level }),
         };
-        // Where it says so already it is written once more as it is: perhaps too few have heard of it yet.
-        // Writes that are on their way are in no epoch of before then.
+        // An unchanged row is written again, because an earlier attempt may have reached too few
+        // members. Its epoch stays the same, so writes in flight are not rejected as stale.
         let change = |row: BucketRow| {
             let next = change(&row)?;
             let epoch = row.epoch.saturating_add(u64::from(next != row));
@@ -123,12 +131,13 @@ impl Directory {
         self.decide_fenced(name, id, change).await
     }
 
-    /// Turns object lock on in a bucket that keeps versions, for ever, and says what it does to new
-    /// ones.
+    /// Permanently enables object lock on a versioned bucket and sets the default retention for new
+    /// versions.
     ///
     /// # Errors
-    /// [`DirectoryError::Lockless`], [`DirectoryError::NoSuchBucket`], or unavailable if more members are
-    /// away than the owners of a key can do without.
+    /// Returns [`DirectoryError::Lockless`] if versioning is not enabled, and
+    /// [`DirectoryError::NoSuchBucket`] if the bucket does not exist. Returns
+    /// [`DirectoryError::Unavailable`] if so many members are down that some key may lack a quorum.
     pub async fn set_lock(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,4 @@
-//! Creation of buckets, and changes that their writes depend on.
+//! Bucket creation, and bucket changes that must fence writes in flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,37 +18,38 @@ use super::rows::{BucketRow, BucketState};
 use super::service::Directory;
 use super::settings::BucketSettings;
 
-/// Copies of each record, unless a bucket is created with another number.
+/// Default replication factor of a bucket.
 const COPIES: u8 = 3;
-/// Partitions over which a bucket's keys are spread.
+/// Number of index shards across which a bucket's keys are spread.
 const INDEX_SHARDS: u16 = 16;
-/// How long this node may be behind an owner that has heard of a change.
+/// Maximum time for which this node waits to learn of a bucket change that a replica already knows.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
-/// How often a node looks whether it has heard of a change.
+/// Interval at which a waiting node checks whether a change has arrived.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// A bucket to be created. Nodes tell it each other as it is.
+/// Parameters of a new bucket. This type is part of the wire format between nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CreateBucket {
-    /// Its name.
+    /// Bucket name.
     pub name: BucketName,
-    /// Its owner.
+    /// Account that owns the bucket.
     pub owner: OwnerId,
-    /// Its level; `strong` if not given.
+    /// Consistency level. The default is `strong`.
     pub level: Option<Level>,
-    /// Copies of each record; 3 if not given.
+    /// Replication factor. The default is 3.
     #[serde(default)]
     pub n: Option<u8>,
-    /// Whether it has object lock, and the versions that this needs: there is no moment at which it has none.
+    /// Whether object lock is enabled. If so, versioning is enabled too, atomically with the
+    /// creation.
     #[serde(default)]
     pub locking: ObjectLocking,
-    /// What is set on it from the start.
+    /// Initial settings.
     #[serde(default)]
     pub settings: Arc<BucketSettings>,
 }
 
 impl CreateBucket {
-    /// A bucket of that level with nothing set on it.
+    /// Returns the parameters for a bucket with the given level and default settings.
     #[must_use]
     pub fn new(name: BucketName, owner: OwnerId, level: Level) -> Self {
         let (locking, settings) = (ObjectLocking::Off, Arc::default());
@@ -63,11 +64,12 @@ impl CreateBucket {
         self.level.unwrap_or(Level::Strong)
     }
 
-    /// Says why there cannot be such a bucket.
+    /// Validates the replication factor, the level and the object lock flag.
     fn check(&self) -> Result<(), DirectoryError> {
         let (n, level) = (self.n(), self.level());
         if !(1..=COPIES_MAX).contains(&n) {
-            let reason = format!("a bucket has 1 to {COPIES_MAX} copies, not {n}");
+            let reason =
+                format!("the replication factor must be between 1 and {COPIES_MAX}, but is {n}");
             return Err(DirectoryError::Refused { reason });
         }
         check_level(level, n)?;
@@ -77,7 +79,7 @@ impl CreateBucket {
         }
     }
 
-    /// The row of a new bucket whose name nothing had before.
+    /// Builds the row for a new bucket, assuming that its name has never been used.
     fn row(&self, site: &Site) -> BucketRow {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
@@ -102,11 +104,13 @@ impl CreateBucket {
 }
 
 impl Directory {
-    /// Creates a bucket. It is decided when this returns, and on all members that answered.
+    /// Creates a bucket. When this returns, the bucket is committed and stored on every member that
+    /// responded.
     ///
     /// # Errors
-    /// [`DirectoryError::BucketOwned`], [`DirectoryError::BucketTaken`], [`DirectoryError::Unversionable`], or
-    /// unavailable without a majority of the members.
+    /// Returns [`DirectoryError::BucketOwned`] or [`DirectoryError::BucketTaken`] if the name is in
+    /// use, and [`DirectoryError::Unversionable`] if object lock is requested at a level other than
+    /// `strong`. Returns [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn create_bucket(
         &self,
         wanted: CreateBucket,
@@ -115,7 +119,8 @@ impl Directory {
         self.change(DirectoryRequest::CreateBucket(wanted)).await?;
         self.bucket(name.as_str()).ok_or_else(|| DirectoryError::Unavailable {
             outcome: Outcome::Unknown,
-            reason: "the bucket was created, and this node has not heard of it yet".to_owned(),
+            reason: "the bucket was created, but the change has not reached this node yet"
+                .to_owned(),
         })
     }
 
@@ -133,7 +138,7 @@ impl Directory {
                 return Err(DirectoryError::BucketChanging);
             }
             Some(known) if known.state == BucketState::Active => {
-                // If an earlier creation broke off half-way, the exchange spreads it.
+                // If an earlier creation was interrupted, the periodic exchange propagates its row.
                 return Err(match known.owner == wanted.owner {
                     true => DirectoryError::BucketOwned,
                     false => DirectoryError::BucketTaken,
@@ -142,7 +147,8 @@ impl Directory {
             Some(known) => {
                 row.epoch = known.epoch.saturating_add(1);
                 row.former = known.former_of_next();
-                // What is left of the former bucket has as many owners as before.
+                // Leftover data of the previous bucket keeps its replica count, so its erasure
+                // codes must stay known.
                 let codes = known.settings.codes.clone();
                 row.settings = Arc::new(BucketSettings { codes, ..(*row.settings).clone() });
             }
@@ -151,8 +157,8 @@ impl Directory {
         self.replace(known.as_ref(), &row, Reach::Decided).await.map(drop)
     }
 
-    /// The row of a bucket that takes changes. What was meant for a bucket that is gone is not done to its
-    /// successor.
+    /// Returns the row of an active bucket. The ID must match, so that a change intended for a
+    /// deleted bucket is never applied to a new bucket with the same name.
     pub(super) fn changeable(
         &self,
         name: &BucketName,
@@ -167,8 +173,8 @@ impl Directory {
         }
     }
 
-    /// Changes what writes of a bucket depend on. Before that is acknowledged so many members have the
-    /// new epoch that no write of an older one can be acknowledged any more.
+    /// Applies a change that writes depend on, and increments the bucket epoch. Returns only when
+    /// so many members have the new epoch that no write from an older epoch can be acknowledged.
     pub(super) async fn decide_new_epoch(
         &self,
         name: &BucketName,
@@ -182,7 +188,7 @@ impl Directory {
         self.decide_fenced(name, id, change).await
     }
 
-    /// As [`Self::decide_new_epoch`], but the change says what the epoch is.
+    /// Works like [`Self::decide_new_epoch`], except that `change` sets the epoch.
     pub(super) async fn decide_fenced(
         &self,
         name: &BucketName,
@@ -195,7 +201,8 @@ impl Directory {
         let missed = self.replace(Some(&known), &row, Reach::fence(&known)).await?;
         drop(one_at_a_time);
         if missed != Missed(0) {
-            // Members that have not heard may write by the old epoch until then, above what stands now.
+            // Until this delay has passed, members that missed the change may still write with the
+            // old epoch and supersede current values.
             let members = self.coordinator.layout()?.members().len();
             let pause = still_trusting(usize::from(known.n).min(members));
             self.coordinator.site().clock.sleep(pause).await;
@@ -203,12 +210,13 @@ impl Directory {
         Ok(())
     }
 
-    /// The bucket as it is now, at the level that the request asks for: an owner refused a write of `bucket`, which
-    /// was changed meanwhile. The write may begin again, once.
+    /// Returns the current version of `bucket` at the level that the request specified. A
+    /// coordinator calls this after a replica rejected a write because the bucket had changed, and
+    /// may then retry the write once.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchBucket`], or [`DirectoryError::BucketChanging`] if this node does not hear of the
-    /// change in time.
+    /// Returns [`DirectoryError::NoSuchBucket`] if the bucket was deleted, and
+    /// [`DirectoryError::BucketChanging`] if the change does not reach this node in time.
     pub(crate) async fn refreshed(
         &self,
         bucket: &BucketRecord,

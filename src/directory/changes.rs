@@ -1,4 +1,4 @@
-//! Changes of buckets and credentials on their way to the member that makes them.
+//! Routing of bucket and credential changes to the member that coordinates them.
 
 use std::time::Duration;
 
@@ -23,19 +23,20 @@ use super::secret_rotation::SecretState;
 use super::service::Directory;
 use super::settings::{Quota, SettingsChange};
 
-/// Requests about buckets and credentials; those of the catalogue about objects come the same way.
+/// RPC service for registry requests. The catalog's requests about objects use the same service.
 pub const DIRECTORY_SERVICE: ServiceId = ServiceId(5);
 
-/// How long an answer is waited for.
+/// Timeout for a response from a peer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How often a change is decided anew because another one came first.
+/// Maximum number of attempts for a change that conflicts with concurrent changes.
 const TRIES_MAX: usize = 8;
 
-/// A request of one node to another about buckets and credentials.
+/// Registry request from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum DirectoryRequest {
     CreateBucket(CreateBucket),
-    // What was meant for a bucket that is gone is not done to its successor: changes carry the id.
+    // Each change carries the bucket ID, so that it is never applied to a new bucket with the same
+    // name.
     SetBucket {
         name: BucketName,
         id: BucketId,
@@ -71,27 +72,27 @@ pub(super) enum DirectoryRequest {
         access_key_id: String,
         quota: Quota,
     },
-    /// Let a credential that is there have this secret.
+    /// Replaces the secret of an existing credential.
     SetSecret {
         access_key_id: String,
         secret: String,
     },
-    /// Let the root credential have this id and secret.
+    /// Ensures that a root credential with this ID and secret exists.
     KeepRoot {
         access_key_id: String,
         secret: String,
     },
-    /// Report the fingerprints of the node's cluster secrets, and the rows that depend on them.
+    /// Reports the fingerprints of the node's cluster secrets, and the rows that depend on them.
     SecretState,
     Digest {
         table: TableId,
     },
-    /// Rows after this sort key, as many as fit a message.
+    /// Returns the rows after this sort key, up to the size limit of one message.
     Rows {
         table: TableId,
         after: Bytes,
     },
-    /// The row of this sort key.
+    /// Returns the row with this sort key.
     Row {
         table: TableId,
         sort: String,
@@ -99,7 +100,8 @@ pub(super) enum DirectoryRequest {
 }
 
 impl DirectoryRequest {
-    /// The table and the sort key of the row that this change is about; `None` if it may be several.
+    /// Returns the table and sort key of the row that this request changes, or `None` if it may
+    /// change several rows.
     fn changed_row(&self, reply: &DirectoryReply) -> Option<(TableId, String)> {
         match (self, reply) {
             (
@@ -123,11 +125,11 @@ impl DirectoryRequest {
     }
 }
 
-/// The answer to a [`DirectoryRequest`].
+/// Response to a [`DirectoryRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum DirectoryReply {
     Done,
-    /// The credential's access key id: its secret is in the copy that every member has.
+    /// Access key ID of a new credential. The caller reads the secret from its own replica.
     Credential {
         access_key_id: String,
     },
@@ -146,7 +148,7 @@ pub(super) enum DirectoryReply {
     },
 }
 
-/// Asks `peer` something about buckets, credentials or the catalogue.
+/// Sends a registry or catalog request to `peer` and returns its response.
 pub(crate) async fn ask<A: DeserializeOwned>(
     coordinator: &Coordinator,
     peer: NodeId,
@@ -172,7 +174,8 @@ async fn ask_within<A: DeserializeOwned>(
 }
 
 impl Directory {
-    /// Makes a change here if this node makes them, else asks the one that does.
+    /// Applies a change locally if this node is the change coordinator, and otherwise forwards it
+    /// to the coordinator.
     pub(super) async fn change(
         &self,
         request: DirectoryRequest,
@@ -181,21 +184,23 @@ impl Directory {
         let asked = match decider == self.coordinator.site().node {
             true => None,
             false => {
-                // It may have to wait for members that miss the change.
+                // The coordinator may have to wait out members that miss the change.
                 let patience = ANSWER_MAX + still_trusting(usize::from(COPIES_MAX));
                 Some(ask_within(&self.coordinator, decider, &request, patience).await)
             }
         };
         let reply = match asked {
-            // Any member may decide: nobody is missed.
+            // Any member may coordinate a change, so this node takes over if the request certainly
+            // had no effect.
             None | Some(Err(DirectoryError::Unavailable { outcome: Outcome::None, .. })) => {
                 self.decide_detached(request).await
             }
             Some(answered) => {
                 let reply = answered?;
-                // To the one that decided, this node may still seem to be away: its client must find the change.
+                // The coordinator may consider this node down and skip it. This node fetches the
+                // change so that its client can see it.
                 if let Err(error) = self.fetch_change(decider, request.changed_row(&reply)).await {
-                    tracing::debug!(%decider, %error, "a change is not here yet");
+                    tracing::debug!(%decider, %error, "failed to fetch a committed registry change");
                 }
                 reply
             }
@@ -206,7 +211,8 @@ impl Directory {
         }
     }
 
-    /// Merges the row that `decider` has changed; all that it holds, if it is of a release that cannot tell one row.
+    /// Fetches and merges the row that `decider` changed. Falls back to a full exchange if that
+    /// node's release cannot serve a single row.
     async fn fetch_change(
         &self,
         decider: NodeId,
@@ -220,7 +226,7 @@ impl Directory {
         self.exchange_all(decider).await
     }
 
-    /// Makes a change in a task of its own: a client that goes away must not leave a bucket
+    /// Applies a change in a detached task, so that a client that disconnects cannot leave a bucket
     /// half deleted.
     async fn decide_detached(&self, request: DirectoryRequest) -> DirectoryReply {
         let (tell, told) = oneshot::channel();
@@ -228,12 +234,12 @@ impl Directory {
         let work = async move { drop(tell.send(directory.decide(request).await)) };
         self.coordinator.site().tasks.spawn("catalogue change", work.boxed()).detach();
         told.await.unwrap_or_else(|_| {
-            let (outcome, reason) = (Outcome::Unknown, "this node is stopping".to_owned());
+            let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
             DirectoryReply::Failed { error: DirectoryError::Unavailable { outcome, reason } }
         })
     }
 
-    /// Decides a change, anew if another one came first.
+    /// Applies a change, and retries it if a concurrent change wins.
     async fn decide(&self, request: DirectoryRequest) -> DirectoryReply {
         for _ in 0..TRIES_MAX {
             match self.decide_once(request.clone()).await {
@@ -242,8 +248,10 @@ impl Directory {
                 Err(error) => return DirectoryReply::Failed { error },
             }
         }
-        // Nothing is left of any try: a deletion that fenced its bucket waits for the end of that.
-        let reason = "other changes of the same row were always ahead".to_owned();
+        // No attempt had any effect, because a deletion that has fenced its bucket waits for the
+        // outcome instead of retrying.
+        let reason =
+            "the change repeatedly conflicted with concurrent changes to the same row".to_owned();
         let error = DirectoryError::Unavailable { outcome: Outcome::None, reason };
         DirectoryReply::Failed { error }
     }
@@ -305,10 +313,10 @@ impl Directory {
         Ok(DirectoryReply::Done)
     }
 
-    /// Answers a peer.
+    /// Handles a request from a peer.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message::<DirectoryRequest>(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -330,7 +338,7 @@ mod tests {
     use crate::directory::settings::BucketSettings;
     use crate::directory::{ObjectLocking, OwnerId};
 
-    /// What nodes of earlier releases understand.
+    /// The request format that earlier releases understand.
     #[derive(Serialize)]
     enum Understood {
         CreateBucket {

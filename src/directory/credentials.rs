@@ -1,4 +1,4 @@
-//! Credentials: the pairs of id and secret with which requests are signed.
+//! Management of credentials, which are the pairs of access key ID and secret that sign requests.
 
 use std::sync::Arc;
 
@@ -15,19 +15,20 @@ use super::rows::CredentialRow;
 use super::service::Directory;
 use super::settings::Quota;
 
-/// The fewest characters of an access key id that is given.
+/// Minimum length of a user-supplied access key ID.
 const ACCESS_KEY_ID_MIN: usize = 3;
-/// The most.
+/// Maximum length of a user-supplied access key ID.
 const ACCESS_KEY_ID_MAX: usize = 128;
-/// The fewest characters of a secret that is given.
+/// Minimum length, in characters, of a user-supplied secret.
 const SECRET_MIN: usize = 8;
 
 impl Directory {
-    /// Creates a credential; id and secret are drawn unless given.
+    /// Creates a credential. The ID and secret are generated unless `given` supplies them.
     ///
     /// # Errors
-    /// [`DirectoryError::CredentialExists`], [`DirectoryError::Refused`] if what is given cannot serve as a
-    /// credential, or unavailable without a majority of the members.
+    /// Returns [`DirectoryError::CredentialExists`] if the ID is in use,
+    /// [`DirectoryError::Refused`] if the supplied values are invalid, and
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn create_credential(
         &self,
         name: &str,
@@ -44,7 +45,9 @@ impl Directory {
             DirectoryReply::Credential { access_key_id } => {
                 self.credential(&access_key_id).ok_or(DirectoryError::NoSuchCredential)
             }
-            other => Err(DirectoryError::Internal { reason: format!("unexpected {other:?}") }),
+            other => {
+                Err(DirectoryError::Internal { reason: format!("unexpected response {other:?}") })
+            }
         }
     }
 
@@ -65,7 +68,7 @@ impl Directory {
         Ok(access_key_id)
     }
 
-    /// A nameless credential as it is stored, of an owner that nobody else is.
+    /// Builds the row for an unnamed credential with a new, unique owner ID.
     pub(super) fn new_credential(
         &self,
         access_key_id: &str,
@@ -93,16 +96,17 @@ impl Directory {
         })
     }
 
-    /// Gives a credential a new secret, and returns it with that. Members that are away take the old one until they
-    /// hear of it.
+    /// Generates a new secret for a credential and returns the updated credential. Members that are
+    /// down accept the old secret until they learn of the change.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], [`DirectoryError::Refused`] for the root credential, or unavailable
-    /// without a majority of the members.
+    /// Returns [`DirectoryError::NoSuchCredential`] if the credential does not exist,
+    /// [`DirectoryError::Refused`] for the root credential, and [`DirectoryError::Unavailable`] if
+    /// the metadata voters have no quorum.
     pub async fn rotate_secret(&self, known: &Credential) -> Result<Credential, DirectoryError> {
         if known.owner.0 == ROOT {
-            let reason = "the root credential gets its secret whenever a node starts: set \
-                          QUORATE_ROOT_SECRET_ACCESS_KEY to another one";
+            let reason = "cannot rotate the root credential, because its secret is set whenever \
+                          a node starts; change QUORATE_ROOT_SECRET_ACCESS_KEY instead";
             return Err(DirectoryError::Refused { reason: reason.to_owned() });
         }
         let (_, secret) = draw_credential(&*self.coordinator.site().entropy);
@@ -126,13 +130,14 @@ impl Directory {
         self.replace(Some(&known), &row, Reach::Decided).await.map(drop)
     }
 
-    /// Says how much all buckets of a credential's owner may hold.
+    /// Sets the combined quota for all buckets of a credential's owner.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], or unavailable without a majority of the members, and as long as a member
-    /// does not know quotas.
+    /// Returns [`DirectoryError::NoSuchCredential`] if the credential does not exist. Returns
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum, or if a member's
+    /// release does not support quotas.
     pub async fn set_quota(&self, access_key_id: &str, quota: Quota) -> Result<(), DirectoryError> {
-        // It can always be lifted.
+        // Removing a quota is safe with members of any release.
         if !quota.is_none() {
             self.check_members_know()?;
         }
@@ -152,10 +157,11 @@ impl Directory {
         self.replace(Some(&known), &row, Reach::Decided).await.map(drop)
     }
 
-    /// Deletes a credential. Members that are away take it until they hear of that.
+    /// Deletes a credential. Members that are down accept it until they learn of the deletion.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], or unavailable without a majority of the members.
+    /// Returns [`DirectoryError::NoSuchCredential`] if the credential does not exist, and
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), DirectoryError> {
         match is_key(access_key_id) {
             true => Err(DirectoryError::NoSuchCredential),
@@ -163,7 +169,7 @@ impl Directory {
         }
     }
 
-    /// Deletes a credential, or what is kept as one.
+    /// Deletes any row of the credentials table, including the rows of named keys.
     pub(super) async fn forget_secret(&self, id: &str) -> Result<(), DirectoryError> {
         let access_key_id = id.to_owned();
         self.change(DirectoryRequest::DeleteCredential { access_key_id }).await.map(drop)
@@ -180,8 +186,8 @@ impl Directory {
     }
 }
 
-/// An access key id of 20 characters and a secret of 40, as S3 clients expect them; letters and digits, so
-/// that no command line takes either for a flag.
+/// Generates a 20-character access key ID and a 40-character secret, the lengths that S3 clients
+/// expect. Both are alphanumeric, so a command line cannot mistake them for flags.
 fn draw_credential(entropy: &dyn Entropy) -> (String, String) {
     const ID: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     const SECRET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -195,24 +201,26 @@ fn draw_credential(entropy: &dyn Entropy) -> (String, String) {
     (format!("QK{}", draw(ID, 18)), draw(SECRET, 40))
 }
 
-/// Says why these cannot be a credential's id and secret. Refuses what a shell makes of variables that are not set:
-/// anybody could sign with that. An access key id also has to fit the path by which it is deleted.
+/// Validates a user-supplied access key ID and secret.
+///
+/// The minimum lengths reject the empty values of unset shell variables, which anyone could sign
+/// with. An access key ID must also be usable in the URL path that deletes it.
 ///
 /// # Errors
-/// [`DirectoryError::Refused`].
+/// Returns [`DirectoryError::Refused`] with the rule that was violated.
 pub fn check_credential(access_key_id: &str, secret: &str) -> Result<(), DirectoryError> {
     let is_allowed =
         |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b',' | b'=' | b':');
     let has_length = (ACCESS_KEY_ID_MIN..=ACCESS_KEY_ID_MAX).contains(&access_key_id.len());
     if !has_length || !access_key_id.bytes().all(is_allowed) {
         let reason = format!(
-            "an access key id has {ACCESS_KEY_ID_MIN} to {ACCESS_KEY_ID_MAX} characters of ASCII, without \
-             white space, '/', ',', '=' and ':'"
+            "an access key ID must have {ACCESS_KEY_ID_MIN} to {ACCESS_KEY_ID_MAX} printable \
+             ASCII characters and must not contain whitespace, '/', ',', '=' or ':'"
         );
         return Err(DirectoryError::Refused { reason });
     }
     if secret.chars().count() < SECRET_MIN {
-        let reason = format!("a secret access key has at least {SECRET_MIN} characters");
+        let reason = format!("a secret access key must have at least {SECRET_MIN} characters");
         return Err(DirectoryError::Refused { reason });
     }
     Ok(())

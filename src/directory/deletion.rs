@@ -1,10 +1,13 @@
-//! Deletion of buckets: a bucket is fenced, looked into, and only then deleted. What was acknowledged before the
-//! fence is seen, and nothing is acknowledged after it.
+//! Bucket deletion. A bucket is first fenced, then checked for emptiness, and only then deleted.
+//! The check sees every write acknowledged before the fence, and no write is acknowledged after the
+//! fence.
 //!
-//! # What can go wrong, and what answers it
-//! - *The member that deletes breaks off after the fence.* It ends the deletion when it is back, or the deciding
-//!   member does for it: a bucket that turns out to hold something is given back.
-//! - *Another member takes a deletion over that is still under way.* The one that began it waits for its end.
+//! # Failure handling
+//! - *The deleting member fails after the fence.* That member finishes the deletion when it
+//!   returns, or the change coordinator finishes it instead. If the bucket turns out not to be
+//!   empty, it is reactivated.
+//! - *Another member takes over a deletion that is still in progress.* The member that started the
+//!   deletion waits for its outcome.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,16 +28,16 @@ use super::records::{BucketName, BucketRecord};
 use super::rows::{BucketRow, BucketState};
 use super::service::Directory;
 
-/// How often deletions that broke off are looked for.
+/// Interval between scans for interrupted deletions.
 const END_EVERY: Duration = Duration::from_secs(2);
 
-/// Knows what buckets hold: objects are kept a floor above.
+/// Access to the contents of buckets. This is a trait because objects are stored by a higher layer.
 #[async_trait]
 pub trait Contents: Send + Sync {
-    /// Whether a bucket has no keys, as its owners say at that level.
+    /// Returns whether a bucket has no keys, according to a read at `level`.
     ///
     /// # Errors
-    /// If too few of them answer.
+    /// Returns an error if too few replicas respond.
     async fn is_empty(&self, bucket: &BucketRecord, level: Level)
     -> Result<bool, ReplicationError>;
 }
@@ -43,9 +46,9 @@ impl Directory {
     /// Deletes an empty bucket.
     ///
     /// # Errors
-    /// [`DirectoryError::BucketNotEmpty`], [`DirectoryError::NoSuchBucket`], or unavailable if too many
-    /// members are away: any of them, if the bucket is sloppy, or was and its copies were not compared
-    /// since.
+    /// Returns [`DirectoryError::BucketNotEmpty`] or [`DirectoryError::NoSuchBucket`]. Returns
+    /// [`DirectoryError::Unavailable`] if too many members are down. All members must be up if the
+    /// bucket has a sloppy level, or had one and its replicas have not been verified since.
     pub async fn delete_bucket(&self, bucket: &BucketRecord) -> Result<(), DirectoryError> {
         let (name, id) = (bucket.name.clone(), bucket.id);
         self.change(DirectoryRequest::DeleteBucket { name, id }).await.map(drop)
@@ -59,7 +62,8 @@ impl Directory {
         self.delete_bucket_if(name, |row| row.id == id && row.state != BucketState::Deleted).await
     }
 
-    /// Deletes the bucket of that name if it is the one that is meant when its turn comes.
+    /// Takes the row lock and deletes the named bucket, provided that its row then satisfies
+    /// `is_meant`.
     async fn delete_bucket_if(
         &self,
         name: &BucketName,
@@ -68,19 +72,22 @@ impl Directory {
         let one_at_a_time = self.change_alone(TableId::Buckets, name.as_str()).await;
         let row = self.copy.bucket_row(name.as_str()).filter(is_meant);
         let row = row.ok_or(DirectoryError::NoSuchBucket)?;
-        // A new epoch, for rounds of before could write once more what one owner alone took in.
+        // The epoch is incremented, because an earlier Paxos round could otherwise still commit a
+        // value that only one replica had accepted.
         let epoch = row.epoch.saturating_add(1);
         let deleting = BucketRow { state: BucketState::Deleting, epoch, ..row.clone() };
         self.replace(Some(&row), &deleting, Reach::fence(&row)).await?;
         probe::crash_point("bucket fenced, not yet deleted");
-        // Only what this deletion fenced is deleted by it: others may have begun one since.
+        // Another member may have started its own deletion since. This deletion continues only if
+        // its own fence is still in place.
         let fenced = self.copy.bucket_row(name.as_str()).ok_or(DirectoryError::NoSuchBucket)?;
         let is_own = (fenced.id, fenced.epoch) == (row.id, epoch);
         if fenced.state != BucketState::Deleting || !is_own {
             drop(one_at_a_time);
             return self.ended_by_another(name, row.id).await;
         }
-        // From here on something is done: if it breaks off, `finish_deletions` ends it.
+        // The fence is now durable. If this deletion is interrupted, `finish_deletions` completes
+        // it.
         let empty = self.is_empty(&row).await;
         let ended = match empty {
             Ok(true) => fenced.gone(),
@@ -103,15 +110,16 @@ impl Directory {
     async fn is_empty(&self, row: &BucketRow) -> Result<bool, DirectoryError> {
         let mut level = row.level;
         if row.may_be_scattered() {
-            // Nobody knows who acknowledged a write at a sloppy level, nor whether others have it since.
+            // At a sloppy level, any node may have acknowledged a write, and the other replicas may
+            // not have it yet.
             level = Level::All;
             self.nothing_is_kept().await?;
         }
         Ok(self.contents.is_empty(&row.record(), level).await?)
     }
 
-    /// What members keep for owners that were away may belong to the bucket, and no scan of
-    /// owners shows it.
+    /// Fails unless every member confirms that it holds no hinted rows. Such rows may belong to the
+    /// bucket, and a scan of the replicas would not see them.
     pub(super) async fn nothing_is_kept(&self) -> Result<(), DirectoryError> {
         for member in self.coordinator.layout()?.members() {
             let kept = self.coordinator.kept_by(member.node).await;
@@ -120,8 +128,8 @@ impl Directory {
                 return Err(DirectoryError::Unavailable {
                     outcome: Outcome::None,
                     reason: format!(
-                        "node {} keeps writes for owners that were away, or does not say: ask \
-                         again when 'quorate hints' shows none",
+                        "node {} has pending hinted handoffs or did not respond; retry when \
+                         'quorate hints' shows none",
                         member.node.short()
                     ),
                 });
@@ -130,12 +138,14 @@ impl Directory {
         Ok(())
     }
 
-    /// Waits for the end of a deletion that was begun here and that another member has taken over: to that one
-    /// this node seemed to be gone, or it was asked to delete the bucket, too.
+    /// Waits for the outcome of a deletion that this node started and another member took over.
+    /// That member either considered this node down or received its own request to delete the
+    /// bucket.
     ///
     /// # Errors
-    /// [`DirectoryError::Superseded`] if the bucket was given back: nothing is left of what was begun here.
-    /// [`DirectoryError::Unavailable`] if the end does not come in time: the bucket may be deleted yet.
+    /// Returns [`DirectoryError::Superseded`] if the bucket was reactivated, in which case this
+    /// attempt had no lasting effect. Returns [`DirectoryError::Unavailable`] on timeout, in which
+    /// case the bucket may still be deleted later.
     async fn ended_by_another(
         &self,
         name: &BucketName,
@@ -154,26 +164,28 @@ impl Directory {
                 Some(BucketState::Deleting) => {
                     return Err(DirectoryError::Unavailable {
                         outcome: Outcome::Unknown,
-                        reason: "another member ends the deletion of the bucket".to_owned(),
+                        reason: "another member is still completing the deletion of the bucket"
+                            .to_owned(),
                     });
                 }
             }
         }
     }
 
-    /// Ends a deletion of that name that broke off: then the name is free, or the bucket is back.
+    /// Completes any interrupted deletion of the named bucket. Afterwards, either the name is free
+    /// or the bucket is active again.
     pub(super) async fn end_deletion(&self, name: &BucketName) -> Result<(), DirectoryError> {
         let row = self.copy.bucket_row(name.as_str());
         if row.is_none_or(|row| row.state != BucketState::Deleting) {
             return Ok(());
         }
         self.end_broken_off(name).await.map_err(|error| {
-            tracing::debug!(bucket = %name, %error, "a name is not free yet");
+            tracing::debug!(bucket = %name, %error, "failed to complete an earlier deletion");
             DirectoryError::BucketChanging
         })
     }
 
-    /// Ends the deletion of a bucket that broke off, one way or the other.
+    /// Resumes an interrupted deletion, which either deletes or reactivates the bucket.
     async fn end_broken_off(&self, name: &BucketName) -> Result<(), DirectoryError> {
         match self.delete_bucket_if(name, |row| row.state == BucketState::Deleting).await {
             Err(DirectoryError::BucketNotEmpty | DirectoryError::NoSuchBucket) => Ok(()),
@@ -181,7 +193,8 @@ impl Directory {
         }
     }
 
-    /// Ends deletions that broke off. It is a worker of its own: to find a bucket empty may take long.
+    /// Returns the worker that completes interrupted deletions. It is a separate worker because an
+    /// emptiness check can take a long time.
     pub(super) fn deletion_ender(&self) -> Worker {
         let step: Step<(Self, BTreeSet<BucketName>)> = |(directory, left)| {
             async move {
@@ -194,9 +207,11 @@ impl Directory {
         Worker::new("bucket deletions", Next::after(END_EVERY), state, step)
     }
 
-    /// Ends deletions that broke off (a crash, a member that went down half-way). Every member ends its own, and
-    /// the deciding one those of members that are down, or whose disk failed; only those that were `left` the last
-    /// time, too. Returns what is left now.
+    /// Completes deletions that were interrupted, for example by a crash.
+    ///
+    /// Each member completes its own deletions. The change coordinator also completes those of
+    /// members that are down or whose disk failed. A deletion is resumed only if the previous scan
+    /// also found it, as recorded in `left`. Returns the deletions that this scan found.
     async fn finish_deletions(&self, left: &BTreeSet<BucketName>) -> BTreeSet<BucketName> {
         let mut found = BTreeSet::new();
         if !self.takes_writes() {
@@ -213,13 +228,14 @@ impl Directory {
                 continue;
             }
             found.insert(name.clone());
-            // A node that was just started has not heard of all yet that are up, and one may be silent for a
-            // moment. A deletion that is under way does not keep the others waiting.
+            // Waiting for a second scan avoids needless takeovers: a node that just started may not
+            // know yet which peers are up, and a peer may be briefly unresponsive. Deletions in
+            // progress are skipped so that they do not delay the others.
             if !left.contains(&name) || self.is_changing(TableId::Buckets, name.as_str()) {
                 continue;
             }
             if let Err(error) = self.end_broken_off(&name).await {
-                tracing::warn!(bucket = %name, %error, "a deletion waits to be ended");
+                tracing::warn!(bucket = %name, %error, "failed to resume a bucket deletion");
             }
         }
         found

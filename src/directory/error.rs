@@ -1,4 +1,4 @@
-//! Why the directory did not do what it was asked.
+//! Error type of the registry.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,82 +7,89 @@ use crate::replication::{Level, Outcome, ReplicationError};
 
 use super::records::LevelRefused;
 
-/// A refusal or failure; each variant asks the client for another reaction. It travels between nodes as it is:
-/// names are part of the wire format.
+/// Error from a registry operation. Each variant calls for a different reaction from the client.
+/// Errors are sent between nodes, so the variant and field names are part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum DirectoryError {
     /// The bucket does not exist.
-    #[error("there is no such bucket")]
+    #[error("the bucket does not exist")]
     NoSuchBucket,
-    /// Somebody else owns a bucket of that name.
-    #[error("a bucket of that name belongs to another owner")]
+    /// Another account owns a bucket with this name.
+    #[error("a bucket with this name belongs to another account")]
     BucketTaken,
-    /// The caller already owns a bucket of that name.
-    #[error("the caller already owns that bucket")]
+    /// The caller already owns a bucket with this name.
+    #[error("you already own a bucket with this name")]
     BucketOwned,
-    /// The bucket still holds objects.
+    /// The bucket still contains objects.
     #[error("the bucket is not empty")]
     BucketNotEmpty,
-    /// There is no such credential.
-    #[error("there is no such credential")]
+    /// The credential does not exist.
+    #[error("the credential does not exist")]
     NoSuchCredential,
-    /// A credential of that access key id exists already.
-    #[error("a credential with that access key id exists already")]
+    /// A credential with this access key ID already exists.
+    #[error("a credential with this access key ID already exists")]
     CredentialExists,
-    /// The bucket is being deleted or was changed: nothing was done; ask again.
-    #[error("the bucket is being changed or deleted: nothing was done, ask again")]
+    /// The bucket is being deleted or was just changed. The request had no effect and can be
+    /// retried.
+    #[error("the bucket is being changed or deleted; nothing was changed, retry the request")]
     BucketChanging,
-    /// The request cannot be served as it is: nothing was done.
+    /// The request was rejected and had no effect.
     #[error("{reason}")]
     Refused {
-        /// What stands in the way.
+        /// Reason for the rejection.
         reason: String,
     },
-    /// Versions can be kept in strong buckets only: nothing was done.
-    #[error("versions need a bucket of level 'strong'; this one is '{level}'")]
+    /// Versioning requires consistency level `strong`. The request had no effect.
+    #[error("versioning requires consistency level 'strong', not '{level}'")]
     Unversionable {
-        /// The level at hand.
+        /// The bucket's current or requested level.
         level: Level,
     },
-    /// Object lock needs a bucket that keeps versions: nothing was done.
+    /// Object lock requires versioning to be enabled. The request had no effect.
     #[error("{reason}")]
     Lockless {
-        /// What stands in the way.
+        /// Reason for the rejection.
         reason: String,
     },
-    /// Not enough members answered.
-    #[error("not enough replicas: {reason}")]
+    /// Too few members responded, or a member must be upgraded first.
+    #[error("service unavailable: {reason}")]
     Unavailable {
-        /// Whether the change may have happened.
+        /// Whether the change may have taken effect.
         outcome: Outcome,
-        /// Which members were missing.
+        /// Description of the cause, such as the members that were missing.
         reason: String,
     },
-    /// A defect of ours or a damaged record.
+    /// A bug occurred or a record is corrupt.
     #[error("internal error: {reason}")]
     Internal {
-        /// What happened.
+        /// Description of the failure.
         reason: String,
     },
-    /// Something else stands in the row than the change was made from: it is to be decided anew.
-    #[error("the row was changed meanwhile")]
+    /// The row no longer has the version that the change was based on, so the change must be
+    /// recomputed.
+    #[error("the row was changed concurrently")]
     #[serde(skip)]
     Superseded,
-    /// Other changes of the same row were ahead: nothing was done.
-    #[error("other changes of the same row were ahead: nothing was done, ask again")]
+    /// Concurrent changes to the same row won. The request had no effect.
+    #[error(
+        "conflict with concurrent changes to the same row; nothing was changed, retry the request"
+    )]
     #[serde(skip)]
     Overtaken,
 }
 
 impl DirectoryError {
-    /// The same error of a change that has done something durable already: what is left of it may still
-    /// happen.
+    /// Converts the error of a change that has already made a durable step. The rest of such a
+    /// change may still happen, so a retryable error becomes one with an unknown outcome.
     #[must_use]
     pub(super) fn after_a_durable_step(self) -> Self {
         let reason = match self {
             Self::Unavailable { reason, .. } => reason,
-            Self::BucketChanging => "the bucket was changed meanwhile".to_owned(),
-            Self::Overtaken => "other changes of the same row were always ahead".to_owned(),
+            Self::BucketChanging => "the bucket was changed concurrently".to_owned(),
+            Self::Overtaken => {
+                "the change repeatedly conflicted with concurrent changes to the same row"
+                    .to_owned()
+            }
             other => return other,
         };
         Self::Unavailable { outcome: Outcome::Unknown, reason }
@@ -100,7 +107,8 @@ impl From<ReplicationError> for DirectoryError {
             | ReplicationError::Full(_)
             | ReplicationError::Busy(_)
             | ReplicationError::TooLate(_) => Self::Unavailable { outcome: Outcome::None, reason },
-            // A local failure after a write was queued does not tell whether it will be found.
+            // After a local failure, a write that was already queued may or may not have been
+            // stored.
             ReplicationError::Store(_) | ReplicationError::Contested => {
                 Self::Unavailable { outcome: Outcome::Unknown, reason }
             }

@@ -1,8 +1,9 @@
-//! How members that were away, or missed a change, get the tables that every member keeps whole; and how
-//! a change is ended whose maker is gone.
+//! Anti-entropy for the fully replicated tables. It delivers changes to members that missed them,
+//! and completes changes whose coordinator failed.
 //!
-//! Members compare their copies in pairs, one pair every two seconds. They give each other their votes too, so
-//! that no decided change is lost with the one member that knew of it, but act only on what is decided.
+//! Every two seconds, each member compares its tables with those of one peer. Members also exchange
+//! accepted Paxos values, so that a committed change is not lost with the only member that knew of
+//! it. A member acts only on values that are known to be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,36 +30,37 @@ use super::error::DirectoryError;
 use super::full_copy::{TABLES, full_copy_write, reading, tables_in};
 use super::service::Directory;
 
-/// How often a node compares its full copies with a peer's.
+/// Interval between exchanges with a peer.
 const EXCHANGE_EVERY: Duration = Duration::from_secs(2);
-/// The same while it does not have them yet.
+/// Interval between exchanges until this node has caught up for the first time.
 const FIRST_EXCHANGE: Duration = Duration::from_millis(100);
-/// Bytes of rows in one message: well below what a message may hold.
+/// Target size in bytes of the rows in one message. It is well below the message size limit.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// Some rows of a full-copy table, by sort key.
+/// Page of rows from a fully replicated table, ordered by sort key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct TableRows {
     pub(super) rows: Vec<(Bytes, Bytes)>,
-    /// Those of them that are not known to be decided.
+    /// Rows in this page that are not known to be committed.
     #[serde(default, skip_serializing_if = "Undecided::is_empty")]
     pub(super) undecided: Undecided,
 }
 
-/// All that a member holds of a full-copy table.
+/// One member's complete replica of a fully replicated table.
 pub(super) struct FullTable(FullCopyRows);
 
 impl FullTable {
-    /// A short name for all of it.
+    /// Returns a digest of all rows and their commit states.
     fn digest(&self) -> u128 {
         let rows = self.0.rows.iter().map(|(sort, record)| [&sort[..], &[0], &record[..]].concat());
         let noted = self.0.undecided.iter();
         let noted = noted.map(|(sort, known)| [&sort[..], &[1], &known[..]].concat());
-        // Addition makes the sum independent of order.
+        // Addition makes the digest independent of the row order.
         rows.chain(noted).map(|bytes| murmur128(&bytes)).fold(0, u128::wrapping_add)
     }
 
-    /// The rows after `after` that fit one message, at least one if there is one.
+    /// Returns the rows after `after` that fit in one message. The page is empty only if no rows
+    /// remain.
     pub(super) fn page(mut self, after: &Bytes) -> TableRows {
         let mut bytes = 0;
         let mut page = TableRows::default();
@@ -77,54 +79,55 @@ impl FullTable {
         page
     }
 
-    /// Whether a row of a peer tells nothing new.
+    /// Returns whether this table already has a peer's row, with the same commit state.
     fn has(&self, (sort, record): &(Bytes, Bytes), theirs: &Undecided) -> bool {
         self.0.rows.get(sort) == Some(record) && self.0.undecided.get(sort) == theirs.get(sort)
     }
 }
 
-/// What members compare of a table, so that it is read whole only after it has changed.
+/// Cached summary of a table, which lets members compare the table without rereading it until it
+/// changes.
 #[derive(Clone, Debug)]
 pub(super) struct TableSum {
     pub(super) digest: u128,
-    /// The sort keys of rows that are not known to be decided.
+    /// Sort keys of the rows that are not known to be committed.
     undecided: Vec<Bytes>,
 }
 
-/// The sum of each table, and the state that it is of.
+/// Summary of each table, with the edition from which it was computed.
 pub(super) type TableSums = Mutex<BTreeMap<TableId, (Edition, TableSum)>>;
 
-/// Where the exchange stands.
+/// State of the exchange worker.
 #[derive(Default)]
 struct Progress {
-    /// Counts exchanges, so that each peer has its turn.
+    /// Counter that selects peers in round-robin order.
     turn: usize,
-    /// Rows that were not decided at the last one.
+    /// Rows that were still uncommitted at the previous exchange.
     waiting: BTreeSet<(TableId, Bytes)>,
 }
 
-/// The error of an exchange with a peer that could not look into its own copy.
+/// Builds the error for a peer that could not read its own replica.
 fn no_answer(peer: NodeId) -> DirectoryError {
-    let reason = format!("node {} cannot read its full copy", peer.short());
+    let reason = format!("node {} cannot read its replica of the registry", peer.short());
     DirectoryError::Unavailable { outcome: Outcome::None, reason }
 }
 
 impl Directory {
-    /// What `view` makes of a table, off the async threads: it has rows of all buckets or credentials that ever
-    /// were.
+    /// Reads a whole table and applies `view` to it. This runs on a blocking thread, because the
+    /// table has a row for every bucket or credential that ever existed.
     pub(super) async fn full_table<T: Send + 'static>(
         &self,
         table: TableId,
         view: impl FnOnce(FullTable) -> T + Send + 'static,
     ) -> Result<T, ReplicationError> {
         let replica = Arc::clone(self.coordinator.replica());
-        probe::sometimes("a full copy is read whole");
+        probe::sometimes("a fully replicated table is read in full");
         let work = move || replica.full_copy(table).map(|rows| view(FullTable(rows)));
         let viewed = blocking(&self.coordinator.site().tasks, work).await;
         viewed.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
-    /// What this member holds of one row of a table.
+    /// Reads one row of the local replica of a table.
     pub(super) async fn one_row(
         &self,
         table: TableId,
@@ -136,7 +139,7 @@ impl Directory {
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
-    /// The sum of a table as it is now.
+    /// Returns the current summary of a table.
     pub(super) async fn sum_of(&self, table: TableId) -> Result<TableSum, ReplicationError> {
         let edition = self.coordinator.replica().rows().edition(table.family());
         let known = self.sums.lock().get(&table).cloned();
@@ -152,7 +155,8 @@ impl Directory {
         Ok(sum)
     }
 
-    /// Compares the full copies with one peer after another, and merges what differs.
+    /// Returns the worker that compares the tables with each peer in turn and merges the
+    /// differences.
     pub(super) fn exchanger(&self) -> Worker {
         let step: Step<(Self, Progress)> = |(directory, progress)| {
             async move {
@@ -186,22 +190,25 @@ impl Directory {
             return;
         }
         if !self.freshness.is_known() && !progress.waiting.is_empty() {
-            // A bucket that was created a moment ago is here as a vote only, and its writes would be refused.
-            probe::sometimes("a newcomer waits until the changes under way are decided");
+            // A bucket that was just created may exist here only as an accepted value, and this
+            // node would reject writes to it.
+            probe::sometimes("a joining node waits until registry changes in flight are committed");
             return;
         }
         let (freshness, now) = (Arc::clone(&self.freshness), site.clock.wall());
         let circle = layout.deciders();
         let before: Vec<NodeId> = circle.shift.before.iter().map(|tenure| tenure.node).collect();
-        // Those that are to decide from now on may not know anything yet.
+        // During a change of the voter set, the old voters count, because the new voters may not
+        // have any data yet.
         let deciders = if before.is_empty() { circle.nodes } else { before };
         let settled = blocking(&site.tasks, move || freshness.settle(&deciders, me, now)).await;
         if let Some(Err(error)) = settled {
-            tracing::warn!(%error, "the age of the full copies was not stored");
+            tracing::warn!(%error, "failed to store the time of the last registry sync");
         }
     }
 
-    /// Merges what `peer` holds of both tables; whether this node knows all then that `peer` knew to be decided.
+    /// Merges all fully replicated tables from `peer`. Returns whether this node now has every row
+    /// that `peer` knew to be committed.
     pub(super) async fn exchange_all(&self, peer: NodeId) -> Result<bool, DirectoryError> {
         let mut merged = true;
         for table in tables_in(&*self.coordinator.layout()?) {
@@ -226,13 +233,14 @@ impl Directory {
                 return Ok(merged);
             };
             after = last.clone();
-            // What is here already would be synced all the same.
+            // Rows that are already present are skipped, because writing them would still cost an
+            // fsync.
             rows.rows.retain(|row| !own.has(row, &rows.undecided));
             merged &= self.merge_rows(peer, table, rows).await?;
         }
     }
 
-    /// As [`Directory::exchange_all`], of one row.
+    /// Works like [`Directory::exchange_all`], but for a single row.
     pub(super) async fn exchange_row(
         &self,
         peer: NodeId,
@@ -249,7 +257,7 @@ impl Directory {
         self.merge_rows(peer, table, rows).await
     }
 
-    /// Whether `peer` holds the same of a table.
+    /// Returns whether `peer` has the same digest for a table.
     async fn agrees(&self, peer: NodeId, table: TableId) -> Result<bool, DirectoryError> {
         let own = self.sum_of(table).await?.digest;
         let reply = ask(&self.coordinator, peer, &DirectoryRequest::Digest { table }).await?;
@@ -272,22 +280,24 @@ impl Directory {
             let mut decided = Some(&record);
             if let Some(known) = known {
                 decided = Some(known).filter(|known| !known.is_empty());
-                // As a vote only. If a promise keeps it out, a later round has seen it, or will.
+                // The row is stored only as an accepted value. If a promise rejects it, a later
+                // Paxos round has seen the value or will see it.
                 let purpose = Purpose::Exchange { floor: HybridTime::default() };
                 let write = full_copy_write(&row, purpose, &record);
                 if let Err(error) = replica.write(write).await {
-                    tracing::debug!(%peer, ?table, %error, "a peer's vote was not taken over");
+                    tracing::debug!(%peer, ?table, %error, "failed to store a peer's vote");
                 }
             }
             let Some(decided) = decided else { continue };
             let write = full_copy_write(&row, Purpose::Repair, decided);
             match replica.write(write).await {
                 Ok(_) => {}
-                // A disk that takes nothing leaves this node as old as it is.
+                // A disk failure aborts the exchange, so that this node does not count as
+                // refreshed.
                 Err(error @ ReplicationError::Store(_)) => return Err(error.into()),
-                // One row that cannot be merged must not keep the others out.
+                // A row that cannot be merged must not block the other rows.
                 Err(error) => {
-                    tracing::warn!(%peer, ?table, %error, "a row of a peer's full copy was not merged");
+                    tracing::warn!(%peer, ?table, %error, "failed to merge a registry row");
                     merged = false;
                 }
             }
@@ -300,18 +310,21 @@ impl Directory {
         let (begun, at) = (clock.monotonic(), clock.wall());
         match self.exchange_all(peer).await {
             Ok(merged) => {
-                // A row that was not merged may be the change that this node would miss.
+                // A row that failed to merge may be exactly the change that this node is missing.
                 if merged {
                     self.coordinator.note_compared(peer, begun);
                 }
                 self.freshness.compared(peer, at);
             }
-            Err(error) => tracing::debug!(%peer, %error, "full copies were not compared"),
+            Err(error) => {
+                tracing::debug!(%peer, %error, "failed to compare the registry with a peer")
+            }
         }
     }
 
-    /// Finds out what became of changes on which this node voted and of which it has heard no more since the
-    /// last time, when they were `waiting`: the node that made them may be gone. Returns those that wait now.
+    /// Resolves values that this node accepted and that have stayed uncommitted since the previous
+    /// exchange (`waiting`), because their coordinator may have failed. Returns the rows that were
+    /// uncommitted at the start of this call.
     async fn end_undecided(
         &self,
         waiting: BTreeSet<(TableId, Bytes)>,
@@ -320,20 +333,22 @@ impl Directory {
         for table in TABLES {
             match self.sum_of(table).await {
                 Ok(sum) => left.extend(sum.undecided.into_iter().map(|sort| (table, sort))),
-                Err(error) => tracing::warn!(?table, %error, "votes cannot be read"),
+                Err(error) => {
+                    tracing::warn!(?table, %error, "failed to read accepted registry values")
+                }
             }
         }
         for (table, sort) in waiting.intersection(&left) {
             if let Err(error) = self.end_change(*table, sort).await {
-                tracing::debug!(?table, %error, "a change waits to be ended");
-                // Without a majority each would wait as long.
+                tracing::debug!(?table, %error, "failed to resolve a pending registry change");
+                // Without a quorum, each remaining row would wait for the same timeout.
                 break;
             }
         }
         left
     }
 
-    /// Lets a round tell what stands in a row, and acts on it.
+    /// Runs a Paxos read to determine the committed value of a row, and stores that value locally.
     async fn end_change(&self, table: TableId, sort: &Bytes) -> Result<(), DirectoryError> {
         let coordinator = &self.coordinator;
         let row = RowKey { table, routing: Bytes::new(), sort: sort.clone() };
@@ -344,16 +359,17 @@ impl Directory {
         if let Resolution::Read(stands) = coordinator.resolve(&row, question).await?.resolution
             && let Some(record) = stands.record
         {
-            probe::sometimes("a member ends a change that it voted for");
+            probe::sometimes("a member resolves a registry change that it accepted");
             coordinator.replica().write(full_copy_write(&row, Purpose::Repair, &record)).await?;
         }
         Ok(())
     }
 
-    /// Merges the buckets and credentials that `peer` holds; whether both nodes hold the same then.
+    /// Merges the buckets and credentials from `peer`, and returns whether both nodes then have
+    /// identical tables.
     ///
     /// # Errors
-    /// If the peer does not answer, or storage fails.
+    /// Returns an error if the peer does not respond or storage fails.
     pub async fn agrees_with(&self, peer: NodeId) -> Result<bool, DirectoryError> {
         self.exchange_all(peer).await?;
         for table in tables_in(&*self.coordinator.layout()?) {

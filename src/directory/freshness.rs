@@ -1,5 +1,8 @@
-//! How old this node's copies of buckets and credentials may be: since when they are known to hold all that a
-//! majority of those who decide held. Other members may be as new to the cluster as this node.
+//! Staleness tracking for the local replica of the registry.
+//!
+//! The replica is fresh as of the last time at which it held everything that a majority of the
+//! metadata voters held. Only voters count, because other members may be as new to the cluster as
+//! this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,21 +14,22 @@ use crate::env::UnixMillis;
 use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
 use crate::types::NodeId;
 
-/// The row of this node's own facts that keeps the time.
+/// Key under which the freshness time is stored in the node's local metadata.
 const KEY: &[u8] = b"full_copies_compared";
-/// The time is made durable when it has moved on by so much.
+/// Minimum change of the freshness time, in milliseconds, before it is stored again.
 const STORED_EVERY_MS: u64 = 60_000;
 
 #[derive(Default)]
 struct State {
-    /// When each member's copies were compared last.
+    /// Time of the last comparison with each member.
     compared: BTreeMap<NodeId, UnixMillis>,
-    /// Since when a majority is known to have been compared; zero for never.
+    /// Unix time in milliseconds as of which this node has synced with a majority, or zero if it
+    /// never has.
     known: u64,
     stored: u64,
 }
 
-/// The age of this node's full copies.
+/// Tracker for the staleness of the local replica of the registry.
 pub(super) struct Freshness {
     meta: Arc<dyn MetaStore>,
     stale_max: Duration,
@@ -33,10 +37,10 @@ pub(super) struct Freshness {
 }
 
 impl Freshness {
-    /// Reads when the copies were last known to be fresh.
+    /// Loads the stored freshness time.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub(super) fn open(
         meta: Arc<dyn MetaStore>,
         stale_max: Duration,
@@ -49,16 +53,17 @@ impl Freshness {
         Ok(Arc::new(Self { meta, stale_max, state: Mutex::new(state) }))
     }
 
-    /// Notes that at `now` these copies held all that `peer` held.
+    /// Records that the local replica held everything that `peer` held at `now`.
     pub(super) fn compared(&self, peer: NodeId, now: UnixMillis) {
         self.state.lock().compared.insert(peer, now);
     }
 
-    /// Works out since when a majority of the `deciders`, with `me` as of `now`, was compared, and makes it
-    /// durable now and then. Blocks.
+    /// Recomputes the time as of which this node has synced with a majority of `deciders`, counting
+    /// `me` as synced at `now`. Stores that time periodically, so this call may block.
     ///
     /// # Errors
-    /// If the disk refuses; the time counts all the same until a restart.
+    /// Returns an error if the time cannot be stored. The new time still applies until the node
+    /// restarts.
     pub(super) fn settle(
         &self,
         deciders: &[NodeId],
@@ -82,31 +87,33 @@ impl Freshness {
         Ok(())
     }
 
-    /// Whether the copies ever were complete.
+    /// Returns whether the local replica has ever caught up.
     pub(super) fn is_known(&self) -> bool {
         self.state.lock().known > 0
     }
 
-    /// Whether requests may be authorised from these copies at `now`, in a cluster of so many
-    /// members.
+    /// Checks whether the local replica is fresh enough at `now` to authorize requests in a cluster
+    /// with `members` members.
     ///
     /// # Errors
-    /// A sentence that says what is missing.
+    /// Returns a message that explains why the replica is too stale.
     pub(super) fn check(&self, members: usize, now: UnixMillis) -> Result<(), String> {
         if members < 2 {
             return Ok(());
         }
         let known = self.state.lock().known;
         if known == 0 {
-            return Err("this node has not fetched buckets and credentials from a majority of \
-                        the members yet"
-                .to_owned());
+            return Err(
+                "this node has not yet fetched buckets and credentials from a majority of the \
+                 members"
+                    .to_owned(),
+            );
         }
         let age = Duration::from_millis(now.0.saturating_sub(known));
         if age > self.stale_max {
             return Err(format!(
-                "this node has not heard from a majority of the members for {} min: its buckets \
-                 and credentials may be out of date (cluster.auth_stale_max)",
+                "this node has not reached a majority of the members for {} min, so its buckets \
+                 and credentials may be stale (see cluster.auth_stale_max)",
                 age.as_secs() / 60
             ));
         }

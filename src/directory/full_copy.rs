@@ -1,8 +1,8 @@
-//! Tables that every member keeps whole: buckets and credentials.
+//! Write path for the fully replicated tables, which hold buckets and credentials on every member.
 //!
-//! Rounds of ballots among the members decide each change, and it is on all members that are up when it
-//! is acknowledged, so any node authorises requests from its own copy. Members that were away get it by
-//! [`exchange`](super::exchange).
+//! Each change is committed by a Paxos round. It is stored on every member that is up before it is
+//! acknowledged, so any node can authorize requests from its local replica. Members that were down
+//! receive the change through [`exchange`](super::exchange).
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -22,26 +22,28 @@ use super::error::DirectoryError;
 use super::rows::BucketRow;
 use super::service::Directory;
 
-/// These tables.
+/// The fully replicated tables of the registry.
 pub(super) const TABLES: [TableId; 2] = [TableId::Buckets, TableId::Credentials];
 
-/// As [`TABLES`], with the one that only those need who decide about members, where that was done before.
+/// Returns [`TABLES`], plus the layouts table if the membership has ever changed. Only the metadata
+/// voters need that table.
 pub(super) fn tables_in(layout: &Layout) -> impl Iterator<Item = TableId> {
     let has_changed = layout.course().deciders.is_some() || layout.version().0 > 1;
     TABLES.into_iter().chain(has_changed.then_some(TableId::Layouts))
 }
 
-/// Copies that a row of these tables says it has; nothing counts them.
+/// Placeholder replication factor for rows of these tables. It is not used for counting replicas.
 const ALL_MEMBERS: u8 = 0;
-/// The era of these tables' rounds: rows from before there were any are of an earlier one.
+/// Epoch of the Paxos rounds on these tables. Rows written before Paxos was introduced have an
+/// earlier epoch.
 const ROUNDS_ERA: u32 = 1;
 
-/// A row of which every member keeps a copy.
+/// Row that is replicated to every member.
 pub(super) trait FullCopy: Record {
-    /// The key under which it is found in its table.
+    /// Returns the row's key within its table.
     fn key(&self) -> &str;
 
-    /// The row that says that this one is gone.
+    /// Returns the tombstone for this row.
     fn gone(&self) -> Self;
 }
 
@@ -49,10 +51,11 @@ fn row(table: TableId, key: &str) -> RowKey {
     RowKey { table, routing: Bytes::new(), sort: Bytes::copy_from_slice(key.as_bytes()) }
 }
 
-/// These tables have no bytes beside their rows.
+/// Empty inline data, because rows of these tables never have any.
 static NO_BYTES: Bytes = Bytes::new();
 
-/// A record of a full-copy table on its way into a replica: [`Purpose::Repair`] says that it is decided.
+/// Builds a replica write for a row of a fully replicated table. [`Purpose::Repair`] marks the
+/// record as committed.
 pub(super) fn full_copy_write<'a>(
     row: &'a RowKey,
     purpose: Purpose,
@@ -62,36 +65,38 @@ pub(super) fn full_copy_write<'a>(
     RowWrite { row, partition, n, purpose, record, inline: &NO_BYTES, epoch: None }
 }
 
-/// Asks what stands in a row of these tables.
+/// Builds a Paxos read request for a row of these tables.
 pub(super) fn reading(site: &Site, tombstone: Bytes) -> Question {
     let (n, wanted) = (usize::from(ALL_MEMBERS), Wanted::Read);
     Question { n, era: ROUNDS_ERA, begun: site.now(), wanted, tombstone }
 }
 
-/// How far a change must have come before it is acknowledged; members that are up have it in any case,
-/// the others get it when they return.
+/// Set of members that must store a change before it is acknowledged. Members that are up always
+/// receive the change immediately, and the others receive it when they return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// A majority of the members, which decided it.
+    /// The quorum that committed the change.
     Decided,
-    /// A majority of the owners of every key of a bucket with so many copies: then no write from before
-    /// the change can be acknowledged any more, if nobody stands in for owners.
+    /// A majority of the replicas of every key in a bucket with this replication factor. Without
+    /// sloppy quorums, no write from before the change can then be acknowledged.
     Owners(u8),
     /// All members.
     Everybody,
 }
 
 impl Reach {
-    /// How far a change of this bucket must come, so that no write from before it is acknowledged after it.
+    /// Returns the members that a change to this bucket must reach, so that no earlier write is
+    /// acknowledged after the change.
     pub(super) fn fence(row: &BucketRow) -> Self {
         match row.may_take_sloppy_writes() {
-            // Others stand in for owners there: no member may be left that does not know.
+            // With sloppy quorums, any member can act as a fallback node, so every member must know
+            // of the change.
             true => Self::Everybody,
             false => Self::Owners(row.n),
         }
     }
 
-    /// How many members may be missing.
+    /// Returns the number of members that may miss the change.
     fn may_miss(self, members: usize) -> usize {
         match self {
             Self::Decided => members,
@@ -101,24 +106,25 @@ impl Reach {
     }
 }
 
-/// How many members have not heard of a change yet.
+/// Number of members that have not received a change yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Missed(pub(super) usize);
 
 impl Directory {
-    /// Waits until no other change of a row is made here. Those of other rows go on: a bucket of which much was
-    /// deleted takes long to be found empty.
+    /// Locks a row against other changes on this node. The lock is per row, because the emptiness
+    /// check of a bucket with many tombstones can take a long time.
     pub(super) async fn change_alone(&self, table: TableId, key: &str) -> OwnedMutexGuard<()> {
         self.changes.wait(&row(table, key)).await
     }
 
-    /// Whether a change of a row, or of one that shares its place, is made here.
+    /// Returns whether this node is changing the row, or another row that shares its lock.
     pub(super) fn is_changing(&self, table: TableId, key: &str) -> bool {
         self.changes.is_taken(&row(table, key))
     }
 
-    /// The member that makes changes of these tables: the first one that seems alive and takes writes, so that
-    /// changes seldom meet. If two do, the rounds say which came first.
+    /// Returns the change coordinator, which is the first member that appears to be up and
+    /// writable. Using one coordinator makes conflicts rare. If two members act as coordinator,
+    /// Paxos orders their changes.
     pub(super) fn decider(&self) -> Result<NodeId, DirectoryError> {
         let layout = self.coordinator.layout()?;
         let me = self.coordinator.site().node;
@@ -133,16 +139,18 @@ impl Directory {
         Ok(members.find(is_up).unwrap_or(me))
     }
 
-    /// Whether this node's rows take writes: after a failed sync they do not, until it is started again.
+    /// Returns whether this node's metadata store accepts writes. After a failed fsync, it rejects
+    /// writes until the node restarts.
     pub(super) fn takes_writes(&self) -> bool {
         self.coordinator.replica().rows().stopped().is_none()
     }
 
-    /// Replaces the row `known`, or none, by `next`: a round decides it, then it is brought to all members.
+    /// Replaces the row `known` (or no row, if `None`) with `next` by compare-and-swap. Commits the
+    /// change with a Paxos round and then sends it to all members.
     ///
     /// # Errors
-    /// [`DirectoryError::Superseded`] if something else stands than `known`: this node then knows it, and the
-    /// change is to be decided anew.
+    /// Returns [`DirectoryError::Superseded`] if the current row is not `known`. This node then has
+    /// the current row, and the caller must recompute the change.
     pub(super) async fn replace<R: FullCopy>(
         &self,
         known: Option<&R>,
@@ -168,7 +176,8 @@ impl Directory {
         match self.coordinator.change_row(subject, make).await? {
             Changed::Written { record, .. } => self.spread(&row, record, reach).await,
             Changed::Refused { standing, .. } => {
-                // The node that made it may be gone, and have told nobody.
+                // The node that committed the current row may have failed before it propagated the
+                // row.
                 if let Some(record) = standing.record {
                     self.spread(&row, record, Reach::Decided).await?;
                 }
@@ -177,7 +186,8 @@ impl Directory {
         }
     }
 
-    /// Refuses at once what could not come as far as it must: members that seem to be away are named.
+    /// Fails early if too many members appear to be down for the change to satisfy `reach`. The
+    /// error names those members.
     fn check_reach(&self, reach: Reach) -> Result<(), DirectoryError> {
         let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
         let members = layout.members().iter().map(|member| member.node);
@@ -190,13 +200,13 @@ impl Directory {
             return Ok(());
         }
         let reason = format!(
-            "writes from before this change are kept out only if more members hear of it; down: {}",
+            "too few members are up to fence writes that started before this change; down: {}",
             away.join(", ")
         );
         Err(DirectoryError::Unavailable { outcome: Outcome::None, reason })
     }
 
-    /// Brings a decided row to all members.
+    /// Sends a committed row to all members.
     async fn spread(
         &self,
         row: &RowKey,
@@ -210,7 +220,8 @@ impl Directory {
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let may_miss = reach.may_miss(members.len());
         let up = |node: &NodeId| coordinator.peers().liveness(*node) == Liveness::Up;
-        // Members that seem to be away are asked only if it is needed: that takes as long as a request may.
+        // Members that appear to be down are contacted only if they are needed, because that can
+        // take a full request timeout.
         let away = members.iter().filter(|node| **node != me && !up(node)).count();
         let others = members.into_iter().filter(|node| *node != me);
         let asked = others.filter(|node| up(node) || away > may_miss);
@@ -223,15 +234,16 @@ impl Directory {
             .into_iter()
             .filter_map(|(node, result)| Some(format!("{}: {}", node.short(), result.err()?)))
             .collect();
-        // The others go by what is decided, whether or not this node's disk takes it.
+        // The row is committed and the other members use it, even if the local write failed.
         kept.map_err(|error| DirectoryError::from(error).after_a_durable_step())?;
         let missed = failed.len() + if away > may_miss { 0 } else { away };
         if missed <= may_miss {
             return Ok(Missed(missed));
         }
-        // It is decided and will spread; the caller may ask again.
+        // The change is committed and will propagate. The caller may retry.
         let failed = failed.join("; ");
-        let reason = format!("{missed} members have not heard of the change: {failed}");
+        let reason =
+            format!("the change did not reach enough members ({missed} missed it): {failed}");
         Err(DirectoryError::Unavailable { outcome: Outcome::Unknown, reason })
     }
 }

@@ -1,16 +1,20 @@
-//! Changes of a bucket's consistency level.
+//! Changes to a bucket's consistency level.
 //!
-//! # What can go wrong, and what answers it
-//! - *Writes of the old level are under way.* The change is a new epoch, and acknowledged once so many
-//!   members refuse older writes that none of these can be acknowledged any more.
-//! - *What a sloppy level acknowledged stands on a stand-in, or on one owner.* A majority that decides
-//!   in rounds need not know of it. So a sloppy bucket becomes strict first, and strong only when
-//!   nobody keeps anything for owners and all copies were compared since. Until then it is also not taken
-//!   for empty by what a majority says.
-//! - *A member does not hear that a bucket left its sloppy level, and goes on acknowledging writes.* The
-//!   bucket counts as sloppy until all members have heard: to change or delete it, all of them are needed.
-//! - *What a stand-in kept comes to one owner after the copies were compared.* They count as compared only
-//!   if that began when nobody kept anything any more: the sloppy level is not over before.
+//! # Failure handling
+//! - *Writes at the old level are in flight.* The change starts a new bucket epoch. It is
+//!   acknowledged only when so many members reject older writes that none of those writes can be
+//!   acknowledged.
+//! - *A write acknowledged at a sloppy level exists only on a fallback node or on one replica.* A
+//!   Paxos quorum might miss that write. A sloppy bucket must therefore become `strict` first. It
+//!   can become `strong` only after all hints have been delivered and all replicas have then been
+//!   verified in sync. Until then, a majority read is also not enough to show that the bucket is
+//!   empty.
+//! - *A member misses the change from a sloppy level and keeps acknowledging sloppy writes.* The
+//!   bucket counts as sloppy until every member has the change. Until then, changing or deleting
+//!   the bucket requires all members.
+//! - *A hinted row is delivered to one replica after the replicas were compared.* A comparison
+//!   counts only if it started after all hints were delivered, because the sloppy period does not
+//!   end before then.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,10 +33,11 @@ use super::records::{BucketName, BucketRecord, check_level};
 use super::rows::{BucketRow, BucketState, NOT_OVER_YET};
 use super::service::Directory;
 
-/// How often buckets that left a sloppy level are looked at.
+/// Interval between checks of buckets that have left a sloppy level.
 const SETTLE_EVERY: Duration = Duration::from_secs(60);
 
-/// A bucket of one epoch that left a sloppy level, as [`BucketRow::sloppy_until`] marks it.
+/// Bucket that has left a sloppy level, identified by its epoch and its [`BucketRow::sloppy_until`]
+/// marker.
 #[derive(Clone, Copy)]
 struct Marked<'a> {
     name: &'a BucketName,
@@ -42,13 +47,15 @@ struct Marked<'a> {
 }
 
 impl Directory {
-    /// Changes a bucket's level. When this returns, no write that was begun at the old one can be
-    /// acknowledged any more.
+    /// Changes a bucket's consistency level. When this returns, no write that started at the old
+    /// level can be acknowledged.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchBucket`], [`DirectoryError::Refused`] if the copies have to be compared
-    /// first, or unavailable if too many members are away: any of them, if the bucket is sloppy, or is to
-    /// be `strong` before its sloppy level was settled.
+    /// Returns [`DirectoryError::NoSuchBucket`] if the bucket does not exist, and
+    /// [`DirectoryError::Refused`] if the replicas must be verified first. Returns
+    /// [`DirectoryError::Unavailable`] if too many members are down. All members must be up if the
+    /// bucket is sloppy, or if it is to become `strong` before its transition from a sloppy level
+    /// is complete.
     pub async fn set_level(
         &self,
         bucket: &BucketRecord,
@@ -76,11 +83,11 @@ impl Directory {
             if level == Level::Strong && row.level.is_sloppy() {
                 return Err(refuse_leap(row.level));
             }
-            // Its sloppy level may have ended just now.
+            // The bucket may have left its sloppy level just now.
             if level == Level::Strong && row.sloppy_until.is_some() {
                 return Err(refuse_uncompared());
             }
-            // Also if an earlier change did not come to all members.
+            // This also applies if an earlier change did not reach all members.
             let ends_now = !level.is_sloppy() && row.may_take_sloppy_writes();
             ended = ends_now.then(|| row.epoch.saturating_add(1));
             let sloppy_until = match ends_now {
@@ -98,24 +105,27 @@ impl Directory {
         if let Some(epoch) = ended {
             let bucket = Marked { name, id, epoch, sloppy_until: NOT_OVER_YET };
             if let Err(error) = self.note_end_of_sloppiness(bucket).await {
-                // The level is changed all the same, and `settle_levels` notes it later.
-                tracing::debug!(bucket = %name, %error, "its sloppy level is not over yet");
+                // The level change has succeeded anyway, and `settle_levels` records the end later.
+                tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
         Ok(())
     }
 
-    /// Notes that a bucket's sloppy level is over now, when all members have heard of it, unless one of them
-    /// keeps something for owners: what they took before may have come to one owner alone.
+    /// Records the current time as the end of a bucket's sloppy period. All members must already
+    /// have the new level. Fails if any member still holds hints, because a hinted write may so far
+    /// have reached only one replica.
     async fn note_end_of_sloppiness(&self, bucket: Marked<'_>) -> Result<(), DirectoryError> {
         self.nothing_is_kept().await?;
-        // Dated by a slow clock, it would be proven by comparisons that began before its end.
+        // With a slow clock, comparisons that started before the real end would count as
+        // verification.
         self.coordinator.site().check_clock()?;
         let now = HybridTime::from_millis(self.coordinator.site().clock.wall().0);
         self.mark(bucket, Some(now), Reach::Decided).await
     }
 
-    /// Gives a marked bucket another mark, or none, unless it was changed meanwhile.
+    /// Replaces or clears a bucket's `sloppy_until` marker, unless the bucket has changed in the
+    /// meantime.
     async fn mark(
         &self,
         bucket: Marked<'_>,
@@ -134,7 +144,7 @@ impl Directory {
         self.replace(Some(&row), &marked, reach).await.map(drop)
     }
 
-    /// Looks after buckets that left a sloppy level.
+    /// Returns the worker that completes the transitions of buckets that have left a sloppy level.
     pub(super) fn level_settler(&self) -> Worker {
         let step: Step<Self> = |directory| {
             async move {
@@ -154,14 +164,16 @@ impl Directory {
         let is_meant = |row: &BucketRow| row.state == BucketState::Active && was_sloppy(row);
         for name in self.copy.names_of(is_meant) {
             if let Err(error) = self.settle_level(&name).await {
-                tracing::debug!(bucket = %name, %error, "its sloppy level is not over yet");
+                tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
     }
 
-    /// Brings a bucket that left a sloppy level a step on: first all members hear of it, then it is forgotten,
-    /// once what was acknowledged before is at all its owners. From then on the bucket is as if it had never
-    /// been sloppy: it can be deleted while a member is away.
+    /// Advances a bucket's transition from a sloppy level by one step.
+    ///
+    /// The first step propagates the new level to all members. The second step clears the marker
+    /// once every earlier write has reached all its replicas. The bucket then behaves as if it had
+    /// never been sloppy, and can be deleted while a member is down.
     async fn settle_level(&self, name: &BucketName) -> Result<(), DirectoryError> {
         let row = self.copy.bucket_row(name.as_str());
         let Some(BucketRow { id, epoch, sloppy_until: Some(sloppy_until), .. }) = row else {
@@ -169,7 +181,7 @@ impl Directory {
         };
         let bucket = Marked { name, id, epoch, sloppy_until };
         if sloppy_until == NOT_OVER_YET {
-            // Written once more as it is, it comes to all of them.
+            // Rewriting the unchanged row propagates it to all members.
             self.mark(bucket, Some(sloppy_until), Reach::Everybody).await?;
             return self.note_end_of_sloppiness(bucket).await;
         }
@@ -177,7 +189,7 @@ impl Directory {
         self.mark(bucket, None, Reach::Decided).await
     }
 
-    /// Whether what sloppy levels acknowledged before `since` is at all its owners.
+    /// Checks that every sloppy write acknowledged before `since` has reached all its replicas.
     async fn check_gathered(&self, since: HybridTime) -> Result<(), DirectoryError> {
         self.nothing_is_kept().await?;
         let proven = match self.repair.get().and_then(Weak::upgrade) {
@@ -188,19 +200,22 @@ impl Directory {
     }
 }
 
-/// Why a bucket that left a sloppy level is not strong yet.
+/// Builds the error for a bucket that cannot become `strong` because its replicas have not been
+/// verified.
 fn refuse_uncompared() -> DirectoryError {
-    let reason = "copies were not compared since the bucket left its sloppy level: let 'quorate \
-                  repair start --wait' do that, then set it to 'strong'";
+    let reason = "the replicas have not been verified since the bucket left its sloppy level; run \
+         'quorate repair start --wait', then set the level to 'strong'";
     DirectoryError::Refused { reason: reason.to_owned() }
 }
 
-/// Why a bucket does not go from a sloppy level to rounds in one step: what stand-ins keep for owners
-/// was acknowledged, and no majority of the owners need have it yet.
+/// Builds the error for a direct change from a sloppy level to `strong`. Such a change is unsafe,
+/// because acknowledged writes may exist only on fallback nodes and not on a majority of the
+/// replicas.
 fn refuse_leap(from: Level) -> DirectoryError {
     let reason = format!(
-        "writes of level '{from}' may still wait at stand-ins: set the bucket to 'strict' first, let \
-         'quorate repair start --wait' bring them to their owners, then set it to 'strong'"
+        "writes at level '{from}' may still be waiting on fallback nodes; set the level to \
+         'strict', run 'quorate repair start --wait' to deliver them to their replicas, then set \
+         the level to 'strong'"
     );
     DirectoryError::Refused { reason }
 }

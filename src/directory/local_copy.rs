@@ -1,5 +1,5 @@
-//! This node's own view of buckets and credentials, kept in memory and fed by every change of their
-//! tables that is known to be decided.
+//! In-memory view of the buckets and credentials on this node. It is updated with every committed
+//! change to their tables.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -27,7 +27,7 @@ use super::secret_rotation::MARKER;
 use super::settings::Quota;
 use super::shards::bucket_of;
 
-/// A bucket with its state.
+/// Stored row of a bucket, with the record derived from it.
 struct KnownBucket {
     row: BucketRow,
     record: Arc<BucketRecord>,
@@ -36,29 +36,34 @@ struct KnownBucket {
 #[derive(Default)]
 struct Tables {
     buckets: BTreeMap<String, KnownBucket>,
-    /// Each bucket's state and epoch, of deleted ones too.
+    /// State and epoch of each bucket, including deleted buckets.
     states: BTreeMap<BucketId, (BucketState, u64)>,
     names: BTreeMap<BucketId, String>,
-    /// By access key id; without the credential itself if its secret cannot be opened.
+    /// Credential rows by access key ID. The decrypted credential is `None` if the secret cannot be
+    /// decrypted.
     credentials: BTreeMap<String, (CredentialRow, Option<Arc<Credential>>)>,
-    /// Whether there are credentials, and none of them can be opened.
+    /// Whether credentials exist but none of them can be decrypted.
     is_locked: bool,
-    /// The access key id of each owner's credential; it may have been given to another owner since.
+    /// Access key ID of each owner's credential. The ID may since have been reused for another
+    /// owner.
     owners: BTreeMap<OwnerId, String>,
 }
 
-/// What this node knows of buckets and credentials. As a guard it refuses rows of buckets that are deleted or
-/// being deleted, and writes that were begun before a bucket was changed.
+/// This node's in-memory view of buckets and credentials.
+///
+/// It also acts as a write guard. The guard rejects rows of buckets that are deleted or being
+/// deleted, and writes that started before their bucket changed.
 pub struct LocalCopy {
     tables: RwLock<Tables>,
     secrets: SecretBox,
 }
 
 impl LocalCopy {
-    /// What `rows` hold of buckets and credentials; `secrets` opens the credentials.
+    /// Loads the committed buckets and credentials from `rows`, and decrypts the credentials with
+    /// `secrets`.
     ///
     /// # Errors
-    /// If they cannot be read.
+    /// Returns an error if the rows cannot be read.
     pub fn open(rows: &Rows, secrets: SecretBox) -> Result<Arc<Self>, ReplicationError> {
         let copy = Self::new(secrets);
         for table in TABLES {
@@ -68,7 +73,7 @@ impl LocalCopy {
         Ok(copy)
     }
 
-    /// A copy of no rows.
+    /// Creates an empty view.
     pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
         Arc::new(Self { tables: RwLock::default(), secrets })
     }
@@ -77,7 +82,7 @@ impl LocalCopy {
         &self.secrets
     }
 
-    /// Takes in every decided change of its tables.
+    /// Returns the watchers that apply every committed change of the registry tables to this view.
     #[must_use]
     pub fn watchers(self: &Arc<Self>) -> BTreeMap<TableId, Watcher> {
         let watch = |table: TableId| -> (TableId, Watcher) {
@@ -119,12 +124,12 @@ impl LocalCopy {
             | TableId::Layouts => Ok(()),
         };
         if let Err(error) = taken {
-            tracing::error!(%error, ?table, "a record of the full copy is ignored");
+            tracing::error!(%error, ?table, "ignored a registry record that could not be decoded");
         }
     }
 
     fn take_credential(&self, tables: &mut Tables, row: CredentialRow) {
-        // Changes may be told out of order: the greater version stands.
+        // Changes may be reported out of order, so the higher version wins.
         if let Some((known, _)) = tables.credentials.get(&row.access_key_id)
             && known.version().order() > row.version().order()
         {
@@ -135,7 +140,7 @@ impl LocalCopy {
         if let Err(error) = &opened
             && !row.deleted
         {
-            tracing::error!(access_key_id = id, %error, "a credential is unusable");
+            tracing::error!(access_key_id = id, %error, "failed to decrypt a credential");
         }
         let credential = opened.ok().map(|secret_access_key| {
             Arc::new(Credential {
@@ -146,14 +151,15 @@ impl LocalCopy {
                 created: row.created,
             })
         });
-        // Root credentials have one owner: a deleted one does not take the place of one that is there.
+        // All root credentials share one owner, and a deleted credential must not displace a live
+        // one.
         if !row.deleted || !tables.owners.contains_key(&row.owner) {
             tables.owners.insert(row.owner.clone(), id.clone());
         }
         let is_deleted_root = row.deleted && row.owner.0 == ROOT;
         tables.credentials.insert(id, (row, credential));
         if is_deleted_root {
-            // A rotation leaves two root credentials. The remaining one acts for the owner.
+            // A rotation leaves two root credentials. The remaining one now represents the owner.
             let mut rows = tables.credentials.values().map(|(row, _)| row);
             if let Some(root) = rows.find(|row| !row.deleted && row.owner.0 == ROOT) {
                 tables.owners.insert(root.owner.clone(), root.access_key_id.clone());
@@ -161,8 +167,8 @@ impl LocalCopy {
         }
     }
 
-    /// The bucket of that name. One that is being looked at whether it is empty is still there
-    /// for readers; its owners refuse writes.
+    /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
+    /// during its emptiness check, while its replicas reject writes.
     pub(super) fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let known =
@@ -170,19 +176,19 @@ impl LocalCopy {
         known.map(|known| Arc::clone(&known.record))
     }
 
-    /// The names of the buckets whose rows are meant.
+    /// Returns the names of the buckets whose rows satisfy `is_meant`.
     pub(super) fn names_of(&self, is_meant: impl Fn(&BucketRow) -> bool) -> Vec<BucketName> {
         let tables = self.tables.read();
         let meant = tables.buckets.values().filter(|known| is_meant(&known.row));
         meant.map(|known| known.row.name.clone()).collect()
     }
 
-    /// The row of the bucket of that name in whatever state.
+    /// Returns the row of the named bucket, in any state.
     pub(super) fn bucket_row(&self, name: &str) -> Option<BucketRow> {
         self.tables.read().buckets.get(name).map(|known| known.row.clone())
     }
 
-    /// The bucket of that id, unless it is gone.
+    /// Returns the bucket with this ID, unless it was deleted.
     pub(crate) fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let name = tables.names.get(&id)?;
@@ -200,7 +206,8 @@ impl LocalCopy {
             .collect()
     }
 
-    /// The copies that rows may have, of buckets that are gone too, and the fragments that extents may have.
+    /// Returns every replication factor and fragment count that stored data may have, including the
+    /// data of deleted buckets.
     pub(super) fn copies_ever(&self) -> Vec<u8> {
         let copies_of = |row: &BucketRow| {
             let codes = row.settings.codes.iter().map(|code| code.fragments());
@@ -210,7 +217,7 @@ impl LocalCopy {
         self.tables.read().buckets.values().flat_map(|known| copies_of(&known.row)).collect()
     }
 
-    /// Whether a bucket is known to be gone for good.
+    /// Returns whether a bucket is known to be permanently deleted.
     pub(super) fn is_deleted(&self, bucket: BucketId) -> bool {
         self.tables
             .read()
@@ -223,32 +230,33 @@ impl LocalCopy {
         if is_key(access_key_id) { None } else { self.kept(access_key_id) }
     }
 
-    /// What is kept under that id: a credential, or a key.
+    /// Returns the credential or named key stored under `id`.
     pub(super) fn kept(&self, id: &str) -> Option<Arc<Credential>> {
         let tables = self.tables.read();
         let (row, credential) = tables.credentials.get(id)?;
         credential.clone().filter(|_| !row.deleted)
     }
 
-    /// What is kept under ids that begin so.
+    /// Returns the live credentials and named keys whose IDs start with `prefix`.
     pub(super) fn kept_under(&self, prefix: &str) -> Vec<Arc<Credential>> {
         let tables = self.tables.read();
         let living = tables.under(prefix).filter(|(_, (row, _))| !row.deleted);
         living.filter_map(|(_, (_, credential))| credential.clone()).collect()
     }
 
-    /// The ids that begin so, of what was deleted, too.
+    /// Returns the IDs that start with `prefix`, including those of deleted rows.
     pub(super) fn ids_under(&self, prefix: &str) -> Vec<String> {
         self.tables.read().under(prefix).map(|(id, _)| id.clone()).collect()
     }
 
-    /// The credential that acts for `owner`.
+    /// Returns the credential that represents `owner`.
     pub(super) fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
         let id = self.tables.read().owners.get(owner).cloned()?;
         self.credential(&id).filter(|credential| credential.owner == *owner)
     }
 
-    /// How much all buckets of `owner` may hold, and the name of its credential.
+    /// Returns the name of `owner`'s credential and the combined quota for its buckets, if it has a
+    /// quota.
     pub(super) fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
         let tables = self.tables.read();
         let (row, _) = tables.credentials.get(tables.owners.get(owner)?)?;
@@ -260,7 +268,7 @@ impl LocalCopy {
         self.tables.read().credentials.get(access_key_id).map(|(row, _)| row.clone())
     }
 
-    /// The rows of all credentials and named keys that exist.
+    /// Returns the rows of all live credentials and named keys.
     pub(super) fn live_rows(&self) -> Vec<CredentialRow> {
         let tables = self.tables.read();
         tables
@@ -272,7 +280,7 @@ impl LocalCopy {
             .collect()
     }
 
-    /// The access key ids of credentials whose secrets cannot be opened.
+    /// Returns the access key IDs of the credentials whose secrets cannot be decrypted.
     pub(super) fn sealed(&self) -> Vec<String> {
         let tables = self.tables.read();
         let sealed =
@@ -280,7 +288,7 @@ impl LocalCopy {
         sealed.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Whether there are credentials, and none of them can be opened.
+    /// Returns whether credentials exist but none of them can be decrypted.
     pub(super) fn is_locked(&self) -> bool {
         self.tables.read().is_locked
     }
@@ -298,7 +306,7 @@ impl LocalCopy {
     }
 }
 
-/// Whether a row is an existing credential or named key.
+/// Returns whether a row is a live credential or named key.
 fn is_live(row: &CredentialRow) -> bool {
     !row.deleted && row.access_key_id != MARKER
 }
@@ -313,7 +321,8 @@ fn take_bucket(tables: &mut Tables, row: BucketRow) {
     if let Some(replaced) = tables.buckets.get(&name).filter(|known| known.row.id != row.id) {
         tables.states.insert(replaced.row.id, (BucketState::Deleted, replaced.row.epoch));
     }
-    // A node that has started since, or was away, has seen nothing of them.
+    // A node that has restarted or was down may have no other record of the earlier buckets with
+    // this name.
     for gone in &row.former {
         tables.states.insert(*gone, (BucketState::Deleted, row.epoch));
     }
@@ -324,7 +333,7 @@ fn take_bucket(tables: &mut Tables, row: BucketRow) {
 }
 
 impl Tables {
-    /// What is known under ids that begin so.
+    /// Iterates over the credential rows whose IDs start with `prefix`.
     fn under<'a>(
         &'a self,
         prefix: &'a str,
@@ -333,8 +342,10 @@ impl Tables {
         self.credentials.range::<str, _>(from).take_while(move |(id, _)| id.starts_with(prefix))
     }
 
-    /// How the rows of a routing key are decided: plain writes of a bucket that is strong no more know of no
-    /// promises, and a round could bury them; and a bucket that is gone has no writes.
+    /// Returns the write path that applies to the rows of a routing key.
+    ///
+    /// Once a bucket is no longer `strong`, its last-write-wins writes ignore Paxos promises, so a
+    /// Paxos round could overwrite them. A deleted bucket accepts no writes.
     fn regime(&self, table: TableId, routing: &[u8]) -> Regime {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {
@@ -352,8 +363,8 @@ impl Tables {
 }
 
 impl Guard for LocalCopy {
-    /// A bucket that is being deleted takes nothing new in, nor one that was changed what was
-    /// begun before; one that is gone takes nothing at all.
+    /// Rejects new writes to a bucket that is being deleted, and writes that started before their
+    /// bucket changed. A deleted bucket accepts no new data at all.
     fn judge(&self, incoming: &Incoming<'_>) -> Result<Verdict, ReplicationError> {
         if incoming.row.table == TableId::Extents || incoming.row.table.is_full_copy() {
             return Ok(Verdict::Take);
@@ -366,22 +377,24 @@ impl Guard for LocalCopy {
             matches!(regime, Regime::Unknown | Regime::Rounds(_))
         };
         match (known, incoming.purpose) {
-            // What was written before is brought to all owners, also where the bucket is not
-            // known yet.
+            // Repair delivers earlier writes to every replica, even to one that does not know the
+            // bucket yet.
             (
                 None | Some((BucketState::Active | BucketState::Deleting, _)),
                 Purpose::Repair | Purpose::Exchange { .. },
             ) => Ok(Verdict::Take),
-            // Owners agree about what is left of a bucket that is gone, too: tombstones, which are
-            // purged once they do. A hint for it is worth nothing any more.
+            // Replicas must also converge on the tombstones of a deleted bucket, so that those can
+            // be purged. Hints for the bucket are obsolete.
             (Some((BucketState::Deleted, _)), Purpose::Exchange { .. }) => Ok(Verdict::Take),
             (Some((BucketState::Deleted, _)), Purpose::Repair) => Ok(Verdict::Outlived),
-            // A round that only settles what stands brings nothing new, whatever changed since.
+            // A round that only re-commits the current value adds no new data, so it is safe
+            // regardless of bucket changes.
             (
                 None | Some((BucketState::Active | BucketState::Deleting, _)),
                 Purpose::Round { .. },
             ) if incoming.is_rewritten && has_rounds() => Ok(Verdict::Take),
-            // Its coordinator has not heard that the bucket is strong no more.
+            // The coordinator of this round does not know yet that the bucket is no longer
+            // `strong`.
             (Some((_, epoch)), Purpose::Round { .. })
                 if incoming.bucket_epoch.is_some_and(|begun| begun <= epoch) && !has_rounds() =>
             {
@@ -458,7 +471,10 @@ mod tests {
         assert_eq!(copy.sealed(), ["QK1"]);
         assert!(copy.is_locked());
         assert!(copy.credential("QK1").is_none() && copy.credentials().is_empty());
-        assert!(copy.credential_row("QK1").is_some(), "it can be deleted");
+        assert!(
+            copy.credential_row("QK1").is_some(),
+            "the row must still exist so that it can be deleted"
+        );
 
         take(&CredentialRow { deleted: true, ..row });
         assert!(copy.sealed().is_empty() && !copy.is_locked());

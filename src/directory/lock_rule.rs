@@ -1,58 +1,60 @@
-//! What object lock does to new versions of a bucket (S3 user guide, "Locking objects with Object Lock"; pure).
+//! Object lock rules for new versions in a bucket (S3 user guide, "Locking objects with Object
+//! Lock"). This module performs no I/O.
 
 use serde::{Deserialize, Serialize};
 
 use crate::env::UnixMillis;
 
-/// How strictly a version is kept from being deleted before its time.
+/// Strictness with which a version is protected from deletion during its retention period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetentionMode {
-    /// Callers with the right to bypass it may delete it, if they say so.
+    /// Callers with the bypass permission may delete the version if they request the bypass
+    /// explicitly.
     #[serde(rename = "g")]
     Governance,
-    /// Nobody.
+    /// No caller may delete the version.
     #[serde(rename = "c")]
     Compliance,
 }
 
-/// Until when a version must not be deleted.
+/// Retention period of one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// How strictly it binds.
+    /// Retention mode.
     #[serde(rename = "m")]
     pub mode: RetentionMode,
-    /// The first moment at which everybody may.
+    /// Time from which the version is no longer protected.
     #[serde(rename = "u")]
     pub until: UnixMillis,
 }
 
-/// Whether a new bucket has object lock.
+/// Object lock state of a new bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectLocking {
-    /// It has not; it can be turned on later.
+    /// Object lock is disabled, and can be enabled later.
     #[default]
     #[serde(rename = "0")]
     Off,
-    /// It has, for ever.
+    /// Object lock is permanently enabled.
     #[serde(rename = "1")]
     On,
 }
 
-/// How long new versions of a bucket are retained.
+/// Default retention period for new versions in a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetentionPeriod {
-    /// So many days.
+    /// Period in days.
     #[serde(rename = "d")]
     Days(u32),
-    /// So many years of 365 days.
+    /// Period in years of 365 days.
     #[serde(rename = "y")]
     Years(u32),
 }
 
-/// What a bucket with object lock does to new versions.
+/// Object lock configuration of a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockRule {
-    /// The retention of versions that are put without one.
+    /// Retention for versions that are written without an explicit retention.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub default: Option<(RetentionMode, RetentionPeriod)>,
 }
@@ -70,7 +72,7 @@ impl RetentionPeriod {
 }
 
 impl LockRule {
-    /// The retention of a version that is put at `now` without one.
+    /// Returns the default retention for a version written at `now`.
     #[must_use]
     pub fn retention(&self, now: UnixMillis) -> Option<Retention> {
         let (mode, period) = self.default?;

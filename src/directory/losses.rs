@@ -1,7 +1,9 @@
-//! Durable records of index shards that lost all their replicas, and of the operator's acknowledgements.
+//! Durable records of index shards that lost all their replicas, and of the operator's
+//! acknowledgements.
 //!
-//! A loss is detected when the metadata voters may have no quorum, so the records do not go through Paxos. Every node
-//! stores them locally, and any two sets of records merge to the same result in any order.
+//! A loss may be detected while the metadata voters have no quorum, so the records do not go
+//! through Paxos. Every node stores them locally, and sets of records merge to the same result in
+//! any order.
 //!
 //! # Invariants
 //! 1. A node records a loss durably before its empty replica counts towards a quorum.
@@ -30,32 +32,33 @@ const LOSSES_KEY: &[u8] = b"losses";
 /// One index shard of one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShardId {
-    /// The bucket.
+    /// ID of the bucket.
     #[serde(rename = "b")]
     pub bucket: BucketId,
-    /// The shard's number in the bucket.
+    /// Number of the shard within the bucket.
     #[serde(rename = "i")]
     pub index: u16,
 }
 
 impl ShardId {
-    /// The shards of a bucket, each with its routing key.
+    /// Returns the shards of a bucket, each with its routing key.
     pub fn all_of(bucket: &BucketRecord) -> impl Iterator<Item = (Self, Bytes)> + use<> {
         let id = bucket.id;
         (0..=u16::MAX).map(move |index| Self { bucket: id, index }).zip(shards(bucket))
     }
 }
 
-/// What is recorded about one shard. Each field merges by its maximum.
+/// Loss record of one shard. Merging takes the maximum of each field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ShardLoss {
-    /// When the shard was last found to have lost all replicas; zero if it never was.
+    /// Time at which the shard was last found to have lost all replicas, or zero if that never
+    /// happened.
     #[serde(rename = "d")]
     detected: HybridTime,
     /// The latest value of `detected` that the operator acknowledged.
     #[serde(rename = "a")]
     acknowledged: HybridTime,
-    /// A revision, and the number of the shard's objects with lost bytes that the operator acknowledged.
+    /// Revision counter, and the acknowledged number of objects in the shard whose data is lost.
     #[serde(rename = "o")]
     objects: (u64, u64),
 }
@@ -73,13 +76,13 @@ impl Format for LossRecords {
 }
 
 impl LossRecords {
-    /// Whether nothing was ever recorded.
+    /// Returns whether there are no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.shards.is_empty()
     }
 
-    /// Adds what `other` records.
+    /// Merges the records of `other` into these records.
     pub fn merge(&mut self, other: &Self) {
         for (shard, theirs) in &other.shards {
             let mine = self.shards.entry(*shard).or_default();
@@ -89,30 +92,31 @@ impl LossRecords {
         }
     }
 
-    /// Records that a shard lost all replicas. The loss is newer than every known one, whatever the clocks show.
+    /// Records that a shard lost all replicas. The new loss sorts after every known loss,
+    /// regardless of the clocks.
     pub fn record(&mut self, shard: ShardId, now: HybridTime) {
         let loss = self.shards.entry(shard).or_default();
         loss.detected = now.max(HybridTime(loss.detected.0.saturating_add(1)));
     }
 
-    /// The shards whose loss is not acknowledged, each with the time of its detection.
+    /// Returns the shards with an unacknowledged loss, each with its detection time.
     pub fn unacknowledged(&self) -> impl Iterator<Item = (ShardId, HybridTime)> + '_ {
         let pending = self.shards.iter().filter(|(_, loss)| loss.detected > loss.acknowledged);
         pending.map(|(shard, loss)| (*shard, loss.detected))
     }
 
-    /// Acknowledges the loss of every shard that is recorded now.
+    /// Acknowledges all shard losses that are currently recorded.
     pub fn acknowledge_shards(&mut self) {
         self.shards.values_mut().for_each(|loss| loss.acknowledged = loss.detected);
     }
 
-    /// The number of a shard's objects with lost bytes that the operator acknowledged.
+    /// Returns the acknowledged number of objects in a shard whose data is lost.
     #[must_use]
     pub fn acknowledged_objects(&self, shard: ShardId) -> u64 {
         self.shards.get(&shard).map_or(0, |loss| loss.objects.1)
     }
 
-    /// Replaces [`LossRecords::acknowledged_objects`].
+    /// Sets the value that [`LossRecords::acknowledged_objects`] returns.
     pub fn set_acknowledged_objects(&mut self, shard: ShardId, objects: u64) {
         if self.acknowledged_objects(shard) != objects {
             let loss = self.shards.entry(shard).or_default();
@@ -121,27 +125,28 @@ impl LossRecords {
     }
 }
 
-/// Decodes the stored records. Corrupt ones are replaced by those that peers send.
+/// Decodes the stored records. Corrupt records are discarded, and are later restored from peers.
 fn decode_stored(stored: Option<&[u8]>) -> LossRecords {
     let decoded = stored.map(decode_format::<LossRecords>).transpose();
-    let logged = decoded.inspect_err(|error| tracing::error!(%error, "loss records were corrupt"));
+    let logged =
+        decoded.inspect_err(|error| tracing::error!(%error, "discarded corrupt loss records"));
     logged.ok().flatten().unwrap_or_default()
 }
 
 impl Directory {
-    /// The loss records that this node stores.
+    /// Returns the loss records stored on this node.
     ///
     /// # Errors
-    /// If the metadata store cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn losses(&self) -> Result<LossRecords, ReplicationError> {
         let stored = self.coordinator.replica().rows().get(Family::Local, LOSSES_KEY)?;
         Ok(decode_stored(stored.as_deref()))
     }
 
-    /// Changes this node's loss records durably, and drops those of deleted buckets.
+    /// Durably updates this node's loss records, and drops the records of deleted buckets.
     ///
     /// # Errors
-    /// If the metadata store cannot be written.
+    /// Returns an error if the metadata store cannot be written.
     pub async fn update_losses(
         &self,
         change: impl FnOnce(&mut LossRecords) + Send,
@@ -163,10 +168,11 @@ impl Directory {
         updated.await?
     }
 
-    /// Records the loss of every index shard in `partition` whose replication factor satisfies `is_lost`.
+    /// Records the loss of every index shard in `partition` whose replication factor satisfies
+    /// `is_lost`.
     ///
     /// # Errors
-    /// If the metadata store cannot be written.
+    /// Returns an error if the metadata store cannot be written.
     pub async fn record_lost_partition(
         &self,
         layout: &Layout,

@@ -1,11 +1,13 @@
-//! Which buckets and credentials exist, and what owners set on their buckets: every node keeps all of it.
+//! Registry of buckets, credentials and bucket settings. Every node holds a complete replica.
 //!
 //! # Invariants
-//! 1. A bucket that is being deleted takes nothing in at any owner; one that is created again
-//!    has another id, so no row of the old one belongs to it.
-//! 2. A change of a bucket is acknowledged once no owner takes writes that were begun before it.
-//! 3. Secrets are encrypted wherever they are stored.
-//! 4. A node judges requests by its own copy, but by none that is older than the operator allows.
+//! 1. No replica accepts writes to a bucket that is being deleted. A re-created bucket gets a new
+//!    ID, so it inherits no rows from the old bucket.
+//! 2. A bucket change is acknowledged only when writes that started before the change can no longer
+//!    be acknowledged.
+//! 3. Secrets are always stored encrypted.
+//! 4. A node authorizes requests from its local replica, unless that replica is staler than the
+//!    operator allows.
 
 mod bucket_settings;
 mod buckets;

@@ -1,10 +1,12 @@
-//! Named keys, under which those of encrypted objects are wrapped. Every node has them, as it has credentials.
+//! Named encryption keys, which wrap the data keys of encrypted objects. Like credentials, they are
+//! stored on every node.
 //!
-//! A name has one or several *generations*. New objects take the newest; older ones open what was wrapped under them
-//! until they are retired.
+//! Each name has one or more *generations*. New objects use the newest generation. An older
+//! generation can unwrap its data keys until it is retired.
 //!
-//! Each generation is kept as a credential: decided by rounds, on every member, its secret sealed under the cluster's.
-//! Its id begins with [`PREFIX`], which no access key id may, so nobody can sign with it.
+//! Each generation is stored as a row in the credentials table, so it is committed with Paxos,
+//! replicated to every member and encrypted with the cluster secret. Its ID starts with [`PREFIX`],
+//! which is invalid in an access key ID, so it cannot be used to sign requests.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,38 +23,41 @@ use super::error::DirectoryError;
 use super::records::Credential;
 use super::service::Directory;
 
-/// How the ids of their rows begin.
+/// Prefix of the row IDs of named keys.
 const PREFIX: &str = "key:";
 
-/// The mark that everything new is encrypted: kept beside the keys, under a name that none can have.
+/// ID of the marker row that turns on encryption for all new data. It is stored with the keys,
+/// under a name that no key can have.
 const ENCRYPTS_ALL: &str = "key:*";
 
-/// The longest name.
+/// Maximum length of a key name, in bytes.
 const NAME_MAX: usize = 128;
 
-/// The name of a key: up to 128 ASCII letters, digits, dots, hyphens and underscores.
+/// Name of a key, which has up to 128 ASCII letters, digits, dots, hyphens and underscores.
 ///
-/// A slash between two segments is read as a dot, so the AWS alias `hr/data` is the key `hr.data`. AWS aliases cannot
-/// contain dots, so distinct aliases stay distinct, and the name remains valid for Vault and for older releases.
+/// A slash between two segments is read as a dot, so the AWS alias `hr/data` is the key `hr.data`.
+/// AWS aliases cannot contain dots, so distinct aliases stay distinct, and the name remains valid
+/// for Vault and for older releases.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct KeyName(String);
 
-/// A text that names no key.
+/// Error for a string that is not a valid key name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{0}' is no name of a key: it has up to {NAME_MAX} letters, digits, dots, hyphens and underscores"
+    "'{0}' is not a valid key name; use up to {NAME_MAX} letters, digits, dots, hyphens and \
+     underscores"
 )]
 pub struct InvalidKeyName(String);
 
 impl KeyName {
-    /// The key of objects whose writer names none.
+    /// Returns the name of the default key, which is used when a request does not name a key.
     #[must_use]
     pub fn usual() -> Self {
         Self("default".to_owned())
     }
 
-    /// The name as text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -95,17 +100,17 @@ impl fmt::Display for KeyName {
 /// One generation of a named key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedKey {
-    /// Its name.
+    /// Name of the key.
     pub name: KeyName,
-    /// Its place among those of its name, from 1.
+    /// Generation number, starting at 1.
     pub generation: u32,
-    /// When it was made.
+    /// Creation time.
     pub created: UnixMillis,
-    /// The key itself.
+    /// Key material.
     pub secret: WrappingKey,
 }
 
-/// Whether an id is that of a key, and not an access key id.
+/// Returns whether `id` identifies a named key rather than a credential.
 pub(crate) fn is_key(id: &str) -> bool {
     id.starts_with(PREFIX)
 }
@@ -114,7 +119,7 @@ fn id_of(name: &KeyName, generation: u32) -> String {
     format!("{PREFIX}{name}:{generation}")
 }
 
-/// The name and generation that an id stands for.
+/// Splits a row ID into the key name and generation.
 fn parse_id(id: &str) -> Option<(KeyName, u32)> {
     let (name, generation) = id.strip_prefix(PREFIX)?.rsplit_once(':')?;
     Some((name.parse().ok()?, generation.parse().ok()?))
@@ -130,17 +135,20 @@ impl NamedKey {
 }
 
 impl Directory {
-    /// Whether everything new is encrypted, whatever its writers and buckets say.
+    /// Returns whether all new data is encrypted, regardless of request headers and bucket
+    /// settings.
     #[must_use]
     pub fn encrypts_all(&self) -> bool {
-        // The row counts even if it cannot be opened: a missing secret must not turn encryption off.
+        // The row counts even if it cannot be decrypted, because a missing secret must not turn
+        // encryption off.
         self.copy.credential_row(ENCRYPTS_ALL).is_some_and(|row| !row.deleted)
     }
 
-    /// Has everything new encrypted from now on.
+    /// Turns on encryption for all new data.
     ///
     /// # Errors
-    /// Unavailable without a majority of the members, or as long as one does not know encryption.
+    /// Returns [`DirectoryError::Unavailable`] if the metadata voters have no quorum, or if a
+    /// member's release does not support encryption.
     pub async fn encrypt_all(&self) -> Result<(), DirectoryError> {
         self.refuse_old_members()?;
         let given = Some((ENCRYPTS_ALL.to_owned(), self.draw_secret()));
@@ -151,10 +159,11 @@ impl Directory {
         }
     }
 
-    /// Has only that encrypted from now on for which its writer or bucket asks.
+    /// Limits encryption of new data to the cases in which the request or the bucket's settings
+    /// require it.
     ///
     /// # Errors
-    /// Unavailable without a majority of the members.
+    /// Returns [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn encrypt_as_asked(&self) -> Result<(), DirectoryError> {
         match self.forget_secret(ENCRYPTS_ALL).await {
             Err(DirectoryError::NoSuchCredential) => Ok(()),
@@ -162,20 +171,22 @@ impl Directory {
         }
     }
 
-    /// Nobody knows it, so nobody signs with it, at a node of an earlier release neither.
+    /// Generates a random secret. It is never revealed, so it cannot be used to sign requests, even
+    /// on a node of an earlier release.
     fn draw_secret(&self) -> String {
         let entropy = &self.coordinator.site().entropy;
         hex::encode([entropy.next_id(), entropy.next_id()].concat())
     }
 
-    /// Members of earlier releases would take keys for credentials.
+    /// Fails if any member runs an earlier release, which would mistake keys for credentials.
     fn refuse_old_members(&self) -> Result<(), DirectoryError> {
         let Some(name) = self.coordinator.member_behind()? else { return Ok(()) };
-        let reason = format!("{name} is of a release that cannot encrypt: upgrade it first");
+        let reason =
+            format!("{name} runs a release that does not support encryption; upgrade it first");
         Err(DirectoryError::Unavailable { outcome: Outcome::None, reason })
     }
 
-    /// All keys that were not retired, by name and generation.
+    /// Returns all key generations that are not retired, sorted by name and generation.
     #[must_use]
     pub fn named_keys(&self) -> Vec<NamedKey> {
         let kept = self.copy.kept_under(PREFIX);
@@ -184,40 +195,42 @@ impl Directory {
         keys
     }
 
-    /// That generation of a key, unless it was retired.
+    /// Returns one generation of a key, unless it was retired.
     #[must_use]
     pub fn named_key(&self, name: &KeyName, generation: u32) -> Option<NamedKey> {
         self.copy.kept(&id_of(name, generation)).and_then(|kept| NamedKey::of(&kept))
     }
 
-    /// The newest generation of a key, unless it was retired.
+    /// Returns the newest generation of a key that has not been retired.
     #[must_use]
     pub fn newest_key(&self, name: &KeyName) -> Option<NamedKey> {
         let kept = self.copy.kept_under(&format!("{PREFIX}{name}:"));
         kept.iter().filter_map(|kept| NamedKey::of(kept)).max_by_key(|key| key.generation)
     }
 
-    /// The newest generation of the key that is taken where none is named; the first one is made when it is needed.
+    /// Returns the newest generation of the default key, and creates the key on first use.
     ///
     /// # Errors
-    /// Unavailable without a majority of the members, if there is none yet.
+    /// Returns [`DirectoryError::Unavailable`] if the key must be created and the metadata voters
+    /// have no quorum.
     pub async fn usual_key(&self) -> Result<NamedKey, DirectoryError> {
         let name = KeyName::usual();
         if let Some(key) = self.newest_key(&name) {
             return Ok(key);
         }
         match self.make_generation(&name).await {
-            // Another node was first.
+            // Another node created the key first.
             Err(DirectoryError::CredentialExists) => {}
             made => return made,
         }
         self.newest_key(&name).ok_or(DirectoryError::NoSuchCredential)
     }
 
-    /// Makes a key of that name.
+    /// Creates a named key.
     ///
     /// # Errors
-    /// [`DirectoryError::CredentialExists`], or unavailable without a majority of the members.
+    /// Returns [`DirectoryError::CredentialExists`] if the key already exists, and
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn create_key(&self, name: &KeyName) -> Result<NamedKey, DirectoryError> {
         match self.newest_key(name) {
             Some(_) => Err(DirectoryError::CredentialExists),
@@ -225,10 +238,11 @@ impl Directory {
         }
     }
 
-    /// Makes another generation of a key, which new objects take from now on.
+    /// Creates a new generation of a key, which new objects use from then on.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], or unavailable without a majority of the members.
+    /// Returns [`DirectoryError::NoSuchCredential`] if the key does not exist, and
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn rotate_key(&self, name: &KeyName) -> Result<NamedKey, DirectoryError> {
         match self.newest_key(name) {
             Some(_) => self.make_generation(name).await,
@@ -238,7 +252,8 @@ impl Directory {
 
     async fn make_generation(&self, name: &KeyName) -> Result<NamedKey, DirectoryError> {
         self.refuse_old_members()?;
-        // A number is not given again: what was wrapped under a retired generation is not taken for damage.
+        // Generation numbers are never reused, so that data wrapped with a retired generation is
+        // not mistaken for corrupt data.
         let ids = self.copy.ids_under(&format!("{PREFIX}{name}:"));
         let last = ids.iter().filter_map(|id| parse_id(id)).map(|(_, generation)| generation).max();
         let generation = last.unwrap_or(0).saturating_add(1);
@@ -248,16 +263,17 @@ impl Directory {
         self.named_key(name, generation).ok_or(DirectoryError::NoSuchCredential)
     }
 
-    /// Whether this node knows that the generation was retired. A generation that it has never seen is not retired.
+    /// Returns whether this node knows that the generation was retired. An unknown generation does
+    /// not count as retired.
     #[must_use]
     pub fn is_key_retired(&self, name: &KeyName, generation: u32) -> bool {
         self.copy.credential_row(&id_of(name, generation)).is_some_and(|row| row.deleted)
     }
 
-    /// Merges the keys, credentials and buckets that `peer` knows.
+    /// Fetches and merges the keys, credentials and buckets from `peer`.
     ///
     /// # Errors
-    /// Unavailable if the peer does not respond.
+    /// Returns [`DirectoryError::Unavailable`] if the peer does not respond.
     pub(crate) async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), DirectoryError> {
         if peer != self.coordinator.site().node {
             self.exchange_all(peer).await?;
@@ -265,12 +281,14 @@ impl Directory {
         Ok(())
     }
 
-    /// Checks that a generation exists and that new writes use a later one.
+    /// Checks that a generation exists and that new writes use a later generation.
     ///
     /// # Errors
-    /// [`DirectoryError::NoSuchCredential`], or [`DirectoryError::Refused`] for the current generation.
+    /// Returns [`DirectoryError::NoSuchCredential`] if the generation does not exist, and
+    /// [`DirectoryError::Refused`] if it is the current generation.
     pub fn check_retirable(&self, name: &KeyName, generation: u32) -> Result<(), DirectoryError> {
-        // A generation whose cluster secret is lost serves no write, and retiring it is the only way to remove it.
+        // If the cluster secret that encrypted a generation is lost, no write can use that
+        // generation, and retiring it is the only way to remove it.
         if !self.is_locked() && self.sealed_credentials().contains(&id_of(name, generation)) {
             return Ok(());
         }
@@ -285,10 +303,11 @@ impl Directory {
     }
 
     /// Deletes a generation permanently, without checking whether data depends on it.
-    /// `Catalog::retire_generation` checks first.
+    /// `Catalog::retire_generation` makes that check first.
     ///
     /// # Errors
-    /// Those of [`Directory::check_retirable`], or unavailable without a majority of the members.
+    /// Returns the errors of [`Directory::check_retirable`], or [`DirectoryError::Unavailable`] if
+    /// the metadata voters have no quorum.
     pub async fn retire_key(&self, name: &KeyName, generation: u32) -> Result<(), DirectoryError> {
         self.check_retirable(name, generation)?;
         self.forget_secret(&id_of(name, generation)).await

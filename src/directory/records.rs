@@ -1,4 +1,4 @@
-//! Buckets and credentials as the fronts see them.
+//! Bucket and credential types that the frontends use.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,24 +14,24 @@ use crate::types::BucketId;
 use super::lock_rule::LockRule;
 use super::settings::{BucketSettings, Right};
 
-/// A bucket's name: 3 to 63 of lower-case letters, digits, dots and hyphens (S3 user guide,
+/// Bucket name, which has 3 to 63 lowercase letters, digits, dots and hyphens (S3 user guide,
 /// "Bucket naming rules").
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct BucketName(String);
 
-/// A name that no bucket can have.
+/// Error for a string that is not a valid bucket name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{name}' is no bucket name: {reason}")]
+#[error("'{name}' is not a valid bucket name: {reason}")]
 pub struct InvalidBucketName {
-    /// What was given.
+    /// The rejected name.
     pub name: String,
-    /// The rule that it breaks.
+    /// The rule that the name violates.
     pub reason: &'static str,
 }
 
 impl BucketName {
-    /// The name as text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -56,14 +56,14 @@ impl FromStr for BucketName {
             return fault("it must begin and end with a letter or digit");
         }
         if name.contains("..") || name.contains(".-") || name.contains("-.") {
-            return fault("dots must not touch dots or hyphens");
+            return fault("a dot must not be next to another dot or a hyphen");
         }
         let reserved_start = ["xn--", "sthree-", "amzn-s3-demo-"];
         let reserved_end = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
         if reserved_start.iter().any(|start| name.starts_with(start))
             || reserved_end.iter().any(|end| name.ends_with(end))
         {
-            return fault("that prefix or suffix is reserved by S3");
+            return fault("its prefix or suffix is reserved by S3");
         }
         if name.parse::<std::net::Ipv4Addr>().is_ok() {
             return fault("it must not look like an IP address");
@@ -92,110 +92,114 @@ impl fmt::Display for BucketName {
     }
 }
 
-/// An owner of buckets: one per credential, 64 hexadecimal digits as S3's canonical user ids.
+/// ID of an account that can own buckets. Each credential has its own. Like an S3 canonical user
+/// ID, it has 64 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct OwnerId(pub String);
 
-/// A bucket, as every node knows it.
+/// Properties and settings of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BucketRecord {
-    /// Its own id: another one after deletion and re-creation.
+    /// Unique ID. A bucket that is deleted and re-created gets a new ID.
     pub id: BucketId,
-    /// Its name.
+    /// Bucket name.
     pub name: BucketName,
-    /// Its owner.
+    /// Account that owns the bucket.
     pub owner: OwnerId,
-    /// When it was created.
+    /// Creation time.
     pub created: UnixMillis,
-    /// Counts changes that must be fenced.
+    /// Bucket epoch, which is incremented by every change that must fence earlier writes.
     pub epoch: u64,
-    /// Copies of each record, fixed at creation.
+    /// Replication factor, which is fixed at creation.
     pub n: u8,
-    /// Over how many partitions its keys are spread, fixed at creation.
+    /// Number of index shards across which the keys are spread, which is fixed at creation.
     pub index_shards: u16,
-    /// The consistency level of its requests, or of the one at hand if it asks for another.
+    /// Effective consistency level, which is the bucket's level unless the current request
+    /// overrides it.
     pub level: Level,
-    /// Whether its objects have versions.
+    /// Versioning state.
     pub versioning: Versioning,
-    /// What object lock does to new versions, if it is on.
+    /// Object lock configuration, if object lock is enabled.
     pub lock: Option<LockRule>,
-    /// The level that the request at hand asks for, if it does.
+    /// Consistency level that the current request specified, if any.
     #[serde(skip)]
     pub asked: Option<Level>,
-    /// The epoch as of which it is strong no more, if it ever was.
+    /// Epoch at which the bucket last stopped being `strong`, if it ever did.
     #[serde(skip)]
     pub plain_since: Option<u64>,
-    /// What its owner set on it.
+    /// Settings made by the bucket owner or the operator.
     #[serde(skip)]
     pub settings: Arc<BucketSettings>,
 }
 
-/// Whether a bucket keeps what its objects were (S3 user guide, "Versioning states").
+/// Versioning state of a bucket (S3 user guide, "Versioning states").
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Versioning {
-    /// It never did.
+    /// Versioning has never been enabled.
     #[default]
     #[serde(rename = "n")]
     Never,
-    /// Each write makes a version.
+    /// Each write creates a new version.
     #[serde(rename = "e")]
     Enabled,
-    /// Versions stay, and writes replace the one that has no id.
+    /// Existing versions are kept, and new writes replace the null version.
     #[serde(rename = "s")]
     Suspended,
 }
 
 impl Versioning {
-    /// Whether objects have no versions, and never had.
+    /// Returns whether versioning has never been enabled.
     #[must_use]
     pub fn is_never(&self) -> bool {
         *self == Self::Never
     }
 }
 
-/// The most copies that a bucket may ask for.
+/// Maximum replication factor of a bucket.
 pub const COPIES_MAX: u8 = 16;
 
-/// A level that a bucket or a request cannot have.
+/// Error for a consistency level that is not allowed for a bucket or request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LevelRefused {
-    /// More replicas than there are copies.
-    #[error("{level} asks for more replicas than the bucket has copies (n={n})")]
+    /// The level requires more replicas than the replication factor.
+    #[error("level {level} requires more replicas than the bucket's replication factor (n={n})")]
     TooMany {
-        /// What was asked for.
+        /// Requested level.
         level: Level,
-        /// The bucket's copies.
+        /// Replication factor of the bucket.
         n: u8,
     },
-    /// Writes of a strict bucket must not go to stand-ins, nor its reads.
+    /// A request specified a sloppy level, but reads and writes of this bucket must not use
+    /// fallback nodes.
     #[error(
-        "the bucket's level is {own}: a request may not ask for the sloppy level {asked}; use \
-         strict or all, or change the bucket with 'quorate bucket set --level'"
+        "a request cannot use the sloppy level {asked} on a bucket with level {own}; use strict \
+         or all, or change the bucket's level with 'quorate bucket set --level'"
     )]
     Sloppy {
-        /// The bucket's own level.
+        /// Level of the bucket.
         own: Level,
-        /// What was asked for.
+        /// Requested level.
         asked: Level,
     },
-    /// All writes of a strong bucket go through rounds of ballots, and only its.
+    /// A request tried to switch to or from Paxos. All writes to a `strong` bucket use Paxos, and
+    /// writes to other buckets never do.
     #[error(
-        "the bucket's level is {own}: a request may not ask for {asked}; 'quorate bucket set --level' \
-         changes the bucket"
+        "a request cannot use level {asked} on a bucket with level {own}; change the bucket's \
+         level with 'quorate bucket set --level'"
     )]
     Rounds {
-        /// The bucket's own level.
+        /// Level of the bucket.
         own: Level,
-        /// What was asked for.
+        /// Requested level.
         asked: Level,
     },
 }
 
-/// Whether a bucket of `n` copies may have that level.
+/// Checks that `level` is valid for replication factor `n`.
 ///
 /// # Errors
-/// [`LevelRefused::TooMany`].
+/// Returns [`LevelRefused::TooMany`] if the level needs more than `n` replicas.
 pub(super) fn check_level(level: Level, n: u8) -> Result<(), LevelRefused> {
     match level {
         Level::Numbers { r, w } if r.max(w) > n => Err(LevelRefused::TooMany { level, n }),
@@ -205,7 +209,7 @@ pub(super) fn check_level(level: Level, n: u8) -> Result<(), LevelRefused> {
 
 #[cfg(test)]
 impl BucketRecord {
-    /// A bucket of tests.
+    /// Returns an example bucket for tests.
     pub(crate) fn example(level: Level) -> Self {
         Self {
             asked: None,
@@ -226,22 +230,24 @@ impl BucketRecord {
 }
 
 impl BucketRecord {
-    /// Whether its objects have versions, or had.
+    /// Returns whether versioning is enabled or suspended.
     #[must_use]
     pub fn is_versioned(&self) -> bool {
         !self.versioning.is_never()
     }
 
-    /// Whether a credential of `owner` may do that part of what the bucket's owner may.
+    /// Returns whether `owner` has `right` on this bucket, either as the bucket owner or through a
+    /// grant.
     #[must_use]
     pub fn lets(&self, owner: &OwnerId, right: Right) -> bool {
         self.owner == *owner || self.settings.rights_of(owner).has(right)
     }
 
-    /// The bucket as a request sees it that asks for a level of its own.
+    /// Returns this bucket with the consistency level that a request specified, if it specified
+    /// one.
     ///
     /// # Errors
-    /// [`LevelRefused`].
+    /// Returns [`LevelRefused`] if the bucket does not allow that level.
     pub fn at_level(&self, asked: Option<Level>) -> Result<Self, LevelRefused> {
         let Some(level) = asked else { return Ok(self.clone()) };
         check_level(level, self.n)?;
@@ -249,7 +255,7 @@ impl BucketRecord {
             return Err(LevelRefused::Sloppy { own: self.level, asked: level });
         }
         match (self.level, level) {
-            // What is linearizable is strict, too.
+            // Linearizable operations also satisfy `strict`.
             (Level::Strong, Level::Strong | Level::Strict) => Ok(Self { asked, ..self.clone() }),
             (own @ Level::Strong, _) | (own, Level::Strong) => {
                 Err(LevelRefused::Rounds { own, asked: level })
@@ -259,18 +265,18 @@ impl BucketRecord {
     }
 }
 
-/// An access key and its secret, decrypted. Never printed with `Debug`.
+/// Access key with its decrypted secret. The `Debug` output omits the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// The public half.
+    /// Public ID of the access key.
     pub access_key_id: String,
-    /// The secret half.
+    /// Secret that signs requests.
     pub secret_access_key: String,
-    /// The owner as whom it acts.
+    /// Account that the credential represents.
     pub owner: OwnerId,
-    /// The operator's name for it.
+    /// Descriptive name chosen by the operator.
     pub name: String,
-    /// When it was created.
+    /// Creation time.
     pub created: UnixMillis,
 }
 

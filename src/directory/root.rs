@@ -1,9 +1,13 @@
-//! The root credential: the one that an operator names for a cluster, and which is there from the start.
+//! Root credential, which the operator configures for a cluster and which exists from the first
+//! start.
 //!
-//! # What can go wrong, and what answers it
-//! - *All nodes are told the same, and see to it at once.* A node that comes second finds it done.
-//! - *Its name is changed.* What it owned stays its own: root credentials have one owner, in every cluster.
-//! - *Its name is that of a credential that somebody made.* That one gets the secret, and keeps its buckets.
+//! # Failure handling
+//! - *All nodes have the same configuration and apply it concurrently.* A node that comes second
+//!   finds that the credential already exists.
+//! - *The operator changes the root access key ID.* The new credential keeps the buckets of the old
+//!   one, because all root credentials in every cluster have the same owner ID.
+//! - *The configured ID belongs to an existing ordinary credential.* That credential receives the
+//!   configured secret and keeps its buckets.
 
 use crate::replication::TableId;
 
@@ -15,28 +19,28 @@ use super::records::OwnerId;
 use super::rows::CredentialRow;
 use super::service::Directory;
 
-/// The owner of what root credentials create: "quorate root" in hexadecimal digits, filled up to the 64 that
-/// S3's canonical ids have.
+/// Owner ID of all root credentials. It is "quorate root" in hexadecimal, padded to the 64 digits
+/// of an S3 canonical user ID.
 pub(super) const ROOT: &str = "71756f7261746520726f6f740000000000000000000000000000000000000000";
 
-/// What had to be done about the root credential.
+/// Change that was needed to bring the root credential up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RootChange {
-    /// It was there.
+    /// The credential was already up to date.
     None,
-    /// It was made.
+    /// The credential was created.
     Created,
-    /// It has another secret now.
+    /// The credential's secret was replaced.
     Secret,
 }
 
 impl Directory {
-    /// Sees to it that there is a root credential with this id and secret. If nothing is to be done nobody
-    /// is asked, so it succeeds on a node that is alone, too.
+    /// Ensures that a root credential with this ID and secret exists. If it already does, no peer
+    /// is contacted, so the call also succeeds on an isolated node.
     ///
     /// # Errors
-    /// [`DirectoryError::Refused`] if they cannot serve as a credential, or unavailable without a majority of
-    /// the members.
+    /// Returns [`DirectoryError::Refused`] if the ID or secret is invalid, and
+    /// [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn keep_root(
         &self,
         access_key_id: &str,
@@ -54,10 +58,10 @@ impl Directory {
         Ok(change)
     }
 
-    /// Ends every root credential but that one, and says which.
+    /// Deletes every root credential except `access_key_id`, and returns the deleted IDs.
     ///
     /// # Errors
-    /// Unavailable without a majority of the members.
+    /// Returns [`DirectoryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn end_former_roots(
         &self,
         access_key_id: &str,
@@ -66,7 +70,7 @@ impl Directory {
         let mut ended = Vec::new();
         for former in roots.filter(|known| known.access_key_id != access_key_id) {
             match self.delete_credential(&former.access_key_id).await {
-                // Another node was first.
+                // `NoSuchCredential` means that another node deleted the credential first.
                 Ok(()) | Err(DirectoryError::NoSuchCredential) => {
                     ended.push(former.access_key_id.clone());
                 }

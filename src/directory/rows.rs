@@ -1,4 +1,4 @@
-//! The stored records of buckets and credentials.
+//! Stored formats of buckets and credentials.
 
 use std::sync::Arc;
 
@@ -15,23 +15,24 @@ use super::lock_rule::LockRule;
 use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
 use super::settings::{BucketSettings, Quota};
 
-/// Whether a bucket takes writes.
+/// Lifecycle state of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum BucketState {
     #[serde(rename = "a")]
     Active,
-    /// It is being looked at whether it is empty: nothing new comes in.
+    /// The bucket is fenced for the emptiness check that precedes deletion, and accepts no new
+    /// writes.
     #[serde(rename = "g")]
     Deleting,
     #[serde(rename = "d")]
     Deleted,
 }
 
-/// In [`BucketRow::sloppy_until`]: some member may not have heard yet that the bucket left its sloppy level, or
-/// may keep writes of that level for owners.
+/// Value of [`BucketRow::sloppy_until`] while the sloppy period has not ended. Some member may not
+/// know yet that the bucket left its sloppy level, or may still hold hints from that level.
 pub(super) const NOT_OVER_YET: HybridTime = HybridTime(u64::MAX);
 
-/// How many buckets that had a name before are remembered by the one that has it.
+/// Maximum number of earlier buckets with the same name that a bucket row lists.
 const FORMER_MAX: usize = 256;
 
 /// A bucket, as stored on every member.
@@ -50,19 +51,21 @@ pub(super) struct BucketRow {
     pub(super) state: BucketState,
     #[serde(default, skip_serializing_if = "Versioning::is_never")]
     pub(super) versioning: Versioning,
-    /// What object lock does to new versions, if it is on.
+    /// Object lock configuration, if object lock is enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) lock: Option<LockRule>,
     #[serde(default, skip_serializing_if = "BucketSettings::is_default")]
     pub(super) settings: Arc<BucketSettings>,
-    /// When all members had heard that it left a sloppy level and kept nothing for owners, unless its copies
-    /// were compared since; until then [`NOT_OVER_YET`].
+    /// End of the bucket's sloppy period, which is the time at which all members knew the new level
+    /// and held no hints. The value is [`NOT_OVER_YET`] before that time, and is cleared once the
+    /// replicas have been verified in sync after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sloppy_until: Option<HybridTime>,
-    /// The epoch as of which it is strong no more, if it ever was.
+    /// Epoch at which the bucket last stopped being `strong`, if it ever did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) plain_since: Option<u64>,
-    /// The buckets that had its name before and are gone, the latest last: no other record says so.
+    /// IDs of deleted buckets that had the same name, oldest first. No other record shows that they
+    /// were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) former: Vec<BucketId>,
 }
@@ -72,12 +75,14 @@ impl Format for BucketRow {
     const NUMBER: u16 = 2;
     const NEWEST: u16 = 3;
 
-    /// A release that does not know its default encryption would drop it, and store objects in clear.
+    /// Returns the newest format number if the bucket has default encryption. An older release must
+    /// reject such a row, because it would drop the setting and store objects unencrypted.
     fn number(&self) -> u16 {
         if self.settings.encryption.is_some() { Self::NEWEST } else { Self::NUMBER }
     }
 
-    /// In format 1 `quorum` meant what is `strict` now: nobody stood in for owners.
+    /// Decodes format 1, in which `quorum` used no fallback nodes and therefore corresponds to
+    /// today's `strict`.
     fn decode_older(number: u16, payload: &[u8]) -> Result<Self, FormatError> {
         if number != 1 {
             return Err(FormatError::Unknown { name: Self::NAME, number, newest: Self::NUMBER });
@@ -115,30 +120,32 @@ impl FullCopy for BucketRow {
     }
 
     fn gone(&self) -> Self {
-        // Owners of its fragments must be known for as long as any are left.
+        // The erasure codes are kept, because the nodes that hold fragments must be known as long
+        // as any fragment remains.
         let settings = BucketSettings { codes: self.settings.codes.clone(), ..<_>::default() };
         Self { state: BucketState::Deleted, settings: Arc::new(settings), ..self.clone() }
     }
 }
 
 impl BucketRow {
-    /// Whether some member may acknowledge writes at a sloppy level.
+    /// Returns whether any member may still acknowledge writes at a sloppy level.
     pub(super) fn may_take_sloppy_writes(&self) -> bool {
         self.level.is_sloppy() || self.sloppy_until == Some(NOT_OVER_YET)
     }
 
-    /// Whether what was acknowledged may be on one owner alone, or wait for its owners elsewhere.
+    /// Returns whether an acknowledged write may exist on only one replica, or only on fallback
+    /// nodes.
     pub(super) fn may_be_scattered(&self) -> bool {
         self.level.is_sloppy() || self.sloppy_until.is_some()
     }
 
-    /// What the next bucket of this name has to remember.
+    /// Returns the `former` list for the next bucket with this name.
     pub(super) fn former_of_next(&self) -> Vec<BucketId> {
         let surplus = (self.former.len() + 1).saturating_sub(FORMER_MAX);
         self.former.iter().copied().chain([self.id]).skip(surplus).collect()
     }
 
-    /// The bucket as the fronts see it.
+    /// Converts the row to the record that the frontends use.
     pub(super) fn record(&self) -> BucketRecord {
         BucketRecord {
             id: self.id,
@@ -158,7 +165,7 @@ impl BucketRow {
     }
 }
 
-/// A credential, as stored on every member; its secret is encrypted.
+/// A credential, as stored on every member. Its secret is encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CredentialRow {
     #[serde(rename = "v")]
@@ -170,7 +177,7 @@ pub(super) struct CredentialRow {
     pub(super) name: String,
     pub(super) created: UnixMillis,
     pub(super) deleted: bool,
-    /// How much all buckets of its owner may hold.
+    /// Combined quota for all buckets of the credential's owner.
     #[serde(default, skip_serializing_if = "Quota::is_none")]
     pub(super) quota: Quota,
 }
@@ -206,7 +213,8 @@ impl FullCopy for CredentialRow {
     }
 
     fn gone(&self) -> Self {
-        // Nobody shall ever open the secret again, or what was wrapped under it.
+        // The secret is erased, so that neither it nor any key wrapped with it can be decrypted
+        // again.
         Self { deleted: true, sealed_secret: Vec::new(), quota: Quota::default(), ..self.clone() }
     }
 }
@@ -229,8 +237,8 @@ mod tests {
         Version::succeed(None, actor, Stamp { time: HybridTime(time), node }, 0)
     }
 
-    /// A failure here is a change of a stored format, which takes a new number and leaves the old
-    /// fixtures as they are.
+    /// A failure of this test means that a stored format has changed. Such a change needs a new
+    /// format number, and the existing fixtures must stay unchanged.
     #[test]
     fn rows_are_written_as_their_fixtures_say() {
         let bucket = BucketRow {

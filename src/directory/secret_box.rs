@@ -1,11 +1,12 @@
-//! Secret keys at rest: AES-256-GCM under a key derived from the cluster secret.
+//! Encryption of stored secrets with AES-256-GCM, using a key derived from the cluster secret.
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 
 use crate::env::Entropy;
 
-/// Encrypts and decrypts the secrets of credentials. During a rotation it has the keys of two cluster secrets.
+/// Cipher for the secrets of credentials. During a rotation, it holds the keys of two cluster
+/// secrets.
 pub struct SecretBox {
     current: SealingKey,
     previous: Option<SealingKey>,
@@ -22,28 +23,30 @@ pub(super) enum SecretRole {
 
 struct SealingKey {
     key: LessSafeKey,
-    /// Identifies the cluster secret to operators without revealing it.
+    /// Fingerprint that identifies the cluster secret to operators without revealing it.
     fingerprint: String,
 }
 
-/// A secret that cannot be opened: it was sealed under another cluster secret, or is damaged.
+/// Error for a secret that cannot be decrypted, because it was encrypted with another cluster
+/// secret or is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a stored secret cannot be opened: it was sealed under another cluster secret")]
+#[error("cannot decrypt a stored secret: it was encrypted with a different cluster secret")]
 pub struct CannotOpen;
 
 impl SecretBox {
-    /// A box whose key is derived from `cluster_secret`.
+    /// Creates a cipher whose key is derived from `cluster_secret`.
     ///
     /// # Errors
-    /// Never for the fixed lengths used here; the library's signature allows it.
+    /// Key derivation is fallible in the library's API, but cannot fail for the fixed lengths used
+    /// here.
     pub fn new(cluster_secret: &[u8]) -> Result<Self, CannotOpen> {
         Ok(Self { current: SealingKey::derive(cluster_secret)?, previous: None })
     }
 
-    /// The same box, which also opens what was sealed under `previous_secret`.
+    /// Adds the ability to decrypt secrets that were encrypted with `previous_secret`.
     ///
     /// # Errors
-    /// As [`SecretBox::new`].
+    /// See [`SecretBox::new`].
     pub fn with_previous(self, previous_secret: &[u8]) -> Result<Self, CannotOpen> {
         Ok(Self { previous: Some(SealingKey::derive(previous_secret)?), ..self })
     }
@@ -55,22 +58,23 @@ impl SecretBox {
         }
     }
 
-    /// The fingerprint of that secret, if the box has it.
+    /// Returns the fingerprint of the current or previous secret, if that secret is configured.
     pub(super) fn fingerprint(&self, role: SecretRole) -> Option<String> {
         self.key(role).map(|key| key.fingerprint.clone())
     }
 
-    /// The secret that opens `sealed`, if either does.
+    /// Returns the cluster secret that decrypts `sealed`, if either does.
     pub(super) fn role_of(&self, id: &str, sealed: &[u8]) -> Option<SecretRole> {
         let opens =
             |role: &SecretRole| self.key(*role).is_some_and(|key| key.open(id, sealed).is_ok());
         [SecretRole::Current, SecretRole::Previous].into_iter().find(opens)
     }
 
-    /// Seals `secret` for the credential `id` under the current cluster secret, with a nonce of its own in front.
+    /// Encrypts `secret` for the credential `id` with the current cluster secret. The result starts
+    /// with a random nonce.
     ///
     /// # Errors
-    /// Only if the secret is longer than the cipher allows (64 GiB).
+    /// Returns an error only if the secret exceeds the cipher's limit of 64 GiB.
     pub fn seal(
         &self,
         id: &str,
@@ -80,7 +84,7 @@ impl SecretBox {
         self.seal_under(SecretRole::Current, id, secret, entropy)
     }
 
-    /// As [`SecretBox::seal`], under either cluster secret.
+    /// Works like [`SecretBox::seal`], but uses the cluster secret that `role` selects.
     pub(super) fn seal_under(
         &self,
         role: SecretRole,
@@ -103,10 +107,10 @@ impl SecretBox {
         Ok([&nonce[..], &sealed].concat())
     }
 
-    /// Opens what [`SecretBox::seal`] made for the same `id`.
+    /// Decrypts the output of [`SecretBox::seal`] for the same `id`.
     ///
     /// # Errors
-    /// [`CannotOpen`] if the key, the id or the bytes are others.
+    /// Returns [`CannotOpen`] if the key or the ID is wrong, or if the ciphertext was modified.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<String, CannotOpen> {
         let previous = |error: CannotOpen| self.previous.as_ref().ok_or(error)?.open(id, sealed);
         self.current.open(id, sealed).or_else(previous)

@@ -1,12 +1,15 @@
-//! Rotation of the cluster secret: which secret seals new rows, what still depends on the previous one, and the
-//! rewrap of credentials and named keys.
+//! Rotation of the cluster secret. This module selects the secret that encrypts new rows, reports
+//! the rows that still depend on the previous secret, and rewraps credentials and named keys.
 //!
 //! # Invariants
-//! 1. A row is sealed only under a secret that every member has. A node with two secrets keeps sealing under the one
-//!    that the cluster already uses, until a rewrap has confirmed that all members have the new one.
-//! 2. The switch is durable and replicated: a rewrap first writes a marker row, and nodes seal under whichever secret
-//!    opens the marker. Swapping the two secrets therefore reverses a rotation at any stage.
-//! 3. A rewrap replaces each row by compare-and-swap, so it never undoes a concurrent change or deletion.
+//! 1. A row is encrypted only with a secret that every member has. A node with two secrets keeps
+//!    using the secret that the cluster already uses, until a rewrap has confirmed that all members
+//!    have the new secret.
+//! 2. The switch is durable and replicated. A rewrap first writes a marker row, and nodes encrypt
+//!    with whichever secret decrypts the marker. Swapping the two secrets therefore reverses a
+//!    rotation at any stage.
+//! 3. A rewrap replaces each row by compare-and-swap, so it never undoes a concurrent change or
+//!    deletion.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,27 +23,29 @@ use super::rows::CredentialRow;
 use super::secret_box::{CannotOpen, SecretRole};
 use super::service::Directory;
 
-/// The id of the marker row. It has the prefix of named keys, so no release accepts it as an access key id.
+/// ID of the marker row. It has the prefix of named keys, so no release accepts it as an access key
+/// ID.
 pub(super) const MARKER: &str = "key:#secret";
-/// The most rows that one call rewraps, which keeps an admin request short.
+/// Maximum number of rows that one call rewraps. The limit keeps admin requests short.
 const REWRAP_BATCH: usize = 100;
-/// The most ids in each list of a [`SecretState`].
+/// Maximum number of IDs in each list of a [`SecretState`].
 const IDS_MAX: usize = 100;
-/// How often a row is retried after a concurrent change.
+/// Maximum number of attempts to rewrap a row that is changed concurrently.
 const TRIES_MAX: usize = 8;
 
-/// One node's secrets, and the rows of its own replica that need attention. Sent between nodes.
+/// Rotation status of one node: its secrets, and the rows in its replica that need attention. This
+/// type is sent between nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretState {
     /// The fingerprint of `cluster.secret`.
     pub current: String,
     /// The fingerprint of `cluster.previous_secret`, if it is set.
     pub previous: Option<String>,
-    /// Whether the node still seals new credentials and keys under the previous secret.
+    /// Whether the node still encrypts new credentials and keys with the previous secret.
     pub seals_under_previous: bool,
-    /// Credentials and keys that only the previous secret opens.
+    /// Credentials and keys that only the previous secret decrypts.
     pub under_previous: SealedRows,
-    /// Credentials and keys that neither secret opens.
+    /// Credentials and keys that neither secret decrypts.
     pub unreadable: SealedRows,
 }
 
@@ -49,7 +54,8 @@ pub struct SecretState {
 pub struct SealedRows {
     /// The size of the set.
     pub count: u64,
-    /// The first 100 ids: access key ids, and `key:NAME:GENERATION` for encryption keys.
+    /// The first 100 IDs. Credentials appear as access key IDs, and encryption keys as
+    /// `key:NAME:GENERATION`.
     pub ids: Vec<String>,
 }
 
@@ -71,20 +77,21 @@ impl Directory {
         self.copy.secrets().role_of(&row.access_key_id, &row.sealed_secret)
     }
 
-    /// The secret under which this node seals new rows.
+    /// Returns the secret with which this node encrypts new rows.
     pub(super) fn sealing_role(&self) -> SecretRole {
         if self.copy.secrets().fingerprint(SecretRole::Previous).is_none() {
             return SecretRole::Current;
         }
         let of_marker = self.copy.credential_row(MARKER).and_then(|row| self.role_of(&row));
         let of_rows = || self.copy.live_rows().iter().find_map(|row| self.role_of(row));
-        // Without any row, peers may still have only the previous secret. If rows exist and neither secret opens
-        // one, the previous secret is not the cluster's, and nothing may come to depend on it.
+        // If there are no rows, peers may still have only the previous secret. If rows exist and
+        // neither secret decrypts any of them, the previous secret does not belong to this cluster
+        // and must not be used.
         let fallback = if self.is_locked() { SecretRole::Current } else { SecretRole::Previous };
         of_marker.or_else(of_rows).unwrap_or(fallback)
     }
 
-    /// This node's secrets, and what depends on them.
+    /// Returns this node's secret fingerprints and the rows that depend on each secret.
     #[must_use]
     pub fn secret_state(&self) -> SecretState {
         let secrets = self.copy.secrets();
@@ -104,10 +111,11 @@ impl Directory {
         state
     }
 
-    /// The same for any node.
+    /// Returns the [`SecretState`] of any node.
     ///
     /// # Errors
-    /// [`DirectoryError::Unavailable`] if the node is unreachable, or runs a release without secret rotation.
+    /// Returns [`DirectoryError::Unavailable`] if the node is unreachable or runs a release without
+    /// secret rotation.
     pub async fn secret_state_of(&self, node: NodeId) -> Result<SecretState, DirectoryError> {
         if node == self.coordinator.site().node {
             return Ok(self.secret_state());
@@ -115,15 +123,19 @@ impl Directory {
         match ask(&self.coordinator, node, &DirectoryRequest::SecretState).await? {
             DirectoryReply::SecretState { state } => Ok(state),
             DirectoryReply::Failed { error } => Err(error),
-            other => Err(DirectoryError::Internal { reason: format!("unexpected {other:?}") }),
+            other => {
+                Err(DirectoryError::Internal { reason: format!("unexpected response {other:?}") })
+            }
         }
     }
 
-    /// Makes the current secret the sealing secret, and rewraps a batch of rows under it. Returns how many it
-    /// rewrapped. The caller must have confirmed that every member has the current secret.
+    /// Switches encryption of new rows to the current secret, and rewraps one batch of rows with
+    /// it. Returns the number of rows rewrapped. The caller must have confirmed that every member
+    /// has the current secret.
     ///
     /// # Errors
-    /// Unavailable without a majority of the members. The call can be repeated.
+    /// Returns [`DirectoryError::Unavailable`] if the metadata voters have no quorum. The call is
+    /// safe to retry.
     pub async fn rewrap_secrets(&self) -> Result<u64, DirectoryError> {
         self.rewrap_row(MARKER).await?;
         let mut rows = self.copy.live_rows();
@@ -152,7 +164,7 @@ impl Directory {
         }
     }
 
-    /// The row sealed under the current secret; `None` if it needs no change.
+    /// Returns the row encrypted with the current secret, or `None` if it needs no change.
     fn rewrapped(
         &self,
         id: &str,

@@ -1,4 +1,4 @@
-//! The directory itself, and what it answers from this node's copy.
+//! The registry service and its lookups, which are served from this node's replica.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::records::{BucketRecord, Credential, OwnerId};
 use super::rows::{BucketRow, CredentialRow};
 use super::settings::Quota;
 
-/// Buckets and credentials of the whole cluster, as this node knows them. Cheap to clone.
+/// Registry of the cluster's buckets and credentials, as known to this node. It is cheap to clone.
 #[derive(Clone)]
 pub struct Directory {
     pub(super) coordinator: Coordinator,
@@ -24,24 +24,27 @@ pub struct Directory {
     pub(super) changes: Arc<Turns>,
     pub(super) sums: Arc<TableSums>,
     pub(super) contents: Arc<dyn Contents>,
-    /// Compares copies, and asks the directory in its turn how many there are to be: the one circle among the parts
-    /// of a node. So it comes with [`Directory::rely_on`].
+    /// Anti-entropy repair, which reports whether replicas were verified. Repair in turn queries
+    /// the registry for replication factors. This is the only dependency cycle among a node's
+    /// components, so the field is set later by [`Directory::rely_on`].
     pub(super) repair: Arc<OnceLock<Weak<Repair>>>,
 }
 
 impl Directory {
-    /// The tables that every member keeps whole.
+    /// Returns the tables that are replicated to every member.
     #[must_use]
     pub fn tables() -> Tables {
         Tables::default().with::<BucketRow>().with::<CredentialRow>()
     }
 
-    /// The directory over this node's `copy`, which follows the replica of that coordinator. For so long as
-    /// `stale_max` it authorises requests while the node is cut off from most members. It answers from now on,
-    /// and changes nothing by itself without its workers.
+    /// Creates the registry on top of `copy`, which tracks the local replica of `coordinator`.
+    ///
+    /// The registry authorizes requests for up to `stale_max` while the node is cut off from the
+    /// majority. It serves lookups immediately, but does no background work until its workers are
+    /// started.
     ///
     /// # Errors
-    /// If it cannot be read how old the copy is.
+    /// Returns an error if the stored freshness time cannot be read.
     pub fn new(
         coordinator: Coordinator,
         copy: Arc<LocalCopy>,
@@ -54,26 +57,28 @@ impl Directory {
         Ok(Self { coordinator, copy, freshness, changes, sums, contents, repair })
     }
 
-    /// Asks `repair` from now on whether the copies were compared. The first call counts.
+    /// Connects the repair service, which reports whether replicas were verified in sync. Only the
+    /// first call has an effect.
     pub fn rely_on(&self, repair: &Arc<Repair>) {
         drop(self.repair.set(Arc::downgrade(repair)));
     }
 
-    /// What goes on beside requests: the exchange with other members, the end of deletions that broke off, and of
-    /// sloppy levels.
+    /// Returns the background workers, which exchange rows with other members, complete interrupted
+    /// deletions, and complete transitions from sloppy levels.
     #[must_use]
     pub fn workers(&self) -> [Worker; 3] {
         [self.exchanger(), self.deletion_ender(), self.level_settler()]
     }
 
-    /// Why this node must not judge by its copies of buckets and credentials now: it has none
-    /// yet, they may be too old, it was removed, or it can open no credential. `None` if it may.
+    /// Returns the reason why this node must not authorize requests, or `None` if it may. A node is
+    /// not ready if its replica has not caught up or is too stale, if it was removed from the
+    /// cluster, or if it cannot decrypt any credential.
     #[must_use]
     pub fn unready(&self) -> Option<String> {
         let members = match self.coordinator.layout() {
             Ok(layout) if layout.member(self.coordinator.site().node).is_none() => {
                 return Some(
-                    "this node was removed from the cluster: stop it, or add it again".to_owned(),
+                    "this node was removed from the cluster; stop it or add it again".to_owned(),
                 );
             }
             Ok(layout) => layout.members().len(),
@@ -82,83 +87,85 @@ impl Directory {
         let stale = self.freshness.check(members, self.coordinator.site().clock.wall()).err();
         stale.or_else(|| {
             self.copy.is_locked().then(|| {
-                "cluster.secret is not the one under which the credentials were sealed, so nobody \
-                 can log in: start the nodes with the former one"
+                "cannot authenticate any client, because the credentials were encrypted with a \
+                 different cluster.secret; restart the nodes with the previous secret"
                     .to_owned()
             })
         })
     }
 
-    /// What this node knows. It is also the guard of rows that belong to buckets.
+    /// Returns this node's in-memory view, which is also the write guard for rows that belong to
+    /// buckets.
     #[must_use]
     pub const fn copy(&self) -> &Arc<LocalCopy> {
         &self.copy
     }
 
-    /// The bucket of that name. One that is being looked at whether it is empty is still there for readers; its
-    /// owners refuse writes.
+    /// Returns the bucket with this name. A bucket that is being deleted stays visible to readers
+    /// during its emptiness check, while its replicas reject writes.
     #[must_use]
     pub fn bucket(&self, name: &str) -> Option<Arc<BucketRecord>> {
         self.copy.bucket(name)
     }
 
-    /// The bucket of that id, unless it is gone.
+    /// Returns the bucket with this ID, unless it was deleted.
     #[must_use]
     pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
         self.copy.bucket_by_id(id)
     }
 
-    /// All buckets, by name.
+    /// Returns all buckets, sorted by name.
     #[must_use]
     pub fn buckets(&self) -> Vec<Arc<BucketRecord>> {
         self.copy.buckets()
     }
 
-    /// How many copies the rows of each bucket have, and how many fragments its bodies. Those of deleted buckets are
-    /// included: tombstones are left.
+    /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are
+    /// included, because their tombstones remain.
     #[must_use]
     pub fn copies_ever(&self) -> Vec<u8> {
         self.copy.copies_ever()
     }
 
-    /// Whether a bucket is known to be gone for good.
+    /// Returns whether a bucket is known to be permanently deleted.
     #[must_use]
     pub fn is_deleted(&self, bucket: BucketId) -> bool {
         self.copy.is_deleted(bucket)
     }
 
-    /// The credential with that access key id.
+    /// Returns the credential with this access key ID.
     #[must_use]
     pub fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
         self.copy.credential(access_key_id)
     }
 
-    /// The credential that acts for that owner, if it was not deleted.
+    /// Returns the credential that represents `owner`, unless it was deleted.
     #[must_use]
     pub fn credential_of(&self, owner: &OwnerId) -> Option<Arc<Credential>> {
         self.copy.credential_of(owner)
     }
 
-    /// How much all buckets of `owner` may hold, and the name of its credential; `None` if that is not limited.
+    /// Returns the name of `owner`'s credential and the combined quota for its buckets, or `None`
+    /// if there is no quota.
     #[must_use]
     pub fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
         self.copy.quota_of(owner)
     }
 
-    /// All credentials, by name.
+    /// Returns all credentials, sorted by name.
     #[must_use]
     pub fn credentials(&self) -> Vec<Arc<Credential>> {
         self.copy.credentials()
     }
 
-    /// Whether there are credentials, and this node's secrets open none of them.
+    /// Returns whether credentials exist but this node's secrets decrypt none of them.
     #[must_use]
     pub fn is_locked(&self) -> bool {
         self.copy.is_locked()
     }
 
-    /// The access key ids of credentials that were sealed under another `cluster.secret` than this node has:
-    /// nobody can sign with them.
+    /// Returns the access key IDs of credentials that were encrypted with a `cluster.secret` that
+    /// this node does not have. Such credentials cannot be used to sign requests.
     #[must_use]
     pub fn sealed_credentials(&self) -> Vec<String> {
         self.copy.sealed()

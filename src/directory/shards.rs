@@ -1,4 +1,4 @@
-//! How a bucket's keys are spread over the ring: each belongs to one of its index shards.
+//! Mapping of a bucket's keys to its index shards, which spread the keys across the ring.
 
 use bytes::Bytes;
 
@@ -7,7 +7,8 @@ use crate::types::{BucketId, Key};
 
 use super::records::BucketRecord;
 
-/// The routing key of one index shard of a bucket: what is hashed to find its partition.
+/// Returns the routing key of one index shard. The hash of the routing key selects the shard's
+/// partition.
 fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
     let mut routing = Vec::with_capacity(18);
     routing.extend_from_slice(bucket.as_bytes());
@@ -15,23 +16,24 @@ fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
     routing.into()
 }
 
-/// The bucket that a routing key belongs to.
+/// Returns the bucket that a routing key belongs to.
 pub(crate) fn bucket_of(routing: &[u8]) -> Option<BucketId> {
     let bytes: [u8; 16] = routing.get(..16)?.try_into().ok()?;
     Some(BucketId::from_bytes(bytes))
 }
 
-/// All routing keys of a bucket.
+/// Returns the routing keys of all index shards of a bucket.
 pub(crate) fn shards(bucket: &BucketRecord) -> Vec<Bytes> {
     (0..bucket.index_shards.max(1)).map(|shard| shard_routing(bucket.id, shard)).collect()
 }
 
-/// The shard that a key belongs to, for ever: part of the stored format.
+/// Returns the index shard of a key. This mapping is part of the stored format and must never
+/// change.
 fn shard_of(bucket: &BucketRecord, key: &[u8]) -> u16 {
     u16::try_from(murmur128(key) % u128::from(bucket.index_shards.max(1))).unwrap_or(0)
 }
 
-/// The routing key of an object, its uploads and versions.
+/// Returns the routing key for an object and for its uploads and versions.
 pub(crate) fn routing_of(bucket: &BucketRecord, key: &Key) -> Bytes {
     shard_routing(bucket.id, shard_of(bucket, key.as_bytes()))
 }

@@ -1,16 +1,16 @@
-//! Access control lists: grants to others than the owner of a bucket or an object.
+//! Access control lists (ACLs), which grant other accounts access to a bucket or object.
 
 use serde::{Deserialize, Serialize};
 
 use crate::directory::records::OwnerId;
 
-/// The callers to whom a grant is made.
+/// Recipient of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grantee {
-    /// One owner.
+    /// One account.
     #[serde(rename = "u")]
     User(OwnerId),
-    /// Everybody, signed or not (`AllUsers`).
+    /// All callers, including anonymous ones (`AllUsers`).
     #[serde(rename = "e")]
     Everybody,
     /// Every caller that signs with a credential of this cluster (`AuthenticatedUsers`).
@@ -18,44 +18,44 @@ pub enum Grantee {
     AnybodySigned,
 }
 
-/// The operations that a grant allows.
+/// Set of operations that a grant allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Permission {
-    /// List a bucket; read an object.
+    /// Allows listing a bucket or reading an object.
     #[serde(rename = "r")]
     Read,
-    /// Write and delete objects of a bucket.
+    /// Allows writing and deleting objects in a bucket.
     #[serde(rename = "w")]
     Write,
-    /// Read this list.
+    /// Allows reading the ACL.
     #[serde(rename = "ra")]
     ReadAcp,
-    /// Replace this list.
+    /// Allows replacing the ACL.
     #[serde(rename = "wa")]
     WriteAcp,
-    /// All of these.
+    /// Allows all of the above.
     #[serde(rename = "f")]
     FullControl,
 }
 
-/// One line of a list.
+/// One entry of an ACL.
 pub type Grant = (Grantee, Permission);
 
-/// A list; the owner needs no line in it.
+/// Access control list. The owner of the resource needs no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Acl(pub Vec<Grant>);
 
-/// Whether grants to groups count.
+/// Treatment of grants to groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Groups {
-    /// They do.
+    /// Grants to groups apply.
     Heeded,
-    /// They do not (`IgnorePublicAcls`).
+    /// Grants to groups are ignored (`IgnorePublicAcls`).
     Ignored,
 }
 
-/// A list that S3 knows by name.
+/// Predefined S3 ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CannedAcl {
     /// `private`
@@ -73,7 +73,7 @@ pub enum CannedAcl {
 }
 
 impl CannedAcl {
-    /// All of them, with their names.
+    /// All canned ACLs with their names.
     pub const ALL: [(&'static str, Self); 6] = [
         ("private", Self::Private),
         ("public-read", Self::PublicRead),
@@ -83,8 +83,8 @@ impl CannedAcl {
         ("bucket-owner-full-control", Self::BucketOwnerFullControl),
     ];
 
-    /// The list for something of `owner`'s in a bucket of `bucket_owner`'s; `None` if nobody but
-    /// the owner is granted anything.
+    /// Returns the ACL for a resource that `owner` owns in a bucket of `bucket_owner`. Returns
+    /// `None` if only the resource's owner would have access.
     #[must_use]
     pub fn list(self, owner: &OwnerId, bucket_owner: &OwnerId) -> Option<Acl> {
         let everybody = |permission| (Grantee::Everybody, permission);
@@ -111,7 +111,7 @@ impl CannedAcl {
 }
 
 impl Permission {
-    /// All of them, with their names in documents.
+    /// All permissions with their names in ACL documents.
     pub const ALL: [(&'static str, Self); 5] = [
         ("READ", Self::Read),
         ("WRITE", Self::Write),
@@ -122,13 +122,14 @@ impl Permission {
 }
 
 impl Acl {
-    /// The list that holds where none was set: the owner may do everything.
+    /// Returns the default ACL, which gives the owner full control.
     #[must_use]
     pub fn of_owner_alone(owner: &OwnerId) -> Self {
         Self(vec![(Grantee::User(owner.clone()), Permission::FullControl)])
     }
 
-    /// Whether `caller`, nobody known if `None`, is granted `wanted`.
+    /// Returns whether the ACL grants `wanted` to `caller`, which is `None` for an anonymous
+    /// request.
     #[must_use]
     pub fn grants(&self, caller: Option<&OwnerId>, wanted: Permission, groups: Groups) -> bool {
         let heeded = groups == Groups::Heeded;
@@ -142,7 +143,7 @@ impl Acl {
         })
     }
 
-    /// Whether a group is granted anything.
+    /// Returns whether the ACL has a grant to any group.
     #[must_use]
     pub fn is_public(&self) -> bool {
         self.0.iter().any(|(grantee, _)| !matches!(grantee, Grantee::User(_)))

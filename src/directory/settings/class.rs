@@ -5,36 +5,38 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The class of an object. The order is that in which lifecycle rules may move objects: from a class to later ones.
+/// Storage class of an object. Lifecycle rules can move an object only to a class that comes later
+/// in this order.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum StorageClass {
-    /// Where no other class is named.
+    /// The default class.
     #[default]
     Standard,
-    /// On AWS fewer copies; here the same.
+    /// On AWS, this class has fewer replicas. Quorate uses the normal replication factor.
     ReducedRedundancy,
-    /// For what is seldom read.
+    /// Class for infrequently accessed data.
     StandardIa,
-    /// On AWS moved by how often it is read; here never.
+    /// On AWS, objects move between tiers according to access frequency. Quorate does not move
+    /// them.
     IntelligentTiering,
-    /// On AWS in one zone only.
+    /// On AWS, this class is stored in a single zone.
     OnezoneIa,
-    /// An archive that can be read at once.
+    /// Archive class that can be read immediately.
     GlacierIr,
-    /// On AWS an archive that must be restored before it can be read; here it need not.
+    /// Archive class. AWS requires a restore before a read, but Quorate does not.
     Glacier,
-    /// The same, and colder.
+    /// Colder archive class, which also needs no restore in Quorate.
     DeepArchive,
 }
 
-/// Text that names no class.
+/// Error for a string that is not the name of a storage class.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no storage class: write {}", names())]
+#[error("'{text}' is not a valid storage class; use one of {}", names())]
 pub struct InvalidStorageClass {
-    /// What was given.
+    /// The rejected string.
     pub text: String,
 }
 
@@ -43,7 +45,7 @@ fn names() -> String {
 }
 
 impl StorageClass {
-    /// All of them, in their order.
+    /// All classes, from warmest to coldest.
     pub const ALL: [Self; 8] = [
         Self::Standard,
         Self::ReducedRedundancy,
@@ -55,7 +57,7 @@ impl StorageClass {
         Self::DeepArchive,
     ];
 
-    /// S3's name for it.
+    /// Returns the S3 name of the class.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -70,8 +72,8 @@ impl StorageClass {
         }
     }
 
-    /// The class that clients are told. Those that wait for a restore before they read (`aws s3 cp`, s5cmd) would
-    /// skip what can be read at once, so they are told of the archive that needs none.
+    /// Returns the class to report to clients. Archive classes are reported as `GLACIER_IR`,
+    /// because some clients (`aws s3 cp`, s5cmd) skip objects that appear to need a restore.
     #[must_use]
     pub const fn told(self) -> Self {
         match self {
@@ -80,13 +82,13 @@ impl StorageClass {
         }
     }
 
-    /// Whether it is for what is seldom read.
+    /// Returns whether the class is intended for infrequently accessed data.
     #[must_use]
     pub const fn is_cold(self) -> bool {
         !matches!(self, Self::Standard | Self::ReducedRedundancy | Self::IntelligentTiering)
     }
 
-    /// Whether it is the class of objects that name none.
+    /// Returns whether this is the default class.
     #[must_use]
     pub fn is_standard(&self) -> bool {
         *self == Self::Standard

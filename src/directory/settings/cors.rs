@@ -1,37 +1,37 @@
-//! CORS rules: which pages of other origins may ask a browser to come here.
+//! CORS rules, which control the cross-origin requests that browsers may send to a bucket.
 
 use serde::{Deserialize, Serialize};
 
 /// One rule (`CORSRule`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CorsRule {
-    /// The owner's name for it.
+    /// Optional ID chosen by the bucket owner.
     pub id: Option<String>,
-    /// Origins, each with one `*` at most.
+    /// Allowed origins, each with at most one `*`.
     pub origins: Vec<String>,
-    /// Methods, in capitals.
+    /// Allowed methods, in uppercase.
     pub methods: Vec<String>,
-    /// Headers that a request may have, each with one `*` at most.
+    /// Allowed request headers, each with at most one `*`.
     pub headers: Vec<String>,
-    /// Headers of answers that scripts may read.
+    /// Response headers that scripts may read.
     pub exposed: Vec<String>,
-    /// How long browsers may remember the answer, in seconds.
+    /// Time in seconds for which browsers may cache the preflight response.
     pub max_age: Option<u32>,
 }
 
-/// What a browser asks, or does.
+/// Cross-origin request, or the request that a preflight describes.
 #[derive(Clone, Debug)]
 pub struct CorsQuestion<'a> {
-    /// The page's origin.
+    /// Origin of the page.
     pub origin: &'a str,
-    /// The request's method.
+    /// HTTP method of the request.
     pub method: &'a str,
-    /// Headers that the request would have.
+    /// Names of the request headers.
     pub headers: Vec<&'a str>,
 }
 
 impl CorsRule {
-    /// Whether the rule allows it.
+    /// Returns whether this rule allows the request.
     #[must_use]
     pub fn allows(&self, question: &CorsQuestion<'_>) -> bool {
         let allowed = |header: &&str| {
@@ -43,14 +43,14 @@ impl CorsRule {
             && question.headers.iter().all(allowed)
     }
 
-    /// Whether it allows every origin, so that the answer need not name one.
+    /// Returns whether this rule allows every origin, in which case the response need not name one.
     #[must_use]
     pub fn is_for_all(&self) -> bool {
         self.origins.iter().any(|origin| origin == "*")
     }
 }
 
-/// Whether `text` fits a rule with one `*` at most.
+/// Returns whether `text` matches a pattern that has at most one `*`.
 fn fits(rule: &str, text: &str) -> bool {
     match rule.split_once('*') {
         None => rule == text,

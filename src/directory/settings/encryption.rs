@@ -1,11 +1,12 @@
-//! How a bucket encrypts objects whose writers do not say it (S3 API reference, `ServerSideEncryptionRule`).
+//! Default encryption of a bucket, which applies to objects whose request specifies none (S3 API
+//! reference, `ServerSideEncryptionRule`).
 
 use serde::{Deserialize, Serialize};
 
 /// The default encryption of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DefaultEncryption {
-    /// Whose key it is under.
+    /// Key with which objects are encrypted.
     pub under: DefaultKey,
     /// The default of `BucketKeyEnabled` for new SSE-KMS objects. It is reported back and has no other effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -16,7 +17,7 @@ pub struct DefaultEncryption {
 }
 
 impl DefaultEncryption {
-    /// Whether the bucket rejects new objects that are encrypted with customer keys.
+    /// Returns whether the bucket rejects new objects that are encrypted with customer keys.
     #[must_use]
     pub fn blocks_customer_keys(&self) -> bool {
         self.blocked == Some(BlockedEncryption::CustomerKeys)
@@ -35,8 +36,9 @@ pub enum BlockedEncryption {
 /// The key of a bucket's default encryption.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DefaultKey {
-    /// The cluster's own.
+    /// The cluster's own key (SSE-S3).
     Cluster,
-    /// A named one, as the bucket's owner wrote it; the usual one if none is named.
+    /// A named key (SSE-KMS), spelled as the bucket owner specified it. `None` selects the default
+    /// key.
     Named(Option<String>),
 }

@@ -1,37 +1,37 @@
-//! Rights that an operator grants to a credential in somebody else's bucket.
+//! Permissions that an operator grants to a credential on another account's bucket.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A part of what a bucket's owner may do.
+/// One permission on a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Right {
-    /// Lists and reads objects.
+    /// Allows listing and reading objects.
     Read,
-    /// Writes, tags and deletes objects.
+    /// Allows writing, tagging and deleting objects.
     Write,
-    /// Everything: settings, policy, and the end of the bucket too.
+    /// Allows everything, including changing settings and policy and deleting the bucket.
     Owner,
 }
 
-/// Some of these rights.
+/// Set of permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
-    /// [`Right::Read`].
+    /// Whether the set contains [`Right::Read`].
     #[serde(default)]
     pub read: bool,
-    /// [`Right::Write`].
+    /// Whether the set contains [`Right::Write`].
     #[serde(default)]
     pub write: bool,
-    /// [`Right::Owner`]; it includes the others.
+    /// Whether the set contains [`Right::Owner`], which implies the other permissions.
     #[serde(default)]
     pub owner: bool,
 }
 
 impl Rights {
-    /// That right alone.
+    /// Returns the set that contains only `right`.
     #[must_use]
     pub const fn only(right: Right) -> Self {
         Self {
@@ -41,13 +41,13 @@ impl Rights {
         }
     }
 
-    /// All rights.
+    /// Returns the set of all permissions.
     #[must_use]
     pub const fn all() -> Self {
         Self { read: true, write: true, owner: true }
     }
 
-    /// The rights one by one.
+    /// Returns the permissions as a list.
     #[must_use]
     pub fn list(self) -> Vec<Right> {
         let rights =
@@ -55,7 +55,7 @@ impl Rights {
         rights.into_iter().filter_map(|(has, right)| has.then_some(right)).collect()
     }
 
-    /// Whether they include that one.
+    /// Returns whether the set contains or implies `right`.
     #[must_use]
     pub const fn has(self, right: Right) -> bool {
         self.owner
@@ -66,13 +66,13 @@ impl Rights {
             }
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         !(self.read || self.write || self.owner)
     }
 
-    /// These and those.
+    /// Returns the union of this set and `more`.
     #[must_use]
     pub const fn with(self, more: Self) -> Self {
         Self {
@@ -82,7 +82,7 @@ impl Rights {
         }
     }
 
-    /// These but not those.
+    /// Returns this set without the permissions in `fewer`.
     #[must_use]
     pub const fn without(self, fewer: Self) -> Self {
         Self {

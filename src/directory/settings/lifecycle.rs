@@ -1,5 +1,5 @@
-//! Lifecycle rules: which versions and uploads have had their time (S3 user guide, "Managing the
-//! lifecycle of objects"; pure).
+//! Lifecycle rules, which determine when versions and uploads expire or change storage class (S3
+//! user guide, "Managing the lifecycle of objects"). This module performs no I/O.
 
 use std::time::Duration;
 
@@ -11,162 +11,164 @@ use super::class::StorageClass;
 use super::is_default;
 use super::tags::Tags;
 
-/// A day, except in tests.
+/// Length of a lifecycle day. Tests use shorter days.
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// One rule (`Rule`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LifecycleRule {
-    /// The owner's name for it.
+    /// ID chosen by the bucket owner.
     pub id: String,
-    /// Whether it is followed.
+    /// Whether the rule is enabled.
     pub enabled: bool,
-    /// Which keys and objects it is for.
+    /// Filter that selects the objects to which the rule applies.
     pub filter: LifecycleFilter,
-    /// When current versions expire.
+    /// Expiration of current versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiration: Option<Expiration>,
-    /// Whether its `Expiration` says that delete markers stay. They would anyway, but owners compare
-    /// what they get with what they set.
+    /// Whether the rule's `Expiration` explicitly keeps delete markers. That is also the default,
+    /// but clients expect to read back the configuration that they set.
     #[serde(skip_serializing_if = "is_default")]
     pub keeps_markers: bool,
-    /// When versions that are not current are deleted.
+    /// Expiration of noncurrent versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub noncurrent: Option<NoncurrentExpiration>,
-    /// Days after which an upload that was not completed is aborted.
+    /// Number of days after which an incomplete multipart upload is aborted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub abort_uploads: Option<u32>,
-    /// When current versions move to other storage classes.
+    /// Transitions of current versions to other storage classes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub transitions: Vec<Transition>,
-    /// When versions that are not current do.
+    /// Transitions of noncurrent versions to other storage classes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub noncurrent_transitions: Vec<NoncurrentTransition>,
 }
 
-/// Which small objects stay where they are when a rule moves others, unless the rule names sizes itself.
+/// Exemption of small objects from transitions. It does not apply to rules with their own size
+/// filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SmallObjects {
-    /// Those below 128 KiB, whatever the class.
+    /// Objects below 128 KiB do not transition to any class.
     #[default]
     AllClasses,
-    /// The same, but archives take them all.
+    /// Objects below 128 KiB transition only to `GLACIER` and `DEEP_ARCHIVE`.
     ByClass,
 }
 
-/// Objects of fewer bytes are small.
+/// Size in bytes below which an object counts as small.
 const SMALL: u64 = 128 * 1024;
 
-/// When a current version moves to another storage class (`Transition`).
+/// Transition of a current version to another storage class (`Transition`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {
-    /// When.
+    /// Time at which the transition is due.
     pub after: TransitionTime,
-    /// To which.
+    /// Target storage class.
     pub class: StorageClass,
 }
 
-/// When a [`Transition`] is due.
+/// Time at which a [`Transition`] is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TransitionTime {
-    /// So many days after the version was written.
+    /// This many days after the version was written.
     Days(u32),
-    /// At that time, and for whatever is written later at once.
+    /// At this time, or immediately for versions written later.
     Date(UnixMillis),
 }
 
-/// When a version that is not current moves to another storage class (`NoncurrentVersionTransition`).
+/// Transition of a noncurrent version to another storage class (`NoncurrentVersionTransition`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentTransition {
-    /// When, and how many stay where they are.
+    /// Time at which the transition is due, and the number of newer versions that are exempt.
     pub after: NoncurrentExpiration,
-    /// To which.
+    /// Target storage class.
     pub class: StorageClass,
 }
 
-/// When a current version expires.
+/// Time at which a current version expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
-    /// So many days after it was written.
+    /// This many days after the version was written.
     Days(u32),
-    /// At that time, and whatever is written later at once.
+    /// At this time, or immediately for versions written later.
     Date(UnixMillis),
-    /// A delete marker, once no other version is below it.
+    /// Applies only to a delete marker, which expires once no other version of its key remains.
     DeleteMarker,
 }
 
-/// When a version that is not current is deleted, or moved.
+/// Time at which a noncurrent version expires or transitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoncurrentExpiration {
-    /// Days after it was replaced.
+    /// Number of days after the version became noncurrent.
     pub days: u32,
-    /// So many of them are kept all the same, the newest.
+    /// Number of newest noncurrent versions that are exempt regardless of their age.
     #[serde(default)]
     pub kept: Option<u32>,
 }
 
 impl NoncurrentExpiration {
-    /// Whether a version has had its time that was replaced then, below so many others.
+    /// Returns whether the action is due for a version that became noncurrent at `since` and has
+    /// `newer` noncurrent versions after it.
     fn is_over(self, (since, newer): (UnixMillis, u32), now: UnixMillis, day: Duration) -> bool {
         newer >= self.kept.unwrap_or(0) && due_after(since, self.days, day) <= now
     }
 }
 
-/// Which keys and objects a rule is for: all that fit all of this.
+/// Filter of a rule. An object must match all criteria.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LifecycleFilter {
-    /// Keys that begin so.
+    /// Required key prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// Objects that have these tags.
+    /// Tags that the object must have.
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
-    /// Objects of more bytes.
+    /// Exclusive lower bound on the object size, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub larger_than: Option<u64>,
-    /// Objects of fewer bytes.
+    /// Exclusive upper bound on the object size, in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub smaller_than: Option<u64>,
-    /// Whether it is a lone `Prefix`, as rules had before there were filters.
+    /// Whether the rule used the legacy top-level `Prefix` element instead of a `Filter`.
     pub is_bare: bool,
-    /// Whether it was given as an `And`, perhaps of one criterion.
+    /// Whether the filter was specified as an `And` element, possibly with only one criterion.
     #[serde(skip_serializing_if = "is_default")]
     pub is_and: bool,
 }
 
-/// The place of a version among those of its key.
+/// Position of a version in the history of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rank {
     /// The current version.
     Current,
-    /// A current delete marker with nothing below it.
+    /// A delete marker that is the only remaining version.
     LoneMarker,
-    /// A version that was replaced then, below so many others of its kind.
+    /// A noncurrent version.
     Noncurrent {
-        /// When the next one was written.
+        /// Time at which the next version was written.
         since: UnixMillis,
-        /// How many were replaced after it.
+        /// Number of newer noncurrent versions.
         newer: u32,
     },
 }
 
-/// A version as rules look at it.
+/// Properties of a version that lifecycle rules evaluate.
 #[derive(Clone, Copy, Debug)]
 pub struct Aging<'a> {
-    /// Its key.
+    /// Object key.
     pub key: &'a str,
-    /// Its bytes and tags; `None` for a delete marker.
+    /// Size in bytes and tags, or `None` for a delete marker.
     pub object: Option<(u64, &'a Tags)>,
-    /// When it was written.
+    /// Time at which the version was written.
     pub written: UnixMillis,
-    /// Where it stands.
+    /// Position in the history of the key.
     pub rank: Rank,
 }
 
-/// When something has had its time that began then: as AWS counts, at the next midnight after so many
-/// days. Shorter days are those of tests, and end when they end.
+/// Returns the time `days` days after `began`, rounded up to the next midnight UTC as AWS does. The
+/// shorter days that tests use are not rounded.
 #[must_use]
 pub fn due_after(began: UnixMillis, days: u32, day: Duration) -> UnixMillis {
     let day = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
@@ -186,7 +188,7 @@ impl LifecycleFilter {
                     && self.smaller_than.is_none_or(|most| size < most)
                     && self.tags.iter().all(|(key, value)| tags.get(key) == Some(value))
             }
-            // Delete markers have neither tags nor bytes.
+            // Delete markers have neither tags nor a size.
             None => {
                 self.tags.is_empty() && self.larger_than.is_none() && self.smaller_than.is_none()
             }
@@ -195,13 +197,13 @@ impl LifecycleFilter {
 }
 
 impl LifecycleRule {
-    /// Whether it moves anything to other storage classes.
+    /// Returns whether the rule has any storage class transitions.
     #[must_use]
     pub fn moves(&self) -> bool {
         !self.transitions.is_empty() || !self.noncurrent_transitions.is_empty()
     }
 
-    /// When this rule ends a current object.
+    /// Returns the time at which this rule expires a current version.
     fn expires(&self, aging: &Aging<'_>, day: Duration) -> Option<UnixMillis> {
         let is_meant = self.enabled && self.filter.fits(aging.key, aging.object);
         match self.expiration.filter(|_| is_meant)? {
@@ -216,7 +218,7 @@ impl LifecycleRule {
             return false;
         }
         match aging.rank {
-            // A delete marker that hides something is no object that could expire.
+            // A delete marker that hides older versions does not expire.
             Rank::Current => {
                 aging.object.is_some() && self.expires(aging, day).is_some_and(|end| end <= now)
             }
@@ -230,7 +232,7 @@ impl LifecycleRule {
         }
     }
 
-    /// The classes to which this rule has moved a version by now.
+    /// Returns the target classes of this rule's transitions that are due for a version.
     fn classes_due(
         &self,
         aging: &Aging<'_>,
@@ -260,8 +262,9 @@ impl LifecycleRule {
     }
 }
 
-/// The storage class to which the rules have moved an object of that class by now; `None` if it is to stay. Of several
-/// the coldest counts, and none moves an object to a warmer one (S3 user guide, "Transitioning objects").
+/// Returns the storage class to which an object in `class` must transition now, or `None` if no
+/// transition is due. If several transitions are due, the coldest class wins. An object never moves
+/// to a warmer class (S3 user guide, "Transitioning objects").
 #[must_use]
 pub fn class_due(
     (rules, small): (&[LifecycleRule], SmallObjects),
@@ -274,13 +277,13 @@ pub fn class_due(
     due.max().filter(|due| *due > class)
 }
 
-/// Whether a version has had its time.
+/// Returns whether any rule has expired a version.
 #[must_use]
 pub fn is_over(rules: &[LifecycleRule], aging: &Aging<'_>, now: UnixMillis, day: Duration) -> bool {
     rules.iter().any(|rule| rule.is_over(aging, now, day))
 }
 
-/// Whether an upload of that key has had its time.
+/// Returns whether a multipart upload, given by its key and start time, is due to be aborted.
 #[must_use]
 pub fn is_upload_over(
     rules: &[LifecycleRule],
@@ -291,8 +294,8 @@ pub fn is_upload_over(
     upload_expiry(rules, upload, day).is_some_and(|(end, _)| end <= now)
 }
 
-/// When an upload of that key that began then will have had its time first, and by which rule: what
-/// `x-amz-abort-date` tells.
+/// Returns the earliest time at which a multipart upload is aborted, and the ID of the responsible
+/// rule. The time is reported in `x-amz-abort-date`.
 #[must_use]
 pub fn upload_expiry<'a>(
     rules: &'a [LifecycleRule],
@@ -309,14 +312,15 @@ pub fn upload_expiry<'a>(
     rules.iter().filter(is_meant).filter_map(end).min()
 }
 
-/// When a current object will expire first, and by which rule: what `x-amz-expiration` tells.
+/// Returns the earliest time at which a current object expires, and the ID of the responsible rule.
+/// Both are reported in `x-amz-expiration`.
 #[must_use]
 pub fn expiry<'a>(rules: &'a [LifecycleRule], aging: &Aging<'_>) -> Option<(UnixMillis, &'a str)> {
     let ends = rules.iter().filter_map(|rule| Some((rule.expires(aging, DAY)?, rule.id.as_str())));
     ends.min()
 }
 
-/// The longest prefix of all keys that any of the rules is for.
+/// Returns the longest key prefix that all enabled rules share.
 #[must_use]
 pub fn common_prefix(rules: &[LifecycleRule]) -> &str {
     let enabled = rules.iter().filter(|rule| rule.enabled);
@@ -414,7 +418,11 @@ mod tests {
         assert_eq!(due(&moves, SMALL, Rank::Current, Standard, 9), both(None));
         assert_eq!(due(&moves, SMALL, Rank::Current, Standard, 10), both(Some(StandardIa)));
         assert_eq!(due(&moves, SMALL, Rank::Current, Standard, 20), both(Some(DeepArchive)));
-        assert_eq!(due(&moves, SMALL, Rank::Current, Glacier, 10), both(None), "none gets warmer");
+        assert_eq!(
+            due(&moves, SMALL, Rank::Current, Glacier, 10),
+            both(None),
+            "an object never moves to a warmer class"
+        );
         assert_eq!(due(&moves, 5, Rank::Current, Standard, 10), both(None));
         assert_eq!(due(&moves, 5, Rank::Current, Standard, 20), (None, Some(DeepArchive)));
         assert_eq!(due(&names_sizes, 5, Rank::Current, Standard, 10), both(Some(StandardIa)));

@@ -1,12 +1,12 @@
-//! Settings that owners make on their buckets: tags, CORS rules, lifecycle rules, policies, access control lists
-//! (pure).
+//! Bucket settings, such as tags, CORS rules, lifecycle rules, policies and ACLs. This module
+//! performs no I/O.
 //!
 //! # Invariants
-//! 1. Nobody gets in by a setting that was never made: without settings a bucket is its owner's
-//!    alone.
-//! 2. Settings are replaced one at a time and whole ([`BucketSettings::changed`]), so two that
-//!    are changed at once do not undo one another.
-//! 3. A stored policy that this release cannot read forbids; it is never skipped ([`Policy`]).
+//! 1. The defaults grant no access. A bucket without settings is accessible only to its owner.
+//! 2. Each change replaces exactly one setting ([`BucketSettings::changed`]), so concurrent changes
+//!    to different settings do not undo each other.
+//! 3. A stored policy that this release cannot parse denies access. It is never skipped
+//!    ([`Policy`]).
 
 mod acl;
 mod class;
@@ -41,50 +41,51 @@ pub use tags::{InvalidTag, Tags};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BucketSettings {
-    /// Its tags.
+    /// Bucket tags.
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
-    /// Requests that browsers may send for pages of other origins; the first rule that fits counts.
+    /// CORS rules. The first matching rule applies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cors: Vec<CorsRule>,
-    /// Which callers may do what, in AWS's policy language.
+    /// Bucket policy, in AWS's policy language.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<Policy>,
-    /// The policy's text as its owner gave it, if that names somebody by anything but an owner id.
+    /// Original text of the policy, if it identifies a principal by something other than an owner
+    /// ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_as_given: Option<String>,
-    /// Which callers may do what, as a list; without one the owner alone may do anything.
+    /// Bucket ACL. If it is absent, only the bucket owner has access.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acl: Option<Acl>,
-    /// When its objects, versions and uploads have had their time.
+    /// Lifecycle rules for objects, versions and uploads.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lifecycle: Vec<LifecycleRule>,
-    /// Which small objects the rules leave where they are.
+    /// Exemption of small objects from lifecycle transitions.
     #[serde(skip_serializing_if = "is_default")]
     pub small_objects: SmallObjects,
-    /// Which of the above must not open the bucket to the public.
+    /// Restrictions that prevent the policy and ACLs from making the bucket public.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub public_access: Option<PublicAccessBlock>,
-    /// The owner of objects that others write into it.
+    /// Ownership rule for objects that other accounts write to the bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Ownership>,
-    /// Credentials that may do part of what the owner may, by the operator's word.
+    /// Permissions that the operator granted to other accounts.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub grants: BTreeMap<OwnerId, Rights>,
-    /// The class of objects that are written without one.
+    /// Storage class for objects that are written without one.
     #[serde(skip_serializing_if = "is_default")]
     pub class: StorageClass,
-    /// How objects are encrypted whose writers do not say it.
+    /// Encryption for objects whose request specifies none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encryption: Option<DefaultEncryption>,
-    /// How much it may hold.
+    /// Limits on the bucket's size and object count.
     #[serde(skip_serializing_if = "is_default")]
     pub quota: Quota,
-    /// Whether its keys of the key-value API have siblings or one value, fixed at creation.
+    /// Mode of the key-value API, which is fixed at creation.
     #[serde(skip_serializing_if = "KvMode::is_siblings")]
     pub kv: KvMode,
-    /// The erasure codes that bodies in it may have. It only grows: how many owners there are of what is kept in a
-    /// partition must be known as long as any of it is there.
+    /// Erasure codes that objects in the bucket may use. The set only grows, because the number of
+    /// nodes that hold a partition's data must be known as long as any of that data remains.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub codes: BTreeSet<Code>,
 }
@@ -93,15 +94,16 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// How many values a key of the key-value API has. It is fixed at creation, for values of one kind cannot
-/// become values of the other without a loss.
+/// Conflict handling of the key-value API. The mode is fixed at creation, because values cannot be
+/// converted between modes without loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KvMode {
-    /// Concurrent values side by side (Dynamo §4.4): always writable.
+    /// Concurrent values are kept as siblings (Dynamo §4.4), so keys are always writable.
     #[default]
     Siblings,
-    /// One value, which rounds of ballots decide: linearizable, with compare-and-swap.
+    /// Each key has one value, chosen by Paxos. Access is linearizable and supports
+    /// compare-and-swap.
     Strong,
 }
 
@@ -111,78 +113,80 @@ impl KvMode {
     }
 }
 
-/// The owner of objects that others write into a bucket (`ObjectOwnership`).
+/// Ownership rule for objects that other accounts write to a bucket (`ObjectOwnership`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ownership {
-    /// The bucket's owner, always; access control lists have no effect.
+    /// The bucket owner owns every object, and ACLs have no effect.
     BucketOwnerEnforced,
-    /// The bucket's owner if the writer gives it full control, else the writer.
+    /// The bucket owner owns an object if the writer grants it full control. Otherwise the writer
+    /// owns the object.
     BucketOwnerPreferred,
-    /// The writer: what holds where nothing is set.
+    /// The writer owns the object. This is the default.
     ObjectWriter,
 }
 
-/// Settings that must not open a bucket to the public (`PublicAccessBlockConfiguration`).
+/// Restrictions on public access to a bucket (`PublicAccessBlockConfiguration`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicAccessBlock {
-    /// Refuse new access control lists that are public.
+    /// Whether new public ACLs are rejected.
     pub block_public_acls: bool,
-    /// Act as if groups had no grants in any access control list.
+    /// Whether ACL grants to groups are ignored.
     pub ignore_public_acls: bool,
-    /// Refuse new policies that are public.
+    /// Whether new public policies are rejected.
     pub block_public_policy: bool,
-    /// Let a public policy allow something to nobody but the owner.
+    /// Whether a public policy grants access only to the bucket owner.
     pub restrict_public_buckets: bool,
 }
 
-/// A change of one setting; an empty or absent value takes it away.
+/// Change to one setting. An empty or absent value removes the setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SettingsChange {
-    /// Other tags.
+    /// Replaces the tags.
     Tags(Tags),
-    /// Other CORS rules.
+    /// Replaces the CORS rules.
     Cors(Vec<CorsRule>),
-    /// Another policy.
+    /// Replaces the policy.
     Policy(Option<Policy>),
-    /// Another policy, and its text as its owner gave it.
+    /// Replaces the policy, and stores its original text as well.
     PolicyAsGiven(Policy, String),
-    /// Another access control list.
+    /// Replaces the ACL.
     Acl(Option<Acl>),
-    /// Another block of public access.
+    /// Replaces the public access block.
     PublicAccess(Option<PublicAccessBlock>),
-    /// Another owner of what others write.
+    /// Replaces the object ownership rule.
     Ownership(Option<Ownership>),
-    /// Other lifecycle rules.
+    /// Replaces the lifecycle rules.
     Lifecycle(Vec<LifecycleRule>, SmallObjects),
-    /// Another class of objects that are written without one.
+    /// Replaces the default storage class.
     Class(StorageClass),
-    /// Another default encryption.
+    /// Replaces the default encryption.
     Encryption(Option<DefaultEncryption>),
-    /// Another quota.
+    /// Replaces the quota.
     Quota(Quota),
-    /// More rights for a credential.
+    /// Grants permissions to an account.
     Grant(OwnerId, Rights),
-    /// Fewer rights for a credential.
+    /// Revokes permissions from an account.
     Revoke(OwnerId, Rights),
-    /// Bodies may have one more erasure code.
+    /// Adds an erasure code to the set that objects may use.
     Code(Code),
 }
 
 impl SettingsChange {
-    /// Whether releases from before [`facts::KEPT`](crate::membership::facts::KEPT) do not know the setting, and
-    /// would drop it when they change another.
+    /// Returns whether releases older than [`facts::KEPT`](crate::membership::facts::KEPT) lack
+    /// this setting. Such releases would drop it when they change another setting.
     pub(in crate::directory) fn is_new(&self) -> bool {
         match self {
             Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,
             Self::Lifecycle(rules, _) => rules.iter().any(LifecycleRule::moves),
-            // It can always be lifted.
+            // Removing a quota is safe with members of any release.
             Self::Quota(quota) => !quota.is_none(),
             _ => false,
         }
     }
 
-    /// Names the setting if it needs [upgraded members](crate::directory::Directory::require_upgraded_members): an
-    /// older node would not enforce it, or would deny every request because it cannot read the policy.
+    /// Returns a description of the setting if it needs [upgraded
+    /// members](crate::directory::Directory::require_upgraded_members). An older node would not
+    /// enforce such a setting, or would deny every request because it cannot parse the policy.
     pub(in crate::directory) fn needs_upgraded_members(&self) -> Option<&'static str> {
         match self {
             Self::Encryption(Some(rule)) if rule.blocks_customer_keys() => Some("blocking SSE-C"),
@@ -197,13 +201,13 @@ impl SettingsChange {
 }
 
 impl BucketSettings {
-    /// Whether nothing was ever set.
+    /// Returns whether all settings have their default values.
     #[must_use]
     pub fn is_default(settings: &Arc<Self>) -> bool {
         **settings == Self::default()
     }
 
-    /// The same settings but for one.
+    /// Returns a copy of these settings with `change` applied.
     #[must_use]
     pub fn changed(&self, change: SettingsChange) -> Self {
         let mut new = self.clone();
@@ -239,32 +243,32 @@ impl BucketSettings {
         new
     }
 
-    /// What the operator granted to that owner's credential.
+    /// Returns the permissions that the operator granted to `owner`.
     #[must_use]
     pub fn rights_of(&self, owner: &OwnerId) -> Rights {
         self.grants.get(owner).copied().unwrap_or_default()
     }
 
-    /// Whether access control lists have an effect.
+    /// Returns whether ACLs are in effect.
     #[must_use]
     pub fn heeds_acls(&self) -> bool {
         self.ownership != Some(Ownership::BucketOwnerEnforced)
     }
 
-    /// What of public access is blocked.
+    /// Returns the public access block, or one that blocks nothing if none is set.
     #[must_use]
     pub fn blocked(&self) -> PublicAccessBlock {
         self.public_access.unwrap_or_default()
     }
 
-    /// Whether the policy or the access control list is public, as AWS calls it. A block may keep the
-    /// public out all the same.
+    /// Returns whether the policy or the ACL is public by AWS's definition. The public access block
+    /// may still deny public access.
     #[must_use]
     pub fn is_public(&self) -> bool {
         self.has_public_list() || self.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    /// Whether the public is let in.
+    /// Returns whether the bucket allows public access after the public access block is applied.
     #[must_use]
     pub fn is_open(&self) -> bool {
         let restricted = self.blocked().restrict_public_buckets;

@@ -1,23 +1,24 @@
-//! How much buckets and owners may hold.
+//! Quotas and usage of buckets and accounts.
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::ByteCount;
+use crate::types::{ByteCount, counted};
 
-/// So many objects, and so many bytes in them. Each version is an object, and copies and fragments do not count.
+/// Object count and total size. Each version counts as an object. Replicas and fragments do not add
+/// to the size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: u64,
-    /// How many they are.
+    /// Number of objects.
     pub objects: u64,
 }
 
 impl Amount {
-    /// One object of so many bytes.
+    /// Returns the amount for one object of `bytes` bytes.
     #[must_use]
     pub const fn one(bytes: u64) -> Self {
         Self { bytes, objects: 1 }
@@ -79,7 +80,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// The amount that is compared with a quota. An open upload adds its bytes, but is not an object yet.
+    /// Returns the amount that is compared with a quota. An open upload adds its bytes, but does
+    /// not count as an object.
     #[must_use]
     pub fn charged(self) -> Amount {
         self.objects + Amount { bytes: self.open_uploads.bytes, objects: 0 }
@@ -99,14 +101,14 @@ impl std::iter::Sum for Usage {
     }
 }
 
-/// The most that a bucket, or all buckets of an owner, may hold.
+/// Storage limits for a bucket, or for all buckets of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Quota {
-    /// Bytes, if they are limited.
+    /// Maximum total size in bytes, or `None` for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Objects, if they are limited.
+    /// Maximum number of objects, or `None` for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub objects: Option<u64>,
 }
@@ -116,20 +118,22 @@ impl fmt::Display for Quota {
         match (self.bytes, self.objects) {
             (None, None) => f.write_str("no limit"),
             (Some(bytes), None) => write!(f, "{}", ByteCount(bytes)),
-            (None, Some(objects)) => write!(f, "{objects} objects"),
-            (Some(bytes), Some(objects)) => write!(f, "{} and {objects} objects", ByteCount(bytes)),
+            (None, Some(objects)) => f.write_str(&counted(objects, "object")),
+            (Some(bytes), Some(objects)) => {
+                write!(f, "{} and {}", ByteCount(bytes), counted(objects, "object"))
+            }
         }
     }
 }
 
 impl Quota {
-    /// Whether nothing is limited.
+    /// Returns whether the quota has no limits.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether there may be so much.
+    /// Returns whether `amount` is within the limits.
     #[must_use]
     pub fn allows(&self, amount: Amount) -> bool {
         self.bytes.is_none_or(|most| amount.bytes <= most)

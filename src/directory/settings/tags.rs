@@ -5,44 +5,44 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde::{Serialize, Serializer};
 
-/// The most characters of a key.
+/// Maximum length of a tag key, in characters.
 const KEY_CHARS_MAX: usize = 128;
-/// The most characters of a value.
+/// Maximum length of a tag value, in characters.
 const VALUE_CHARS_MAX: usize = 256;
 
-/// Names with values, in the order in which they were given: owners compare what they get with what they
-/// set. The order has no meaning: tags are equal in any.
+/// Set of key-value tags. Insertion order is preserved, because clients expect to read back what
+/// they set. Equality ignores the order.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Tags(Vec<(String, String)>);
 
-/// Tags that S3 does not take (user guide, "Tag naming and usage conventions").
+/// Error for tags that S3 does not allow (S3 user guide, "Tag naming and usage conventions").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTag {
-    /// More than are allowed.
+    /// There are too many tags.
     #[error("There can be no more than {most} tags.")]
     TooMany {
-        /// How many are allowed.
+        /// Maximum number of tags.
         most: usize,
     },
-    /// One key twice.
+    /// A key appears twice.
     #[error("Cannot provide multiple Tags with the same key")]
     Repeated,
-    /// A key of the wrong length, or with a character that no key may have.
+    /// A key is empty, is too long or contains an invalid character.
     #[error("The TagKey you have provided is invalid")]
     Key,
-    /// A value too long, or with a character that no value may have.
+    /// A value is too long or contains an invalid character.
     #[error("The TagValue you have provided is invalid")]
     Value,
-    /// A key that AWS keeps for itself.
+    /// A key has the reserved prefix `aws:`.
     #[error("System tags cannot be added/updated by requester")]
     Reserved,
 }
 
 impl Tags {
-    /// These tags, of which there may be `most`.
+    /// Validates `pairs` and builds a set of at most `most` tags.
     ///
     /// # Errors
-    /// [`InvalidTag`] for the first rule that is broken.
+    /// Returns [`InvalidTag`] for the first rule that is violated.
     pub fn new(
         pairs: impl IntoIterator<Item = (String, String)>,
         most: usize,
@@ -69,25 +69,25 @@ impl Tags {
         Ok(tags)
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no tags.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many there are.
+    /// Returns the number of tags.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// The value of that key.
+    /// Returns the value of the tag with this key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
     }
 
-    /// Keys and values, in the order in which they were given.
+    /// Iterates over the keys and values in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
@@ -129,7 +129,8 @@ impl<'de> Visitor<'de> for InOrder {
     }
 }
 
-/// Letters, digits, spaces and `_.:/=+-@`, of any script.
+/// Returns whether `text` has at most `chars_max` characters, all of which are letters, digits or
+/// spaces of any script, or one of `_.:/=+-@`.
 fn is_legal(text: &str, chars_max: usize) -> bool {
     let legal = |c: char| {
         let white = c.is_whitespace() && !c.is_control();

@@ -1,7 +1,8 @@
-//! The names of what can be done to buckets and objects.
+//! Names of the S3 actions on buckets and objects.
 
-/// Actions that a bucket's policy can speak of, without `s3:` (service authorization reference).
-/// It may speak of some that this release does not serve: they are refused anyway.
+/// Actions that a bucket policy may name, without the `s3:` prefix (AWS service authorization
+/// reference). The list includes actions that this release does not implement. Requests for those
+/// are rejected regardless of the policy.
 const ACTIONS: [&str; 76] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
@@ -81,7 +82,8 @@ const ACTIONS: [&str; 76] = [
     "RestoreObject",
 ];
 
-/// All of them as policies write them, in small letters: case makes no difference.
+/// Returns all action names with their `s3:` prefix, in lowercase because actions are
+/// case-insensitive.
 pub(super) fn known() -> impl Iterator<Item = String> {
     ACTIONS.iter().map(|name| format!("s3:{}", name.to_ascii_lowercase()))
 }

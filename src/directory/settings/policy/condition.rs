@@ -12,49 +12,49 @@ use super::MalformedPolicy;
 use super::fact::{Fact, Facts};
 use super::pattern::{Pattern, Variables, Wildcards};
 
-/// One key of one operator, with what it is compared with.
+/// One condition: an operator, a condition key and the values to compare with.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Condition {
     fact: Fact,
     test: Test,
     sense: Sense,
-    /// Whether it is met by a request that has no such thing.
+    /// Whether the condition holds if the request lacks the key.
     if_absent: bool,
 }
 
-/// How a condition on something that is not known yet counts.
+/// Result to assume for a condition whose key has no known value yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unknown {
-    /// It counts as met.
+    /// The condition holds.
     Holds,
-    /// It does not.
+    /// The condition does not hold.
     Fails,
 }
 
-/// How many of the values that a request has must match.
+/// Quantifier over the request's values for a condition key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sense {
-    /// One of them must match.
+    /// At least one value must match.
     Some,
-    /// None of them may match.
+    /// No value may match.
     None,
-    /// All of them must match (`ForAllValues`).
+    /// All values must match (`ForAllValues`).
     All,
-    /// One of them must not match (`ForAnyValue` of a `Not`).
+    /// At least one value must not match (`ForAnyValue` with a negated operator).
     NotAll,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum Test {
     Text(Vec<Pattern>),
-    /// The patterns are in small letters.
+    /// Case-insensitive comparison. The patterns are in lowercase.
     TextInAnyCase(Vec<Pattern>),
     Number(Comparison, Vec<f64>),
-    /// Seconds since 1970.
+    /// Date comparison. The values are in seconds since the Unix epoch.
     Moment(Comparison, Vec<f64>),
     Truth(Vec<bool>),
     Address(Vec<Network>),
-    /// Whether the request must lack it.
+    /// The `Null` operator. A value of `true` requires the key to be absent.
     Absence(Vec<bool>),
 }
 
@@ -68,7 +68,7 @@ enum Comparison {
 }
 
 impl Condition {
-    /// Reads what `operator` says of `key`.
+    /// Parses the condition that applies `operator` to `key`.
     pub(super) fn read(
         operator: &str,
         key: &str,
@@ -98,7 +98,7 @@ impl Condition {
         Ok(Self { fact, test, sense, if_absent })
     }
 
-    /// Whether the request meets it.
+    /// Returns whether the request satisfies the condition.
     pub(super) fn holds(&self, facts: &dyn Facts, unknown: Unknown) -> bool {
         let Some(values) = facts.values(&self.fact) else { return unknown == Unknown::Holds };
         if let Test::Absence(wanted) = &self.test {
@@ -116,12 +116,12 @@ impl Condition {
         }
     }
 
-    /// Whether older nodes do not know its key ([`Fact::is_recent`]).
+    /// Returns whether older nodes do not support the condition key ([`Fact::is_recent`]).
     pub(super) fn has_recent_key(&self) -> bool {
         self.fact.is_recent()
     }
 
-    /// How many pieces of its texts must be looked for ([`Pattern::searches`]).
+    /// Returns the number of substring searches that the patterns need ([`Pattern::searches`]).
     pub(super) fn searches(&self) -> usize {
         match &self.test {
             Test::Text(patterns) | Test::TextInAnyCase(patterns) => {
@@ -131,7 +131,8 @@ impl Condition {
         }
     }
 
-    /// Whether only callers that are named one by one, or from a small network, can meet it.
+    /// Returns whether the condition limits access to explicitly named callers or to a small
+    /// network.
     pub(super) fn narrows_callers(&self) -> bool {
         if self.sense != Sense::Some || self.if_absent {
             return false;
@@ -146,7 +147,7 @@ impl Condition {
     }
 }
 
-/// The operator that `name` negates, if it does.
+/// Returns the positive form of an operator name, and whether the name was negated.
 fn without_not(name: &str) -> (String, bool) {
     for (negated, plain) in [("NotIpAddress", "IpAddress"), ("StringNotLike", "StringLike")] {
         if name == negated {
@@ -233,14 +234,14 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A date with or without time, or seconds since 1970, as those seconds.
+/// Parses a date, a date with a time, or a Unix timestamp into seconds since the Unix epoch.
 fn moment(text: &str) -> Option<f64> {
     if let Some(seconds) = number(text) {
         return Some(seconds);
     }
     let whole = if text.len() == 10 { format!("{text}T00:00:00Z") } else { text.to_owned() };
     let date = OffsetDateTime::parse(&whole, &Rfc3339).ok()?;
-    // Milliseconds are exact in an f64 for many thousand years.
+    // An `f64` represents milliseconds exactly for many thousands of years.
     Some((date.unix_timestamp_nanos() / 1_000_000) as f64 / 1000.0)
 }
 
@@ -272,7 +273,7 @@ impl Comparison {
 mod tests {
     use super::{Condition, Fact, Facts, Unknown, Variables};
 
-    /// A request with these values of whatever is asked for.
+    /// Request that returns the same values for every condition key.
     struct Has<'a>(Option<&'a [&'a str]>);
 
     impl Facts for Has<'_> {

@@ -1,45 +1,46 @@
-//! The facts about a request that conditions and variables may ask for.
+//! Condition keys, which are the properties of a request that conditions and policy variables can
+//! refer to.
 
-/// Something that a condition asks of a request.
+/// Property of a request that a condition key refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
-    /// Now, as text that names date and time.
+    /// The current date and time, as a string.
     CurrentTime,
-    /// Now, in seconds since 1970.
+    /// The current time, in seconds since the Unix epoch.
     EpochTime,
-    /// The address that the request came from.
+    /// The source IP address of the request.
     SourceIp,
-    /// Whether it came over TLS.
+    /// Whether the request used TLS.
     SecureTransport,
     /// The caller's name.
     UserName,
-    /// The caller's owner id.
+    /// The caller's owner ID.
     UserId,
     /// The caller as `arn:aws:iam::<owner id>:user/<name>`.
     PrincipalArn,
-    /// `User` or `Anonymous`.
+    /// The type of the caller, which is `User` or `Anonymous`.
     PrincipalType,
-    /// Whether the caller is a service of AWS's: nobody is.
+    /// Whether the caller is an AWS service, which is always false.
     IsAwsService,
-    /// The owner id of the bucket.
+    /// The owner ID of the bucket.
     ResourceAccount,
-    /// How the request is signed: `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
+    /// The authentication method, which is `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
     AuthType,
-    /// `AWS4-HMAC-SHA256` or `AWS`.
+    /// The signature version, which is `AWS4-HMAC-SHA256` or `AWS`.
     SignatureVersion,
-    /// Milliseconds since the request was signed.
+    /// The time since the request was signed, in milliseconds.
     SignatureAge,
-    /// The source of a copy as `bucket/key`, whatever way it was written.
+    /// The source of a copy, normalized to `bucket/key`.
     CopySource,
-    /// The version that is asked for: of a copy its source's.
+    /// The requested version ID. For a copy, this is the version of the source.
     Version,
-    /// Whether a write makes an object, and not only begins one or adds a part.
+    /// Whether the write creates an object, as opposed to starting an upload or adding a part.
     CreatesObject,
     /// A header of the request.
     Header(&'static str),
-    /// A parameter of the request.
+    /// A query parameter of the request.
     Parameter(&'static str),
-    /// The value of a tag of the object that is asked for.
+    /// The value of a tag on the existing object.
     ExistingObjectTag(String),
     /// The value of a tag that the request sets.
     RequestObjectTag(String),
@@ -49,7 +50,7 @@ pub enum Fact {
     LockMode,
     /// The date until which the request retains the object.
     LockRetainUntil,
-    /// The days from the request until that date, rounded up.
+    /// The number of days from the request until the retain-until date, rounded up.
     LockRemainingDays,
     /// The legal hold that the request sets: `ON` or `OFF`.
     LockLegalHold,
@@ -58,14 +59,14 @@ pub enum Fact {
 /// The header that carries an SSE-KMS encryption context.
 const CONTEXT_HEADER: &str = "x-amz-server-side-encryption-context";
 
-/// Where the facts of a request are found.
+/// Source of the values of condition keys for one request.
 pub trait Facts {
-    /// The values of that fact, none if the request has no such thing; `None` if that is not
-    /// known yet.
+    /// Returns the values of `fact`. The list is empty if the request lacks the key. Returns `None`
+    /// if the values are not known yet.
     fn values(&self, fact: &Fact) -> Option<Vec<String>>;
 }
 
-/// Keys of conditions in small letters, with what they ask for.
+/// Supported condition keys, in lowercase, with the property that each refers to.
 const KEYS: [(&str, Fact); 47] = [
     ("aws:currenttime", Fact::CurrentTime),
     ("aws:epochtime", Fact::EpochTime),
@@ -123,7 +124,7 @@ const KEYS: [(&str, Fact); 47] = [
 ];
 
 impl Fact {
-    /// What a condition's key asks for; `None` for a key that is not known here.
+    /// Parses a condition key. Returns `None` if the key is not supported.
     pub(super) fn of_key(key: &str) -> Option<Self> {
         let (name, tag) = key.split_once('/').unwrap_or((key, ""));
         let name = name.to_ascii_lowercase();
@@ -141,7 +142,8 @@ impl Fact {
         }
     }
 
-    /// Whether older nodes, which may still be members during a rolling upgrade, do not know the fact's key.
+    /// Returns whether older nodes, which may still be members during a rolling upgrade, do not
+    /// support this key.
     pub(super) fn is_recent(&self) -> bool {
         matches!(
             self,
@@ -153,7 +155,7 @@ impl Fact {
         )
     }
 
-    /// What a variable stands for: only what is one text and known of every caller.
+    /// Parses a policy variable. Only single-valued keys that describe the caller can be variables.
     pub(super) fn of_variable(name: &str) -> Option<Self> {
         Self::of_key(name).filter(|fact| {
             matches!(fact, Self::UserName | Self::UserId | Self::PrincipalArn | Self::PrincipalType)

@@ -1,14 +1,15 @@
-//! JSON in which no field is given twice.
+//! JSON parser that rejects duplicate fields.
 //!
-//! `serde_json::Value` keeps the last of two fields of one name. In a policy the other one would
-//! be a condition that is silently dropped.
+//! `serde_json::Value` keeps only the last of two fields with the same name. In a policy, that
+//! could silently drop a condition.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// A JSON value; numbers and truth values as their text, which is how conditions compare them.
+/// JSON value. Numbers and booleans are stored as strings, because conditions compare them in that
+/// form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Json {
     Null,
@@ -19,7 +20,7 @@ pub(super) enum Json {
 }
 
 impl Json {
-    /// One text, or a list of texts that is not empty.
+    /// Converts a string or a non-empty array of strings to a list.
     pub(super) fn texts(self) -> Option<Vec<String>> {
         match self {
             Self::Text(text) => Some(vec![text]),
@@ -34,7 +35,7 @@ impl Json {
         }
     }
 
-    /// As [`Json::texts`], but numbers and truth values count as their text.
+    /// Works like [`Json::texts`], but also accepts numbers and booleans.
     pub(super) fn values(self) -> Option<Vec<String>> {
         let as_text = |value| match value {
             Self::Plain(text) => Self::Text(text),
@@ -98,7 +99,7 @@ impl<'de> Visitor<'de> for AnyJson {
         let (mut fields, mut names) = (Vec::new(), BTreeSet::new());
         while let Some((name, value)) = entries.next_entry::<String, Json>()? {
             if !names.insert(name.clone()) {
-                return Err(Error::custom(format!("the field {name} is given twice")));
+                return Err(Error::custom(format!("the field {name} appears twice")));
             }
             fields.push((name, value));
         }

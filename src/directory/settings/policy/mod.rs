@@ -1,11 +1,12 @@
-//! Bucket policies: AWS's policy language, as far as it speaks of buckets and their objects.
+//! Bucket policies, which implement the part of AWS's policy language that covers buckets and
+//! objects.
 //!
 //! # Invariants
-//! 1. Whatever a policy says that is not understood here is refused when it is set
-//!    ([`Policy::parse`]): an unknown condition, action, principal or field never counts as met,
-//!    and a field that is given twice is no field at all.
-//! 2. A statement that denies wins over all that allow, in whatever order they stand.
-//! 3. A stored policy that this release cannot read denies everything.
+//! 1. A policy with an unsupported element is rejected when it is set ([`Policy::parse`]). An
+//!    unknown condition, action, principal or field never counts as a match, and duplicate fields
+//!    are rejected.
+//! 2. A `Deny` statement overrides every `Allow` statement, regardless of their order.
+//! 3. A stored policy that this release cannot parse denies everything.
 
 mod actions;
 mod condition;
@@ -25,17 +26,18 @@ use statement::{Effect, Statement};
 pub use fact::{Fact, Facts};
 pub use principal::Named;
 
-/// AWS's limit for the text of a policy.
+/// Maximum size of a policy document in bytes, which is the same as on AWS.
 pub const POLICY_BYTES_MAX: usize = 20 << 10;
 
-/// So many pieces may stand between two `*`, in all patterns of a policy together. Each is looked
-/// for in a whole key or header, for every key of a request.
+/// Maximum number of tokens between two `*` wildcards, summed over all patterns of a policy. Each
+/// such token requires a search through a whole key or header, for every key in a request.
 const SEARCHES_MAX: usize = 256;
 
-/// The versions of the language; both mean the same here, but for variables.
+/// Supported versions of the policy language. They differ only in that the newer version supports
+/// variables.
 const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
 
-/// A policy that cannot be taken, and why.
+/// Error for an invalid policy, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MalformedPolicy(pub String);
@@ -46,67 +48,67 @@ impl MalformedPolicy {
     }
 }
 
-/// A bucket's policy: the text as its owner gave it, and what it says.
+/// Bucket policy, as its original text and its parsed statements.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct Policy {
     text: Arc<str>,
-    /// `None` if this release cannot read it.
+    /// Parsed statements, or `None` if this release cannot parse the text.
     statements: Option<Arc<[Statement]>>,
 }
 
-/// A caller, as policies know it.
+/// Identity of an authenticated caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Who<'a> {
-    /// The owner id of the credential that signed.
+    /// Owner ID of the credential that signed the request.
     pub owner: &'a str,
-    /// The credential's name.
+    /// Name of the credential.
     pub name: &'a str,
-    /// The credential's access key id.
+    /// Access key ID of the credential.
     pub access_key_id: &'a str,
 }
 
-/// How much of a request is known when a policy is asked.
+/// Point in request processing at which a policy is evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The request's head alone: what is not known yet is taken for the best, so that only what
-    /// is refused for certain is refused.
+    /// Only the request headers are known. Unknown values are resolved in the caller's favor, so a
+    /// request is rejected only if it is certain to be denied.
     Early,
-    /// Everything: what is not known is taken for the worst.
+    /// This is the last evaluation. Values that are still unknown are resolved against the caller.
     Final,
 }
 
-/// A request on which a policy is asked for its opinion.
+/// Request against which a policy is evaluated.
 #[derive(Clone, Copy)]
 pub struct Question<'a> {
-    /// The caller; `None` without a signature.
+    /// The caller, or `None` for an anonymous request.
     pub who: Option<Who<'a>>,
-    /// The operation, as `s3:GetObject`.
+    /// The action, such as `s3:GetObject`.
     pub action: &'a str,
-    /// The bucket's name, or that with a slash and the key; `None` if it is not known yet.
+    /// The resource as `bucket` or `bucket/key`, or `None` if it is not known yet.
     pub resource: Option<&'a str>,
-    /// The facts that conditions ask for.
+    /// Source of the values of condition keys.
     pub facts: &'a dyn Facts,
-    /// How much of it is known.
+    /// Evaluation stage, which determines how unknown values are treated.
     pub stage: Stage,
 }
 
-/// The opinion of a policy on a request.
+/// Result of evaluating a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opinion {
-    /// A statement denies it: nobody else may allow it.
+    /// A statement explicitly denies the request, which overrides any other grant.
     Denied,
-    /// A statement allows it, and none denies it.
+    /// A statement allows the request, and no statement denies it.
     Allowed,
-    /// It says nothing of it.
+    /// No statement applies to the request.
     Silent,
 }
 
 impl Policy {
-    /// Reads a policy for that bucket.
+    /// Parses and validates a policy for `bucket`.
     ///
     /// # Errors
-    /// [`MalformedPolicy`] naming the first thing that is not understood.
+    /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, MalformedPolicy> {
         if text.len() > POLICY_BYTES_MAX {
             let reason = "Policy exceeds the maximum allowed document size.";
@@ -114,7 +116,7 @@ impl Policy {
         }
         let statements = read(text)?;
         if statements.iter().map(Statement::searches).sum::<usize>() > SEARCHES_MAX {
-            let reason = "Policy has too many texts with a wildcard on either side.";
+            let reason = "Policy has too many patterns with a wildcard on both sides.";
             return Err(MalformedPolicy::new(reason));
         }
         match statements.iter().find(|statement| !statement.may_concern(bucket)) {
@@ -123,11 +125,12 @@ impl Policy {
         }
     }
 
-    /// The same policy with the owner id of each principal, as `owner_of` finds it: who gets an access key id
-    /// later may be somebody else. `None` if this one names them so already.
+    /// Returns this policy with each principal replaced by the owner ID that `owner_of` resolves it
+    /// to. Owner IDs are used because an access key ID may later be reused for another account.
+    /// Returns `None` if the policy already uses only owner IDs.
     ///
     /// # Errors
-    /// [`MalformedPolicy`] naming a principal that is nobody.
+    /// Returns [`MalformedPolicy`] if a principal does not exist.
     pub fn with_owner_ids(
         &self,
         owner_of: &dyn Fn(Named<'_>) -> Option<String>,
@@ -135,13 +138,13 @@ impl Policy {
         Ok(principal::with_owner_ids(&self.text, owner_of)?.map(Self::from))
     }
 
-    /// The text as it was given.
+    /// Returns the original text of the policy.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The policy's opinion on a request.
+    /// Evaluates the policy against a request.
     #[must_use]
     pub fn opinion(&self, question: &Question<'_>) -> Opinion {
         let Some(statements) = &self.statements else { return Opinion::Denied };
@@ -156,12 +159,14 @@ impl Policy {
         }
     }
 
-    /// Whether older nodes do not know one of its condition keys, and so cannot read the policy.
+    /// Returns whether the policy uses a condition key that older nodes do not support, so that
+    /// they cannot parse it.
     pub(super) fn has_recent_keys(&self) -> bool {
         self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_recent_keys)
     }
 
-    /// Whether it allows something to everybody, by AWS's definition ("The meaning of public").
+    /// Returns whether the policy is public by AWS's definition (S3 user guide, "The meaning of
+    /// public").
     #[must_use]
     pub fn is_public(&self) -> bool {
         let statements = self.statements.as_deref().unwrap_or_default();
@@ -192,7 +197,9 @@ impl Eq for Policy {}
 
 fn read(text: &str) -> Result<Vec<Statement>, MalformedPolicy> {
     let document = serde_json::from_str::<Json>(text).map_err(|error| {
-        MalformedPolicy::new(format!("Policies must be valid JSON, with each field once: {error}"))
+        MalformedPolicy::new(format!(
+            "Policies must be valid JSON without duplicate fields: {error}"
+        ))
     })?;
     let Json::Map(fields) = document else {
         return Err(MalformedPolicy::new("Policies must be a JSON object"));

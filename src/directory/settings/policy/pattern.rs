@@ -1,9 +1,10 @@
-//! Texts with `*`, `?` and variables.
+//! String patterns with `*` and `?` wildcards and policy variables.
 //!
-//! # What can go wrong, and what answers it
-//! - *A policy is written to take long.* What stands between two `*` is taken where it is found
-//!   first, and never looked for again; literal text is found in linear time. Each such piece may
-//!   cost the time of a whole text all the same, so a policy has few ([`Pattern::searches`]).
+//! # Failure handling
+//! - *A policy is crafted to be slow to evaluate.* Each segment between two `*` is matched at its
+//!   first occurrence, without backtracking, and literal text is found in linear time. Each segment
+//!   can still cost a scan of the whole input, so the number of segments per policy is limited
+//!   ([`Pattern::searches`]).
 
 use std::borrow::Cow;
 
@@ -12,21 +13,21 @@ use memchr::memmem;
 use super::MalformedPolicy;
 use super::fact::{Fact, Facts};
 
-/// The meaning of `*` and `?` in a text.
+/// Interpretation of `*` and `?` in a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wildcards {
-    /// Any text, and any character.
+    /// `*` matches any string, and `?` matches any single character.
     Meant,
-    /// Themselves.
+    /// Both characters match only themselves.
     Plain,
 }
 
-/// Whether `${…}` stands for something: not in the language's first version.
+/// Support for `${…}` variables, which the first version of the policy language lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Variables {
-    /// It does.
+    /// Variables are substituted.
     Known,
-    /// Such a text is refused.
+    /// Patterns with variables are rejected.
     Unknown,
 }
 
@@ -38,15 +39,15 @@ impl From<bool> for Variables {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
-    /// Never empty, and never beside another one.
+    /// Literal text. It is never empty and never adjacent to another `Text` token.
     Text(String),
     One,
     Any,
-    /// A fact about the caller, or this text if there is none.
+    /// A property of the caller, with an optional default value.
     Variable(Fact, Option<String>),
 }
 
-/// A text to compare others with.
+/// Parsed pattern that strings are matched against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pattern(Box<[Token]>);
 
@@ -78,7 +79,7 @@ impl Pattern {
             }
             rest = after;
         }
-        // Every node keeps every policy, and one may have a thousand of these.
+        // Every node keeps every policy in memory, and one policy may have a thousand patterns.
         for token in &mut tokens {
             if let Token::Text(text) = token {
                 text.shrink_to_fit();
@@ -87,7 +88,7 @@ impl Pattern {
         Ok(Self(tokens.into()))
     }
 
-    /// The same in small letters.
+    /// Converts the literal text of the pattern to lowercase.
     pub(super) fn in_small_letters(self) -> Self {
         let small = |token| match token {
             Token::Text(text) => Token::Text(text.to_ascii_lowercase()),
@@ -96,26 +97,29 @@ impl Pattern {
         Self(self.0.into_iter().map(small).collect())
     }
 
-    /// How many pieces of it must be looked for in the middle of a text: those between two `*`.
+    /// Returns the number of tokens between two `*`. Each of them requires a search through the
+    /// input.
     pub(super) fn searches(&self) -> usize {
         let mut between = self.0.split(|token| *token == Token::Any);
-        // The first and the last stand where the text begins and ends.
+        // The first and last segments are anchored to the ends of the input, so they need no
+        // search.
         between.next();
         between.next_back();
         between.map(<[Token]>::len).sum()
     }
 
-    /// Whether all of `text` fits. A variable of a caller who has no such thing fits nothing.
+    /// Returns whether the whole of `text` matches. The pattern matches nothing if a variable has
+    /// no value and no default.
     pub(super) fn fits(&self, text: &str, facts: &dyn Facts) -> bool {
         self.resolved(facts).is_some_and(|tokens| fits(&tokens, text))
     }
 
-    /// Whether `text` fits, for some caller.
+    /// Returns whether `text` could match for some values of the variables.
     pub(super) fn may_be(&self, text: &str) -> bool {
         fits(&self.0, text)
     }
 
-    /// Whether some text fits that begins so.
+    /// Returns whether some string that begins with `start` could match.
     pub(super) fn may_begin(&self, start: &str) -> bool {
         let mut rest = start;
         for token in &self.0 {
@@ -134,12 +138,13 @@ impl Pattern {
         rest.is_empty()
     }
 
-    /// Whether one text alone fits.
+    /// Returns whether the pattern matches exactly one string.
     pub(super) fn is_fixed(&self) -> bool {
         self.0.iter().all(|token| matches!(token, Token::Text(_)))
     }
 
-    /// The tokens with variables replaced; `None` if the caller has none of them.
+    /// Returns the tokens with variables substituted, or `None` if a variable has no value and no
+    /// default.
     fn resolved(&self, facts: &dyn Facts) -> Option<Cow<'_, [Token]>> {
         if !self.0.iter().any(|token| matches!(token, Token::Variable(..))) {
             return Some(Cow::Borrowed(&self.0));
@@ -160,7 +165,8 @@ impl Pattern {
     }
 }
 
-/// `aws:username`, `aws:username, 'nobody'`, or one of the characters that mean something.
+/// Parses the contents of `${…}`, which is a variable (`aws:username`), a variable with a default
+/// (`aws:username, 'guest'`), or an escaped special character.
 fn variable(inner: &str) -> Option<Token> {
     if let "*" | "?" | "$" = inner {
         return Some(Token::Text(inner.to_owned()));
@@ -179,7 +185,7 @@ fn unknown_variable(name: &str) -> MalformedPolicy {
     MalformedPolicy::new(format!("Policy has an unknown variable: {name}"))
 }
 
-/// Adds a text, to the one that it follows if there is one.
+/// Appends literal text, merging it into the last token if that is also text.
 fn add_text(tokens: &mut Vec<Token>, text: &str) {
     match tokens.last_mut() {
         _ if text.is_empty() => {}
@@ -188,10 +194,11 @@ fn add_text(tokens: &mut Vec<Token>, text: &str) {
     }
 }
 
-/// Whether all of `text` fits; a variable that nobody replaced may be anything.
+/// Returns whether the whole of `text` matches `tokens`. An unsubstituted variable matches any
+/// string.
 ///
-/// Each piece between two `*` is taken where it is found first: that leaves most to those after it,
-/// so there is no need to go back.
+/// Each segment between two `*` is matched at its first occurrence. That leaves the most input for
+/// the later segments, so no backtracking is needed.
 fn fits(tokens: &[Token], text: &str) -> bool {
     let mut pieces = tokens.split(|token| matches!(token, Token::Any | Token::Variable(..)));
     let Some(rest) = after(pieces.next().unwrap_or_default(), text) else { return false };
@@ -200,7 +207,7 @@ fn fits(tokens: &[Token], text: &str) -> bool {
     rest.is_some_and(|rest| ends_with(rest, last))
 }
 
-/// What follows the piece in a text that begins with it.
+/// Matches `piece` at the start of `text` and returns the remaining input.
 fn after<'a>(piece: &[Token], text: &'a str) -> Option<&'a str> {
     piece.iter().try_fold(text, |rest, token| match token {
         Token::Text(wanted) => rest.strip_prefix(wanted.as_str()),
@@ -208,7 +215,7 @@ fn after<'a>(piece: &[Token], text: &'a str) -> Option<&'a str> {
     })
 }
 
-/// What follows the first place where the piece stands in the text.
+/// Finds the first occurrence of `piece` in `text` and returns the input after it.
 fn after_first<'a>(piece: &[Token], text: &'a str) -> Option<&'a str> {
     match piece {
         [] => Some(text),
@@ -248,7 +255,7 @@ mod tests {
         Pattern::read(text, Wildcards::Meant, Variables::Known).unwrap()
     }
 
-    /// The definition, without care for time.
+    /// Naive reference implementation of wildcard matching.
     fn slowly(pattern: &[char], text: &[char]) -> bool {
         match pattern.split_first() {
             None => text.is_empty(),

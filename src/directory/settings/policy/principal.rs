@@ -1,38 +1,38 @@
-//! Whom a statement is for.
+//! Principals, which are the callers that a statement applies to.
 
 use serde_json::Value;
 
 use super::json::Json;
 use super::{MalformedPolicy, Who};
 
-/// The prefix of an owner in policies.
+/// ARN prefix of an account.
 const IDENTITY: &str = "arn:aws:iam::";
-/// The kinds of principals that there are here: no services, and no other identity providers.
+/// Supported principal types. Services and external identity providers are not supported.
 const KINDS: [&str; 2] = ["AWS", "CanonicalUser"];
-/// Older releases showed owner ids cut to this length.
+/// Length to which older releases truncated owner IDs in their output.
 const SHORT_ID: usize = 16;
 
-/// Somebody whom a policy names.
+/// Principal named in a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Principal {
     Everybody,
-    /// Every credential of that owner.
+    /// Every credential of this account.
     Owner(String),
-    /// The credential of that owner, if it has that name.
+    /// The credential of this account, provided that it has this name.
     User(String, String),
 }
 
-/// A credential as a policy may name it.
+/// Reference to a credential in a policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Named<'a> {
-    /// An owner id or an access key id.
+    /// An owner ID or an access key ID.
     pub id: &'a str,
-    /// The credential's name, if the policy says it.
+    /// Name of the credential, if the policy specifies it.
     pub name: Option<&'a str>,
 }
 
 impl Principal {
-    /// Whether `who` is meant for certain.
+    /// Returns whether this principal definitely identifies `who`.
     pub(super) fn is(&self, who: Option<Who<'_>>) -> bool {
         match self {
             Self::Everybody => true,
@@ -41,8 +41,9 @@ impl Principal {
         }
     }
 
-    /// Whether `who` may be meant. Older releases took policies that name no owner id, but something else
-    /// that tells who it is: what such a policy denies is denied.
+    /// Returns whether this principal may identify `who`. Older releases accepted policies that
+    /// identify callers by something other than a full owner ID, and the denials in those policies
+    /// must still apply.
     pub(super) fn may_be(&self, who: Option<Who<'_>>) -> bool {
         let may_be = |who: Who<'_>, id: &str| {
             let is_short = id.len() >= SHORT_ID && who.owner.starts_with(id);
@@ -55,7 +56,7 @@ impl Principal {
         }
     }
 
-    /// `*`, an id, or one of them as `arn:aws:iam::<id>:root` or `…:user/<name>`.
+    /// Parses `*`, a bare ID, `arn:aws:iam::<id>:root` or `arn:aws:iam::<id>:user/<name>`.
     fn read(text: &str) -> Option<Self> {
         if text == "*" {
             return Some(Self::Everybody);
@@ -68,10 +69,10 @@ impl Principal {
         })
     }
 
-    /// The principals in a field of a statement.
+    /// Parses the value of a `Principal` or `NotPrincipal` field.
     ///
     /// # Errors
-    /// [`MalformedPolicy`] naming what is none.
+    /// Returns [`MalformedPolicy`] for the first value that is not a valid principal.
     pub(super) fn list(value: Json) -> Result<Vec<Self>, MalformedPolicy> {
         let kinds = match value {
             Json::Text(text) if text == "*" => return Ok(vec![Self::Everybody]),
@@ -118,11 +119,12 @@ fn invalid(what: &str) -> MalformedPolicy {
     MalformedPolicy::new(format!("Invalid principal in policy: {what}"))
 }
 
-/// The text of a policy with the owner id of each principal, as `owner_of` finds it; `None` if it names
-/// them so already.
+/// Returns the policy text with each principal replaced by the owner ID that `owner_of` resolves it
+/// to, or `None` if the policy already uses only owner IDs.
 ///
 /// # Errors
-/// [`MalformedPolicy`] naming a principal that is nobody: what is denied to nobody is not denied.
+/// Returns [`MalformedPolicy`] if a principal does not exist, because a denial for such a principal
+/// would silently have no effect.
 pub(super) fn with_owner_ids(
     text: &str,
     owner_of: &dyn Fn(Named<'_>) -> Option<String>,
@@ -151,7 +153,7 @@ pub(super) fn with_owner_ids(
             let Some(text) = principal.as_str().filter(|text| *text != "*") else { continue };
             let named = Named::read(text).ok_or_else(|| invalid(text))?;
             let owner = owner_of(named).ok_or_else(|| {
-                invalid(&format!("{text} is nobody here: name an owner id or an access key id"))
+                invalid(&format!("{text} does not exist; specify an owner ID or an access key ID"))
             })?;
             if owner != named.id {
                 *principal = Value::String(named.text(&owner));

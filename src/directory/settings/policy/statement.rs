@@ -1,4 +1,4 @@
-//! One statement: who, what, where, when, and whether it is allowed or denied.
+//! Policy statements, each of which has an effect, principals, actions, resources and conditions.
 
 use super::condition::{Condition, Unknown};
 use super::json::Json;
@@ -6,21 +6,21 @@ use super::pattern::{Pattern, Variables, Wildcards};
 use super::principal::Principal;
 use super::{MalformedPolicy, Question, Stage, actions};
 
-/// The prefix of a bucket's name in policies.
+/// ARN prefix of a bucket.
 const RESOURCE: &str = "arn:aws:s3:::";
 
-/// Whether a statement allows or denies.
+/// Effect of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     Allow,
     Deny,
 }
 
-/// `Action` or `NotAction`, and the like.
+/// List that may be negated, such as `Action` or `NotAction`.
 #[derive(Clone, Debug, PartialEq)]
 struct Either<T> {
     listed: Vec<T>,
-    /// Whether everything is meant that is not listed.
+    /// Whether the element matches everything except the listed items.
     is_inverted: bool,
 }
 
@@ -30,7 +30,7 @@ impl<T> Either<T> {
     }
 }
 
-/// A statement.
+/// One parsed policy statement.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Statement {
     pub(super) sid: Option<String>,
@@ -42,10 +42,10 @@ pub(super) struct Statement {
 }
 
 impl Statement {
-    /// Reads a statement.
+    /// Parses a statement.
     ///
     /// # Errors
-    /// [`MalformedPolicy`] for the first thing that is missing or not understood.
+    /// Returns [`MalformedPolicy`] for the first element that is missing, invalid or unsupported.
     pub(super) fn read(json: Json, variables: Variables) -> Result<Self, MalformedPolicy> {
         let Json::Map(fields) = json else {
             return Err(MalformedPolicy::new("A statement must be a JSON object"));
@@ -101,28 +101,29 @@ impl Statement {
         Ok(statement)
     }
 
-    /// Whether it speaks of that bucket or of something in it.
+    /// Returns whether every listed resource can match `bucket` or an object in it.
     pub(super) fn may_concern(&self, bucket: &str) -> bool {
         let inside = format!("{bucket}/");
         let concerns = |pattern: &Pattern| pattern.may_be(bucket) || pattern.may_begin(&inside);
         self.resources.listed.iter().all(concerns)
     }
 
-    /// How many pieces of its texts must be looked for ([`Pattern::searches`]).
+    /// Returns the number of substring searches that the patterns need ([`Pattern::searches`]).
     pub(super) fn searches(&self) -> usize {
         let patterns = self.actions.listed.iter().chain(&self.resources.listed);
         let conditions = self.conditions.iter().map(Condition::searches);
         patterns.map(Pattern::searches).chain(conditions).sum()
     }
 
-    /// Whether older nodes do not know one of its condition keys.
+    /// Returns whether older nodes do not support one of the condition keys.
     pub(super) fn has_recent_keys(&self) -> bool {
         self.conditions.iter().any(Condition::has_recent_key)
     }
 
-    /// Whether it applies to what is asked.
+    /// Returns whether the statement applies to the request.
     pub(super) fn applies(&self, question: &Question<'_>) -> bool {
-        // Hopes are for what allows, and fears for what denies, once nothing more can be learnt.
+        // The early stage resolves unknown values in the caller's favor. The final stage resolves
+        // them against the caller.
         let unknown = match (question.stage, self.effect) {
             (Stage::Early, Effect::Allow) | (Stage::Final, Effect::Deny) => Unknown::Holds,
             (Stage::Early, Effect::Deny) | (Stage::Final, Effect::Allow) => Unknown::Fails,
@@ -141,7 +142,7 @@ impl Statement {
             && self.conditions.iter().all(|condition| condition.holds(question.facts, unknown))
     }
 
-    /// Whether it allows something to everybody.
+    /// Returns whether the statement grants access to the public.
     pub(super) fn is_public(&self) -> bool {
         self.effect == Effect::Allow
             && self.principals.listed.contains(&Principal::Everybody)
@@ -152,7 +153,7 @@ impl Statement {
 fn one_text(name: &str, value: Json) -> Result<String, MalformedPolicy> {
     match value {
         Json::Text(text) => Ok(text),
-        _ => Err(MalformedPolicy::new(format!("{name} must be a text"))),
+        _ => Err(MalformedPolicy::new(format!("{name} must be a string"))),
     }
 }
 
@@ -166,7 +167,8 @@ fn read_effect(text: &str) -> Result<Effect, MalformedPolicy> {
 
 fn read_actions(value: Json) -> Result<Vec<Pattern>, MalformedPolicy> {
     let invalid = |what: &str| MalformedPolicy::new(format!("Policy has invalid action: {what}"));
-    let texts = value.texts().ok_or_else(|| invalid("it must be a text or a list"))?;
+    let texts =
+        value.texts().ok_or_else(|| invalid("it must be a string or an array of strings"))?;
     let read = |text: &String| {
         let pattern = Pattern::read(text, Wildcards::Meant, Variables::Unknown)?.in_small_letters();
         let fits_some = actions::known().any(|action| pattern.may_be(&action));
@@ -177,7 +179,8 @@ fn read_actions(value: Json) -> Result<Vec<Pattern>, MalformedPolicy> {
 
 fn read_resources(value: Json, variables: Variables) -> Result<Vec<Pattern>, MalformedPolicy> {
     let invalid = |what: &str| MalformedPolicy::new(format!("Policy has invalid resource: {what}"));
-    let texts = value.texts().ok_or_else(|| invalid("it must be a text or a list"))?;
+    let texts =
+        value.texts().ok_or_else(|| invalid("it must be a string or an array of strings"))?;
     let read = |text: &String| match text.as_str() {
         "*" => Pattern::read(text, Wildcards::Meant, variables),
         text => {

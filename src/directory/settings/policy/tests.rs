@@ -1,10 +1,10 @@
-//! Whole policies: what they say, and what of them is refused.
+//! Tests of parsing and evaluating complete policies.
 
 use super::{Fact, Facts, Named, Opinion, Policy, Question, Stage, Who};
 
 const BUCKET: &str = "photos";
 
-/// A request that has these facts, and of which nothing else is known yet.
+/// Request with values for these condition keys. All other keys are not known yet.
 #[derive(Default)]
 struct Known(Vec<(Fact, Vec<String>)>);
 
@@ -21,7 +21,7 @@ impl Facts for Known {
     }
 }
 
-/// A policy of these statements, each without its braces.
+/// Builds a policy from statements that are given without their enclosing braces.
 fn policy(statements: &[&str]) -> Policy {
     let listed = statements.iter().map(|statement| format!("{{{statement}}}")).collect::<Vec<_>>();
     let text = format!(r#"{{"Version": "2012-10-17", "Statement": [{}]}}"#, listed.join(","));
@@ -195,7 +195,7 @@ fn a_resource_may_be_everything_or_a_pattern_that_has_the_bucket_in_it() {
     }
 }
 
-/// Whom commands and older releases name in other ways than by an owner id.
+/// Resolves the test account from its access key ID or its owner ID.
 fn owner_of(named: Named<'_>) -> Option<String> {
     (named.id == "QKANN" || named.id == "a1")
         .then(|| "a1".to_owned())
@@ -228,7 +228,7 @@ fn a_principal_is_the_owner_behind_it_and_nobody_is_refused() {
     }
     for nobody in ["ann", "QKOTHER", "arn:aws:iam::123456789012:root", "arn:aws:iam::a1:user/bob"] {
         let refused = resolved(&format!(r#"["a1", "{nobody}"]"#)).unwrap_err();
-        assert!(refused.0.contains(&format!("{nobody} is nobody")), "{refused}");
+        assert!(refused.0.contains(&format!("{nobody} does not exist")), "{refused}");
     }
 }
 
