@@ -1,8 +1,10 @@
-//! The request that created a multipart upload, as bucket policies see it.
+//! The attributes of the request that created a multipart upload, for use in bucket policy
+//! conditions.
 //!
-//! Parts and completions need `s3:PutObject`, but only CreateMultipartUpload describes the object: its encryption,
-//! ACL, storage class, tags and lock. Conditions on those are therefore evaluated against the creation. All other
-//! conditions, such as the caller's address, are evaluated against the current request.
+//! UploadPart and CompleteMultipartUpload require `s3:PutObject`, but only CreateMultipartUpload
+//! specifies the object's encryption, ACL, storage class, tags and lock. Conditions on those
+//! attributes are therefore evaluated against the creating request. All other conditions, such as
+//! the caller's address, are evaluated against the current request.
 
 use crate::catalog::{NewObject, ObjectLock, UploadSummary};
 use crate::directory::settings::Tags;
@@ -31,13 +33,13 @@ pub(crate) const POLICY_HEADERS: [&str; 11] = [
     STORAGE_CLASS,
 ];
 
-/// The headers of a CreateMultipartUpload that are stored with the upload.
+/// Returns the headers of a CreateMultipartUpload request that are stored with the upload.
 pub(crate) fn policy_headers(request: &Request) -> Vec<(String, String)> {
     let pair = |name: &&str| Some(((*name).to_owned(), request.header(name)?.to_owned()));
     POLICY_HEADERS.iter().filter_map(pair).collect()
 }
 
-/// The facts about the request that created an upload.
+/// The attributes of the request that created an upload.
 #[derive(Debug)]
 pub(crate) struct UploadCreation {
     headers: Vec<(String, String)>,
@@ -45,7 +47,8 @@ pub(crate) struct UploadCreation {
     pub(crate) tags: Tags,
     /// The retention and legal hold that the request set.
     pub(crate) lock: ObjectLock,
-    /// The time of the request. The remaining days of a retention count from it, so a slow upload is judged alike.
+    /// The time of the request. Remaining retention days are counted from this time, so the result
+    /// does not depend on the duration of the upload.
     pub(crate) time: UnixMillis,
 }
 
@@ -59,13 +62,13 @@ impl UploadCreation {
         }
     }
 
-    /// The value of one of [`POLICY_HEADERS`], if the request had that header.
+    /// Returns the value of one of [`POLICY_HEADERS`], if the request had that header.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 }
 
-/// Infers the headers of an upload that an older release created, which did not store them.
+/// Infers the headers for an upload created by an older release, which did not store them.
 fn inferred_headers(object: &NewObject) -> Vec<(String, String)> {
     let encryption = object.encryption.as_deref().map(encryption::selecting_headers);
     let class = object.class.filter(|class| !class.is_standard());
@@ -75,11 +78,11 @@ fn inferred_headers(object: &NewObject) -> Vec<(String, String)> {
 }
 
 impl Call {
-    /// Reads the upload that the request names and finishes the authorization. Only the returned call has access to
-    /// the bucket. The upload may be completed already.
+    /// Reads the upload and completes the authorization of the request. Only the returned call has
+    /// access to the bucket. The upload may already be complete.
     ///
     /// # Errors
-    /// NoSuchUpload, AccessDenied, and the catalog's errors.
+    /// Returns `NoSuchUpload`, `AccessDenied` or a catalog error.
     pub(crate) async fn authorize_upload(
         self,
         key: &Key,

@@ -1,4 +1,4 @@
-//! The framing `aws-chunked`, decoded piece by piece as it streams by (pure).
+//! Incremental decoder for the `aws-chunked` encoding. It does no I/O.
 
 use bytes::{Buf, Bytes};
 use ring::digest;
@@ -6,28 +6,29 @@ use ring::digest;
 use crate::auth::ChunkSigner;
 use crate::s3::error::{Code, S3Error};
 
-/// A chunk's first line: 16 digits, the signature, and room for extensions.
+/// Maximum length of a framing line. A chunk header needs 16 digits, the signature and space for
+/// extensions.
 const LINE_BYTES_MAX: usize = 1024;
-/// So many trailer lines are read; clients send two.
+/// Maximum number of trailer lines. Clients send two.
 const TRAILERS_MAX: usize = 16;
 
 enum State {
-    /// Collecting a chunk's first line.
+    /// Reading a chunk header.
     Head,
-    /// Passing on a chunk's bytes.
+    /// Reading chunk data.
     Data { left: u64 },
-    /// Expecting the line end behind a chunk's bytes.
+    /// Expecting the line break after the chunk data.
     DataEnd,
-    /// Collecting trailer lines.
+    /// Reading trailer lines.
     Trailers,
-    /// Everything was read.
+    /// The body is complete.
     Done,
 }
 
-/// What one step of decoding found.
+/// The result of one decoding step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Bytes of the body.
+    /// Decoded body data.
     Data(Bytes),
     /// More input is needed.
     Hungry,
@@ -35,7 +36,7 @@ pub(super) enum Step {
     Done,
 }
 
-/// Decodes one body.
+/// The decoding state of one body.
 pub(super) struct Decoder {
     state: State,
     line: Vec<u8>,
@@ -44,14 +45,16 @@ pub(super) struct Decoder {
     sha256: digest::Context,
     with_trailers: bool,
     trailers: Vec<(String, String)>,
-    /// Whether an empty line came between the trailers and their signature, as minio-go sends it.
+    /// Whether an empty line followed the trailers. minio-go sends one before the trailer
+    /// signature.
     parted: bool,
-    /// What may still follow the end: minio-go closes unsigned trailers with two empty lines.
+    /// Bytes that may still follow the end of the body. minio-go ends unsigned trailers with two
+    /// empty lines.
     rest: &'static [u8],
 }
 
 impl Decoder {
-    /// A decoder that checks signatures if `signer` is given.
+    /// Creates a decoder. It verifies chunk signatures if `signer` is given.
     pub(super) fn new(signer: Option<Box<ChunkSigner>>, trailers: Trailing) -> Self {
         Self {
             state: State::Head,
@@ -66,10 +69,11 @@ impl Decoder {
         }
     }
 
-    /// Takes what it can from the front of `input`.
+    /// Decodes as much as possible from the front of `input`.
     ///
     /// # Errors
-    /// IncompleteBody for broken framing, MalformedTrailerError, SignatureDoesNotMatch.
+    /// Returns `IncompleteBody` for invalid framing, `MalformedTrailerError` for invalid trailers,
+    /// or `SignatureDoesNotMatch`.
     pub(super) fn step(&mut self, input: &mut Bytes) -> Result<Step, S3Error> {
         loop {
             match self.state {
@@ -103,15 +107,17 @@ impl Decoder {
         }
     }
 
-    /// The end of the input came: was everything there?
+    /// Checks that the body is complete. Call this at the end of the input.
     ///
     /// # Errors
-    /// IncompleteBody if not, SignatureDoesNotMatch if only the trailers' signature is missing.
+    /// Returns `SignatureDoesNotMatch` if only the trailer signature is missing, and
+    /// `IncompleteBody` if anything else is missing.
     pub(super) fn end(&mut self) -> Result<(), S3Error> {
         if self.parted && matches!(self.state, State::Trailers) && self.line.is_empty() {
             return Err(unsigned_trailers());
         }
-        // The last chunk's empty line is left out by some clients, and nothing hangs on it.
+        // Some clients omit the empty line after the last chunk. That is harmless if no trailers
+        // are expected.
         let unterminated = matches!(self.state, State::Trailers)
             && !self.with_trailers
             && self.line.iter().all(|byte| *byte == b'\r');
@@ -122,7 +128,8 @@ impl Decoder {
         Err(Code::IncompleteBody.into())
     }
 
-    /// The trailers, once done: lower-case names and values, signatures left out.
+    /// Returns the trailers as lower-case names with values, excluding the signature. The list is
+    /// complete once decoding is done.
     pub(super) fn trailers(&self) -> &[(String, String)] {
         &self.trailers
     }
@@ -138,12 +145,13 @@ impl Decoder {
         data
     }
 
-    /// Whether `line` now holds a whole line, its end taken off.
+    /// Moves input into `line`. Returns true when `line` holds a complete line, without its line
+    /// break.
     fn fill_line(&mut self, input: &mut Bytes) -> Result<bool, S3Error> {
         let end = input.iter().position(|byte| *byte == b'\n');
         let take = end.unwrap_or(input.len());
         if self.line.len() + take > LINE_BYTES_MAX {
-            return Err(S3Error::with(Code::IncompleteBody, "A chunk's first line is too long."));
+            return Err(S3Error::with(Code::IncompleteBody, "A chunk header is too long."));
         }
         self.line.extend_from_slice(&input[..take]);
         input.advance(end.map_or(take, |end| end + 1));
@@ -162,14 +170,15 @@ impl Decoder {
                 Ok(())
             }
             State::Trailers => self.take_trailer(line),
-            State::DataEnd | State::Data { .. } | State::Done => {
-                Err(S3Error::with(Code::IncompleteBody, "A chunk is longer than it said."))
-            }
+            State::DataEnd | State::Data { .. } | State::Done => Err(S3Error::with(
+                Code::IncompleteBody,
+                "A chunk is longer than its declared size.",
+            )),
         }
     }
 
     fn take_head(&mut self, line: &[u8]) -> Result<(), S3Error> {
-        let broken = || S3Error::with(Code::IncompleteBody, "A chunk's first line is malformed.");
+        let broken = || S3Error::with(Code::IncompleteBody, "A chunk header is malformed.");
         let line = std::str::from_utf8(line).map_err(|_| broken())?;
         let mut fields = line.split(';').map(str::trim);
         let size = fields.next().unwrap_or_default();
@@ -215,7 +224,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// The signature covers the lines before it and must be the last line.
+    /// Verifies the trailer signature, which covers the preceding trailers and must be the last
+    /// line.
     fn check_trailers(&mut self, signature: &str) -> Result<(), S3Error> {
         let Some(signer) = &mut self.signer else { return Ok(()) };
         let lines: String =
@@ -249,9 +259,9 @@ fn unsigned_trailers() -> S3Error {
 /// Whether trailers may follow the last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trailing {
-    /// They may.
+    /// Trailers are allowed.
     Expected,
-    /// They must not.
+    /// Trailers are an error.
     Forbidden,
 }
 

@@ -1,4 +1,4 @@
-//! The checksums that S3 knows: how they are spelled, and computed as bytes stream by.
+//! The S3 checksum algorithms: their names in the API, and their streaming computation.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use crate::catalog::{BodyMd5, Checksum, ChecksumAlgorithm, ChecksumKind, Summing
 use crate::codec::SharedMd5;
 use crate::env::is_bulk;
 
-/// How the API spells an algorithm.
+/// The names of an algorithm in the API.
 struct Spelling {
     name: &'static str,
     header: &'static str,
@@ -40,42 +40,42 @@ const fn spelling(algorithm: ChecksumAlgorithm) -> Spelling {
     }
 }
 
-/// The algorithm's name in documents and headers' values.
+/// Returns the name of the algorithm in documents and header values, such as `CRC32`.
 pub(crate) const fn name(algorithm: ChecksumAlgorithm) -> &'static str {
     spelling(algorithm).name
 }
 
-/// The header, and trailer, that carries a checksum.
+/// Returns the name of the header or trailer that carries the checksum.
 pub(crate) const fn header_name(algorithm: ChecksumAlgorithm) -> &'static str {
     spelling(algorithm).header
 }
 
-/// The element of documents that carries a checksum.
+/// Returns the name of the XML element that carries the checksum.
 pub(crate) const fn element_name(algorithm: ChecksumAlgorithm) -> &'static str {
     spelling(algorithm).element
 }
 
-/// The algorithm of that name, in any case.
+/// Parses an algorithm name, ignoring case.
 pub(crate) fn parse(text: &str) -> Option<ChecksumAlgorithm> {
     let mut all = ChecksumAlgorithm::ALL.into_iter();
     all.find(|algorithm| name(*algorithm).eq_ignore_ascii_case(text))
 }
 
-/// The raw bytes of a base64 checksum; `None` if it has another width.
+/// Decodes a Base64 checksum. Returns `None` if it is invalid or has the wrong length.
 pub(crate) fn decode_sum(algorithm: ChecksumAlgorithm, text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok().filter(|raw| raw.len() == algorithm.width())
 }
 
-/// MD5, for the ETag, and the checksums asked for, of one body.
+/// The running digests of one body: the MD5 for the ETag, and any requested checksums.
 pub(crate) struct Digests {
     md5: SharedMd5,
-    /// All but MD5, which is computed anyway.
+    /// The requested checksums other than MD5, which is always computed.
     sums: Vec<(ChecksumAlgorithm, Summing)>,
     is_md5_asked: bool,
 }
 
 impl Digests {
-    /// Digests that compute MD5 and each of `algorithms` once.
+    /// Creates digests that compute MD5 and each distinct algorithm in `algorithms`.
     pub(crate) fn new(algorithms: impl IntoIterator<Item = ChecksumAlgorithm>) -> Self {
         let mut digests = Self { md5: SharedMd5::default(), sums: Vec::new(), is_md5_asked: false };
         for algorithm in algorithms {
@@ -88,12 +88,13 @@ impl Digests {
         digests
     }
 
-    /// The same, before any bytes, for a body of that length if it is known.
+    /// Selects the MD5 implementation for a body of `bytes` bytes, or of unknown length. Call this
+    /// before adding data.
     pub(crate) fn of_length(self, bytes: Option<u64>) -> Self {
         if is_bulk(bytes) { Self { md5: SharedMd5::of_bulk(), ..self } } else { self }
     }
 
-    /// Takes in the next bytes.
+    /// Adds data to all digests.
     pub(crate) fn update(&mut self, bytes: &Bytes) {
         self.md5.update(bytes);
         for (_, sum) in &mut self.sums {
@@ -101,7 +102,7 @@ impl Digests {
         }
     }
 
-    /// The digests of all bytes taken in.
+    /// Returns the final digests.
     pub(crate) fn finish(self) -> VerifiedBody {
         let checksum = |algorithm, raw: &[u8]| Checksum {
             algorithm,
@@ -122,7 +123,7 @@ impl Digests {
 mod tests {
     use super::{ChecksumAlgorithm, Digests, element_name, header_name, name, parse};
 
-    /// As AWS's own libraries compute and encode them: Python's botocore with awscrt.
+    /// The expected values come from AWS's own libraries (botocore with awscrt).
     #[test]
     fn clients_read_these_values() {
         let mut digests = Digests::new(ChecksumAlgorithm::ALL);

@@ -1,4 +1,5 @@
-//! A request's body as the catalogue takes it: unframed, timed, counted, checked.
+//! The adapter from an HTTP request body to the catalog's [`BodySource`]. It removes the framing,
+//! applies timeouts, and verifies the length and checksums.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +22,17 @@ use crate::env::{Clock, deadline_in, timeout_at};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 
-/// A client that sends nothing for so long is given up.
+/// Maximum time for which a client may send no data.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// So many bytes buy a client another second of waiting for it, or it could keep its place for ever.
+/// Minimum upload rate. Each multiple of this many bytes allows the client one more second of
+/// waiting time, so a trickling client cannot hold its slot indefinitely.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
-/// A document must be there after this time: who sends it was authorised before it came.
+/// Timeout for receiving a complete document. It also limits how stale the earlier authorization
+/// can become.
 const DOCUMENT_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// No body is longer: what S3 allows one put or part, 5 GiB.
+/// Maximum size of a body: 5 GiB, the S3 limit for one PUT or part.
 pub(crate) const BODY_BYTES_MAX: u64 = 5 << 30;
 
 enum Framing {
@@ -37,26 +40,26 @@ enum Framing {
     Chunked { decoder: Box<Decoder>, pending: Bytes },
 }
 
-/// A body that nobody has polled yet: a client that waits for `100 Continue` still waits.
+/// A request body that has not been polled yet, so `100 Continue` has not been sent.
 pub(crate) struct Unread {
-    /// The bytes.
+    /// The raw HTTP body.
     pub(crate) body: Body,
-    /// What the signature says of them.
+    /// The framing and payload hash from the signature.
     pub(crate) payload: Payload,
-    /// What the headers say of them.
+    /// The length and checksums declared in the headers.
     pub(crate) promise: Promise,
-    /// Times the client.
+    /// The clock for read timeouts.
     pub(crate) clock: Arc<dyn Clock>,
 }
 
 impl Unread {
-    /// Starts reading.
+    /// Starts reading the body.
     pub(crate) fn open(self) -> Incoming {
         Incoming::new(self.body, self.payload, self.promise, self.clock)
     }
 }
 
-/// A body on its way in.
+/// A request body that is being read and verified.
 pub(crate) struct Incoming {
     body: Body,
     framing: Framing,
@@ -66,13 +69,13 @@ pub(crate) struct Incoming {
     seen: u64,
     ended: bool,
     clock: Arc<dyn Clock>,
-    /// Bytes that came, framing included, and how long the client was waited for in all.
+    /// Bytes received so far, including framing.
     came: u64,
+    /// Total time spent waiting for the client.
     waited: Duration,
 }
 
 impl Incoming {
-    /// The body of a request whose signature says `payload` of it.
     fn new(body: Body, payload: Payload, promise: Promise, clock: Arc<dyn Clock>) -> Self {
         let (framing, sha256) = match payload {
             Payload::Unsigned => (Framing::Plain, None),
@@ -90,10 +93,10 @@ impl Incoming {
         Self { body, framing, promise, digests, sha256, seen, ended, clock, came, waited }
     }
 
-    /// The next piece off the socket.
+    /// Returns the next buffer from the socket.
     async fn fetch(&mut self) -> Result<Option<Bytes>, BodyError> {
         loop {
-            // What is there already is taken without setting a timer.
+            // Avoid setting a timer if data is already available.
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => frame,
                 None => {
@@ -188,14 +191,15 @@ impl Incoming {
         Ok(found)
     }
 
-    /// The checksum given in a header or, by now, in a trailer.
+    /// Returns the checksum that the client sent in a header or a trailer. Call this after the body
+    /// has ended.
     fn promised_sum(&mut self) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
         let Framing::Chunked { decoder, .. } = &self.framing else {
             return Ok(self.promise.sum.take());
         };
         let malformed = || S3Error::new(Code::MalformedTrailer);
         let Some(algorithm) = self.promise.trailer else {
-            // A trailer that nobody announced is not signed for.
+            // The request signature does not cover a trailer that `x-amz-trailer` did not declare.
             let none = decoder.trailers().is_empty();
             return if none { Ok(self.promise.sum.take()) } else { Err(malformed()) };
         };
@@ -235,10 +239,11 @@ impl BodySource for Incoming {
     }
 }
 
-/// Reads and verifies a whole document of at most `limit` bytes.
+/// Reads and verifies a complete document of at most `limit` bytes.
 ///
 /// # Errors
-/// MaxMessageLengthExceeded, RequestTimeout, and whatever the body's checks say.
+/// Returns `MaxMessageLengthExceeded`, `RequestTimeout`, or an error from the verification of the
+/// body.
 pub(crate) async fn read_document(body: &mut Incoming, limit: usize) -> Result<Bytes, S3Error> {
     let clock = Arc::clone(&body.clock);
     let deadline = deadline_in(&*clock, DOCUMENT_TIME_MAX);
@@ -278,7 +283,7 @@ mod tests {
     use crate::s3::body::Promise;
     use crate::s3::error::{Code, S3Error};
 
-    /// AWS's example of a signed stream: 65,536 and 1,024 times 'a'.
+    /// Returns the AWS example of a signed stream: chunks of 65,536 and 1,024 bytes of `a`.
     fn aws_example() -> Vec<u8> {
         let mut framed = Vec::new();
         for (size, signature) in [
@@ -329,7 +334,7 @@ mod tests {
         assert!(bytes.len() == 66_560 && bytes.iter().all(|byte| *byte == b'a'));
     }
 
-    /// AWS's example of a signed stream with a trailer, which `end` closes.
+    /// Reads the AWS example of a signed stream with a trailer. `end` is the trailer section.
     async fn with_signed_trailer(end: &str) -> Result<usize, &'static str> {
         let mut framed = Vec::new();
         for (size, signature) in [
@@ -405,7 +410,7 @@ mod tests {
 
         for (trailer, announced, code) in [
             ("x-amz-checksum-crc32:NSRBwg==\r\n", Some(Crc32), None),
-            // As minio-go ends them, and with more than that.
+            // The ending that minio-go sends, and then the same with an extra line.
             ("x-amz-checksum-crc32:NSRBwg==\n\r\n", Some(Crc32), None),
             ("x-amz-checksum-crc32:NSRBwg==\n\r\n\r\n", Some(Crc32), Some("IncompleteBody")),
             ("x-amz-checksum-crc32:AAAAAA==\r\n", Some(Crc32), Some("BadDigest")),

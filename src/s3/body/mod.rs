@@ -1,10 +1,11 @@
-//! Request bodies: unframed, checked against everything the client promised, never held whole.
+//! Streaming request bodies. This module removes the chunk framing and verifies the length,
+//! checksums and signatures that the client declared, without buffering the body.
 //!
 //! # Invariants
-//! 1. Memory per body is one piece off the socket and one bounded line of framing, whatever
-//!    lengths the client announces.
-//! 2. `verify` succeeds only if length, digests, chunk signatures and trailers all match.
-//! 3. Pieces are slices of what came off the socket; no byte is copied.
+//! 1. A body holds at most one socket buffer and one bounded framing line in memory, regardless of
+//!    the lengths that the client declares.
+//! 2. `verify` succeeds only if the length, digests, chunk signatures and trailers all match.
+//! 3. The returned buffers are slices of the socket buffers. No data is copied.
 
 mod chunked;
 mod digests;

@@ -1,4 +1,5 @@
-//! What a client promises of its body in headers, read before the body is polled.
+//! The length and checksums that a client declares for its body. They are parsed from the headers
+//! before the body is polled.
 
 use std::ops::RangeInclusive;
 
@@ -11,40 +12,41 @@ use crate::catalog::ChecksumAlgorithm;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 
-/// What an operation takes a body for.
+/// The kind of body that an operation expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Bytes to store: their length must be known first, or the transfer be chunked.
+    /// Object data. The client must declare its length or use chunked transfer encoding.
     Bytes,
-    /// A document; bounded anyway.
+    /// A document, whose size is always bounded.
     Document,
-    /// A document about an object: checksums in the headers are that object's.
+    /// The document of CompleteMultipartUpload. Checksum headers describe the assembled object, not
+    /// the document.
     Completion,
 }
 
-/// Everything that must hold of a body.
+/// The conditions that a request body must satisfy.
 #[derive(Debug, Default)]
 pub(crate) struct Promise {
-    /// Its decoded length.
+    /// The length in bytes, excluding chunk framing.
     pub(crate) length: Option<u64>,
-    /// Its MD5 (`Content-MD5`).
+    /// The MD5 from `Content-MD5`.
     pub(crate) md5: Option<[u8; 16]>,
-    /// A checksum given in a header, raw.
+    /// The decoded checksum from an `x-amz-checksum-*` header.
     pub(crate) sum: Option<(ChecksumAlgorithm, Vec<u8>)>,
-    /// A checksum announced for the trailers.
+    /// The algorithm of the checksum that will arrive in a trailer.
     pub(crate) trailer: Option<ChecksumAlgorithm>,
-    /// Checksums to compute and store, the promised ones included.
+    /// The checksums to compute and store, including any that the client declared.
     pub(crate) compute: Vec<ChecksumAlgorithm>,
-    /// The lengths that the signer of a form allows.
+    /// The range of lengths that the policy of a browser form allows.
     pub(crate) sizes: Option<RangeInclusive<u64>>,
 }
 
 impl Promise {
-    /// What `request` promises.
+    /// Parses the expectations from the headers of `request`.
     ///
     /// # Errors
-    /// InvalidDigest, InvalidRequest for malformed or contradicting checksums,
-    /// MissingContentLength.
+    /// Returns `MissingContentLength`, `InvalidDigest` for a malformed `Content-MD5`, or
+    /// `InvalidRequest` for malformed or conflicting checksums.
     pub(crate) fn of(
         request: &Request,
         payload: &Payload,
@@ -72,8 +74,9 @@ impl Promise {
         Ok(promise)
     }
 
-    /// Refuses a body whose checksum is named (`x-amz-sdk-checksum-algorithm`) and is another, or does not come:
-    /// who lost it on the way must not take the answer for a proof.
+    /// Rejects a request if the checksum named by `x-amz-sdk-checksum-algorithm` is missing or uses
+    /// another algorithm. If the checksum was lost in transit, the client must not take a success
+    /// response as verification.
     fn check_named(&self, request: &Request, content: Content) -> Result<(), S3Error> {
         let Some(text) = request.header("x-amz-sdk-checksum-algorithm") else { return Ok(()) };
         let refuse = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
@@ -81,11 +84,11 @@ impl Promise {
         if named.is_none() || self.compute.iter().any(|promised| Some(*promised) != named) {
             return refuse("Value for x-amz-sdk-checksum-algorithm header is invalid.");
         }
-        // JavaScript's SDK sends an MD5 under its older name.
+        // The JavaScript SDK sends an MD5 checksum in `Content-MD5`.
         let is_older = named == Some(ChecksumAlgorithm::Md5) && self.md5.is_some();
         let is_due = match content {
             Content::Bytes => true,
-            // Most of these requests have no body that a checksum could be of.
+            // Most document requests have an empty body, which needs no checksum.
             Content::Document => self.length.is_some_and(|length| length > 0),
             Content::Completion => false,
         };
@@ -98,13 +101,13 @@ impl Promise {
         Ok(())
     }
 
-    /// Whether the client gave anything to check the body against, besides its signature.
+    /// Returns whether the client supplied a checksum, not counting the signature's payload hash.
     pub(crate) fn has_checksum(&self) -> bool {
         self.md5.is_some() || self.sum.is_some() || self.trailer.is_some()
     }
 }
 
-/// Whether the end of the body is marked by the transfer itself.
+/// Returns whether the request uses chunked transfer encoding, which marks the end of the body.
 fn endless(request: &Request) -> bool {
     let coding = request.header("transfer-encoding");
     coding.is_some_and(|coding| coding.eq_ignore_ascii_case("chunked"))
@@ -136,7 +139,7 @@ fn several_sums() -> S3Error {
     S3Error::with(Code::InvalidRequest, message)
 }
 
-/// The one checksum given in a header.
+/// Returns the checksum in the request headers. At most one is allowed.
 fn header_sum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>, S3Error> {
     let mut found = None;
     for algorithm in ChecksumAlgorithm::ALL {
@@ -155,14 +158,14 @@ fn header_sum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u8>)>,
     Ok(found)
 }
 
-/// The checksum that `x-amz-trailer` announces.
+/// Returns the checksum algorithm that `x-amz-trailer` declares.
 fn announced(request: &Request, payload: &Payload) -> Result<Option<ChecksumAlgorithm>, S3Error> {
     let Some(value) = request.headers.get("x-amz-trailer") else { return Ok(None) };
     let name = value.to_str().unwrap_or_default().trim();
     if !matches!(payload, Payload::Chunked { trailers: true, .. }) {
         return Err(S3Error::with(
             Code::InvalidRequest,
-            "x-amz-trailer needs a body that is sent as STREAMING-…-TRAILER.",
+            "x-amz-trailer requires an x-amz-content-sha256 value of the form STREAMING-…-TRAILER.",
         ));
     }
     let known =
@@ -178,7 +181,8 @@ mod tests {
     use crate::auth::Payload;
     use crate::s3::request::Request;
 
-    /// What is computed of a body of three bytes that comes with these headers; else the start of the refusal.
+    /// Returns the number of checksums to compute for a three-byte body with these headers, or the
+    /// start of the error message.
     fn promised(headers: &[(&str, &str)], content: Content) -> Result<usize, String> {
         let mut request = http::Request::put("/b/k").header("content-length", "3");
         for (name, value) in headers {

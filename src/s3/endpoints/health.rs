@@ -1,4 +1,5 @@
-//! Health checks on the port of the S3 API, for load balancers and for clients that wait for a store.
+//! Health checks on the S3 port, for load balancers and for clients that wait for the service to
+//! start.
 
 use async_trait::async_trait;
 use axum::body::Body;
@@ -9,17 +10,19 @@ use crate::http::HealthCheck;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// What health checks ask of the node behind the front.
+/// The node state that health checks report.
 #[async_trait]
 pub trait Health: Send + Sync + 'static {
-    /// Whether the node can serve requests now.
+    /// Returns whether the node can serve requests now.
     fn is_ready(&self) -> bool;
 
-    /// Whether the cluster serves all keys, as far as the node sees; never waits for others.
+    /// Returns whether the cluster can serve all keys, according to this node's local view. It
+    /// never waits for other nodes.
     async fn is_cluster_fit(&self) -> bool;
 }
 
-/// What `request` asks, if it is a health check: unsigned, and for no bucket that there is.
+/// Returns the health check that `request` selects. A signed request, or a request for an existing
+/// bucket, is never a health check.
 pub(crate) fn asked(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
@@ -31,7 +34,8 @@ pub(crate) fn asked(
     (is_unsigned && !is_object).then_some(check)
 }
 
-/// The answer to a health check. It says no more than yes or no: anybody can ask here.
+/// Runs a health check. The response is only "yes" or "no", because the endpoint is
+/// unauthenticated.
 pub(crate) async fn answer(check: HealthCheck, node: &dyn Health) -> Reply {
     let is_well = match check {
         HealthCheck::Live => true,
@@ -57,7 +61,7 @@ mod tests {
     use super::{Health, answer, asked};
     use crate::s3::request::Request;
 
-    /// Whether the node is ready, and whether its cluster is fit.
+    /// A fake node. The fields are the node's readiness and the cluster's health.
     struct Node(bool, bool);
 
     #[async_trait]

@@ -1,6 +1,7 @@
-//! What clients ask here of services that stand beside the S3 API elsewhere: MinIO's administration and
-//! notifications, AWS's STS and IAM. The answer names what is used instead, in the form that each client
-//! shows to its user. It is given before anybody says who it is, and is the same for all.
+//! Error responses for APIs that other stores offer alongside S3: MinIO administration and
+//! notifications, and AWS STS and IAM. Each response names the Quorate alternative, in a format
+//! that the client displays to its user. The responses are sent before authentication and are the
+//! same for every caller.
 
 use http::{Method, StatusCode};
 
@@ -9,15 +10,15 @@ use crate::s3::reply::{self, Reply, RequestIds};
 use crate::s3::request::Request;
 use crate::s3::xml::DECLARATION;
 
-const ADMINISTRATION: &str = "This store is not MinIO: 'mc admin' does not administer it. Keys are made \
-    with 'quorate key create NAME', shared buckets with 'quorate key grant', and 'quorate status' shows \
-    the cluster; 'mc ls', 'cp', 'mirror' and the like work.";
-const SESSIONS: &str = "Sessions (STS) and users (IAM) are not served: make a key for each program with \
-    'quorate key create NAME', and share buckets with 'quorate key grant' or bucket policies.";
-const EVENTS: &str = "Notifications are not served: nobody can watch a bucket here. List it again instead, \
-    for instance with 'mc mirror' from time to time.";
+const ADMINISTRATION: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate key create NAME' to \
+     create keys, 'quorate key grant' to share buckets, and 'quorate status' to inspect the \
+     cluster. Data commands such as 'mc ls', 'mc cp' and 'mc mirror' are supported.";
+const SESSIONS: &str = "STS and IAM are not supported. Create a key for each application with 'quorate key create \
+     NAME', and share buckets with 'quorate key grant' or bucket policies.";
+const EVENTS: &str = "Bucket notifications are not supported. List the bucket periodically instead, for example \
+     with 'mc mirror'.";
 
-/// The answer to `request` if it asks for such a service.
+/// Returns the error response if `request` is for the MinIO admin API, STS or IAM.
 pub(crate) fn answer(
     request: &Request,
     is_bucket: impl FnOnce(&str) -> bool,
@@ -38,10 +39,11 @@ pub(crate) fn answer(
     None
 }
 
-/// Refuses to tell of changes, which MinIO's clients ask for with `?events=`.
+/// Rejects a subscription to bucket notifications, which MinIO clients request with `?events=`.
 ///
 /// # Errors
-/// InvalidRequest: `mc watch` shows no message of a NotImplemented.
+/// Returns `InvalidRequest`, because `mc watch` does not display the message of a `NotImplemented`
+/// error.
 pub(crate) fn refuse_events(request: &Request) -> Result<(), S3Error> {
     match request.method == Method::GET && request.key.is_none() && request.query.has("events") {
         true => Err(S3Error::with(Code::InvalidRequest, EVENTS)),
@@ -49,7 +51,7 @@ pub(crate) fn refuse_events(request: &Request) -> Result<(), S3Error> {
     }
 }
 
-/// As MinIO's library for administrators reads errors.
+/// Builds an error in the JSON format of the MinIO admin API.
 fn json(message: &str, ids: &RequestIds) -> Reply {
     let error = serde_json::json!({
         "Code": Code::NotImplemented.text(),
@@ -62,9 +64,9 @@ fn json(message: &str, ids: &RequestIds) -> Reply {
     reply
 }
 
-/// As AWS's query protocol, which STS and IAM speak, writes errors.
+/// Builds an error in the format of the AWS query protocol, which STS and IAM use.
 fn of_aws(message: &str, ids: &RequestIds) -> Reply {
-    // None of this text is a client's.
+    // No escaping is needed, because none of this text comes from the client.
     let text = format!(
         "{DECLARATION}<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><Error>\
          <Type>Sender</Type><Code>{}</Code><Message>{message}</Message></Error>\

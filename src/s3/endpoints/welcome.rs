@@ -1,4 +1,4 @@
-//! The page that people get who open the endpoint in a browser.
+//! The welcome page, which is shown when the S3 endpoint is opened in a browser.
 
 use std::net::SocketAddr;
 
@@ -16,16 +16,16 @@ use crate::s3::request::Request;
 const PAGE: &str = include_str!("welcome.html");
 const STYLE: &str = include_str!("welcome.css");
 
-/// Where the node serves its web console.
+/// The addresses on which the node serves its web console.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsolePorts {
-    /// The admin port.
+    /// The address of the admin listener.
     pub admin: SocketAddr,
-    /// Its own, over HTTPS, if it has one.
+    /// The address of the console's own HTTPS listener, if configured.
     pub tls: Option<SocketAddr>,
 }
 
-/// Whether `request` is a browser's for the endpoint itself.
+/// Returns whether `request` is an anonymous browser request for the root path.
 pub(crate) fn is_wanted(request: &Request) -> bool {
     let accepted = request.header("accept").unwrap_or_default().split(',');
     let mut kinds = accepted.filter_map(|kind| kind.split(';').next());
@@ -37,7 +37,8 @@ pub(crate) fn is_wanted(request: &Request) -> bool {
         && matches!(auth::unsigned_payload(request), Ok(Some(_)))
 }
 
-/// The page. Nothing in it runs, loads or is sent anywhere.
+/// Renders the page. Its content security policy forbids scripts, external resources and form
+/// submission.
 pub(crate) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -> Reply {
     let page = PAGE.replace("{STYLE}", STYLE).replace("{ENDPOINT}", &endpoint(request, peer));
     let page = page.replace("{CONSOLE}", &way_to_console(request, ports));
@@ -60,13 +61,15 @@ pub(crate) fn page(request: &Request, peer: Option<Peer>, ports: ConsolePorts) -
     reply
 }
 
-/// The host as the browser named it, if that is a name or an address and no more.
+/// Returns the request's host if it has only the characters of a host name or address, so that it
+/// is safe to embed in HTML.
 fn plain_host(request: &Request) -> Option<&str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     Some(request.host.as_str()).filter(|host| !host.is_empty() && host.bytes().all(is_plain))
 }
 
-/// A link to the console if the browser can reach one of its ports by the name that it used for this one.
+/// Returns a link to the console if the browser can reach it under the request's host name, and a
+/// configuration hint otherwise.
 fn way_to_console(request: &Request, ports: ConsolePorts) -> String {
     let authority = plain_host(request).and_then(|host| host.parse::<http::uri::Authority>().ok());
     let link = authority.and_then(|authority| {
@@ -79,14 +82,18 @@ fn way_to_console(request: &Request, ports: ConsolePorts) -> String {
         ports.tls.and_then(|at| url("https", at)).or_else(|| url("http", ports.admin))
     });
     match link {
-        Some(url) => format!("<a href=\"{url}\">Open the console</a> to see buckets and objects."),
-        None => "Its web console is not served to other machines: whoever runs it can set \
-                 <code>console.tls_listen</code>."
-            .to_owned(),
+        Some(url) => {
+            format!("<a href=\"{url}\">Open the console</a> to browse buckets and objects.")
+        }
+        None => {
+            "The web console is not reachable from other machines. An operator can enable remote \
+             access by setting <code>console.tls_listen</code>."
+                .to_owned()
+        }
     }
 }
 
-/// Where the browser found this.
+/// Returns the endpoint URL that the browser used.
 fn endpoint(request: &Request, peer: Option<Peer>) -> String {
     let host = plain_host(request);
     let is_encrypted = peer.is_some_and(|peer| peer.encrypted)

@@ -1,4 +1,4 @@
-//! Access control lists in headers and documents.
+//! Parsing and rendering of access control lists (ACLs) in headers and XML documents.
 
 use http::HeaderMap;
 
@@ -15,9 +15,9 @@ const GRANTS: [(&str, Permission); 5] = [
     ("x-amz-grant-write-acp", Permission::WriteAcp),
     ("x-amz-grant-full-control", Permission::FullControl),
 ];
-/// The header that names a canned list.
+/// The header that selects a canned ACL.
 const CANNED: &str = "x-amz-acl";
-/// AWS's limit.
+/// Maximum number of grants in an ACL, as in AWS.
 const GRANTS_MAX: usize = 100;
 const EVERYBODY: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 const ANYBODY_SIGNED: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
@@ -41,28 +41,28 @@ const SHAPE: Shape = Shape::of(
     ],
 );
 
-/// Whether `name` is a header that sets an access control list.
+/// Returns whether `name` is a header that sets an ACL.
 pub(crate) fn is_header(name: &str) -> bool {
     name == CANNED || GRANTS.iter().any(|(grant, _)| *grant == name)
 }
 
-/// What a client wants others to be allowed.
+/// The ACL that a request specifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Wish {
-    /// It says nothing.
+    /// The request specifies no ACL.
     Nothing,
-    /// A list that S3 knows by name.
+    /// A canned ACL, such as `public-read`.
     Canned(CannedAcl),
-    /// These grants.
+    /// An explicit list of grants.
     Listed(Vec<Grant>),
 }
 
 impl Wish {
-    /// What the headers say.
+    /// Parses the ACL headers.
     ///
     /// # Errors
-    /// InvalidArgument, InvalidRequest if they name a list and grants, NotImplemented for lists
-    /// that are for services of AWS's.
+    /// Returns `InvalidArgument` for an invalid value, `InvalidRequest` if there is both a canned
+    /// ACL and a grant, or `NotImplemented` for a canned ACL that refers to an AWS service.
     pub(crate) fn of_headers(headers: &HeaderMap) -> Result<Self, S3Error> {
         let mut grants = Vec::new();
         for (name, permission) in GRANTS {
@@ -90,13 +90,13 @@ impl Wish {
         let found = CannedAcl::ALL.into_iter().find(|(name, _)| *name == text);
         found
             .map(|(_, canned)| Self::Canned(canned))
-            .ok_or_else(|| S3Error::argument(CANNED, text, "The canned ACL is not known."))
+            .ok_or_else(|| S3Error::argument(CANNED, text, "The canned ACL is not valid."))
     }
 
-    /// What a document says about something of `owner`'s.
+    /// Parses an `AccessControlPolicy` document for a resource that belongs to `owner`.
     ///
     /// # Errors
-    /// MalformedXML; AccessDenied if it names another owner.
+    /// Returns `MalformedXML`, or `AccessDenied` if the document names a different owner.
     pub(crate) fn of_document(document: &[u8], owner: &OwnerId) -> Result<Self, S3Error> {
         let root = xml::parse(document, &SHAPE)?;
         let named = root.all("Owner").next().and_then(|owner| owner.child("ID"));
@@ -109,11 +109,12 @@ impl Wish {
         check_count(grants).map(Self::Listed)
     }
 
-    /// The list for something of `owner`'s in that bucket; `None` if it grants nothing to others.
+    /// Returns the ACL to store for a resource of `owner` in `bucket`, or `None` for the default
+    /// private ACL.
     ///
     /// # Errors
-    /// InvalidArgument for an owner that does not exist; AccessDenied if the bucket blocks public
-    /// lists and this is one.
+    /// Returns `InvalidArgument` if a grantee does not exist, or `AccessDenied` if the ACL is
+    /// public and the bucket blocks public ACLs.
     pub(crate) fn list(
         &self,
         owner: &OwnerId,
@@ -136,10 +137,10 @@ impl Wish {
     }
 }
 
-/// Checks that everybody who is named exists; `known` do.
+/// Checks that every user in `grants` exists. The owners in `known` are not looked up.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` for an unknown owner ID.
 pub(crate) fn check_grantees(
     grants: &[Grant],
     known: &[&OwnerId],
@@ -156,10 +157,11 @@ pub(crate) fn check_grantees(
     Ok(())
 }
 
-/// Who owns a new object, if not the bucket's owner, and its list.
+/// Returns the owner and the ACL of a new object. The owner is `None` if it is the bucket owner.
 ///
 /// # Errors
-/// AccessControlListNotSupported if the bucket heeds no lists, and those of [`Wish::list`].
+/// Returns `AccessControlListNotSupported` if the bucket has ACLs disabled, or an error from
+/// [`Wish::list`].
 pub(crate) fn of_new_object(
     wish: &Wish,
     bucket: &BucketRecord,
@@ -185,11 +187,11 @@ fn check_count(grants: Vec<Grant>) -> Result<Vec<Grant>, S3Error> {
     if grants.len() <= GRANTS_MAX {
         return Ok(grants);
     }
-    let message = format!("An access control list has {GRANTS_MAX} grants at most.");
+    let message = format!("An access control list can have at most {GRANTS_MAX} grants.");
     Err(S3Error::with(Code::InvalidRequest, message))
 }
 
-/// `id="…"`, `uri="…"` or `emailAddress="…"`, with quotes or without.
+/// Parses a grantee of the form `id="…"`, `uri="…"` or `emailAddress="…"`. The quotes are optional.
 fn grantee_of_header(name: &str, text: &str) -> Result<Grantee, S3Error> {
     let wrong = || S3Error::argument(name, text, "Argument format not recognized");
     let (kind, value) = text.split_once('=').ok_or_else(wrong)?;
@@ -225,7 +227,8 @@ fn grant_of_element(grant: &Element) -> Result<Grant, S3Error> {
     Ok((grantee, permission))
 }
 
-/// The document of a list; without one, the owner alone may do everything.
+/// Renders an `AccessControlPolicy` document. Without an ACL, it shows full control for the owner
+/// only.
 pub(crate) fn document(owner: &OwnerId, list: Option<&Acl>, directory: &Directory) -> Xml {
     let mut xml = Xml::document("AccessControlPolicy");
     owner_element(&mut xml, "Owner", owner, directory);
@@ -246,7 +249,7 @@ pub(crate) fn document(owner: &OwnerId, list: Option<&Acl>, directory: &Director
     xml
 }
 
-/// An element that names an owner.
+/// Writes an element that contains the ID and display name of `owner`.
 pub(crate) fn owner_element(
     xml: &mut Xml,
     element: &'static str,
@@ -262,7 +265,8 @@ fn name_group(xml: &mut Xml, uri: &str) {
     xml.open_grantee("Group").text("URI", uri);
 }
 
-/// The owner's id and name; who has no credential any more goes by the id alone.
+/// Writes the owner's ID and display name. If the owner no longer has a credential, the ID is also
+/// the display name.
 fn name_owner(xml: &mut Xml, owner: &OwnerId, directory: &Directory) {
     let credential = directory.credential_of(owner);
     let name = credential.as_ref().map_or(&owner.0, |credential| &credential.name);

@@ -1,7 +1,8 @@
-//! What browsers are told about pages of other origins: before a request, and with its answer.
+//! Cross-origin resource sharing (CORS): preflight responses, and the CORS headers of all other
+//! responses.
 //!
-//! Neither needs a signature, and neither opens anything: a page may then read the answer that
-//! its request gets, whatever it is.
+//! CORS needs no signature and grants no access. It only lets a web page read the response that its
+//! request would receive anyway.
 
 use http::{Method, StatusCode};
 
@@ -11,12 +12,12 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// The method that a page is about to use.
+/// The header that names the method of the actual request.
 const ASKED_METHOD: &str = "access-control-request-method";
-/// The headers that it is about to send.
+/// The header that lists the headers of the actual request.
 const ASKED_HEADERS: &str = "access-control-request-headers";
 
-/// What a page of another origin does or asks.
+/// The origin, method and headers of a cross-origin request or its preflight.
 #[derive(Clone, Debug)]
 pub(crate) struct Visit {
     bucket: String,
@@ -26,7 +27,8 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    /// What `request` says of the page that it comes from, if it comes from one.
+    /// Extracts the CORS attributes of `request`. Returns `None` if it has no bucket or no `Origin`
+    /// header.
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let asked = request.header(ASKED_HEADERS).filter(|_| is_preflight(request));
         let headers = asked.unwrap_or_default().split(',').map(str::trim);
@@ -38,7 +40,7 @@ impl Visit {
         })
     }
 
-    /// The first rule that allows it.
+    /// Returns the first rule that allows the request.
     fn rule<'a>(&self, rules: &'a [CorsRule]) -> Option<&'a CorsRule> {
         let headers = self.headers.iter().map(String::as_str).collect();
         let question = CorsQuestion { origin: &self.origin, method: &self.method, headers };
@@ -66,9 +68,11 @@ impl Visit {
     }
 }
 
-/// Says in `reply` what a bucket's rules let the page do that asks, if one does. What depends on who
-/// asks is said to all (Fetch Standard, "CORS protocol and HTTP caches"): a browser that keeps the answer
-/// to an `<img>` would else give it to a script, which may not read it.
+/// Adds the CORS headers that the bucket's rules allow to `reply`.
+///
+/// If the bucket has any rules, `Vary` is set even for same-origin requests (Fetch Standard, "CORS
+/// protocol and HTTP caches"). Otherwise, a browser could reuse the response cached for an `<img>`
+/// element for a script, which would then be unable to read it.
 pub(crate) fn greet(rules: &[CorsRule], visit: Option<&Visit>, reply: &mut Reply) {
     if rules.is_empty() {
         return;
@@ -80,16 +84,17 @@ pub(crate) fn greet(rules: &[CorsRule], visit: Option<&Visit>, reply: &mut Reply
     }
 }
 
-/// Whether a browser asks before it sends the request itself.
+/// Returns whether `request` is a CORS preflight request.
 pub(crate) fn is_preflight(request: &Request) -> bool {
     request.method == Method::OPTIONS
 }
 
-/// The answer to that question; what it allows is said by [`greet`], as in every answer.
+/// Responds to a preflight request. [`greet`] adds the CORS headers afterwards, as it does for
+/// every response.
 ///
 /// # Errors
-/// BadRequest if it does not say what is asked, NoSuchBucket, AccessForbidden if no rule allows
-/// it.
+/// Returns `BadRequest` if the origin or method is missing, `NoSuchBucket`, or `AccessForbidden` if
+/// no rule allows the request.
 pub(crate) fn preflight(directory: &Directory, request: &Request) -> Result<Reply, S3Error> {
     let insufficient = |message| S3Error::with(Code::BadRequest, message);
     if !request.headers.contains_key("origin") {

@@ -1,5 +1,5 @@
-//! Encryption at rest in requests and answers: `x-amz-server-side-encryption-*` (S3 user guide, "Protecting data with
-//! server-side encryption").
+//! Server-side encryption in requests and responses: the `x-amz-server-side-encryption-*` headers
+//! (S3 user guide, "Protecting data with server-side encryption").
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -27,41 +27,42 @@ pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
 /// The header that selects SSE-C.
 pub(crate) const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 
-/// The value of [`METHOD`] for the cluster's own key.
+/// The value of [`METHOD`] for SSE-S3, which uses the cluster key.
 pub(crate) const OWN_KEY: &str = "AES256";
-/// The same for a named one.
+/// The value of [`METHOD`] for SSE-KMS, which uses a named key.
 pub(crate) const NAMED_KEY: &str = "aws:kms";
 
-/// The headers with a client's own key.
+/// The names of the three headers that carry a customer-provided (SSE-C) key.
 pub(crate) struct ClientsKey {
     algorithm: &'static str,
     key: &'static str,
     md5: &'static str,
 }
 
-/// The key of the object that a request is about.
+/// The SSE-C headers for the target object.
 pub(crate) const OF_OBJECT: ClientsKey = ClientsKey {
     algorithm: CUSTOMER_ALGORITHM,
     key: "x-amz-server-side-encryption-customer-key",
     md5: "x-amz-server-side-encryption-customer-key-md5",
 };
-/// The key of what a copy reads.
+/// The SSE-C headers for the source of a copy.
 pub(crate) const OF_SOURCE: ClientsKey = ClientsKey {
     algorithm: "x-amz-copy-source-server-side-encryption-customer-algorithm",
     key: "x-amz-copy-source-server-side-encryption-customer-key",
     md5: "x-amz-copy-source-server-side-encryption-customer-key-md5",
 };
 
-/// Whether a header's value is secret, and must not be told in errors.
+/// Returns whether the value of `header` is secret and must not appear in errors.
 pub(crate) fn is_secret(header: &str) -> bool {
     header == OF_OBJECT.key || header == OF_SOURCE.key
 }
 
 impl ClientsKey {
-    /// The key that came with `request`, if one did.
+    /// Parses the customer-provided key of `request`, if it has one.
     ///
     /// # Errors
-    /// InvalidArgument if a header is missing, or wrong.
+    /// Returns `InvalidArgument` if a header is missing or invalid, or
+    /// `InvalidEncryptionAlgorithmError` for an algorithm other than AES256.
     pub(crate) fn of(&self, request: &Request) -> Result<Option<WrappingKey>, S3Error> {
         let given = [self.algorithm, self.key, self.md5].map(|name| request.header(name));
         let wrong = |name: &str, message: &'static str| Err(S3Error::argument(name, "", message));
@@ -106,10 +107,10 @@ impl ClientsKey {
     }
 }
 
-/// What `request` says of the encryption of the object that it makes.
+/// Parses the encryption that `request` specifies for a new object.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if the headers are invalid or conflict.
 fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     let (method, key_id) = (request.header(METHOD), request.header(KEY_ID));
     if request.headers.contains_key(CONTEXT) && method != Some(NAMED_KEY) {
@@ -144,20 +145,21 @@ fn asked(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     }
 }
 
-/// Whether a copy onto itself can change the object's encryption: by the request's headers, or by the bucket's rule.
+/// Returns whether a copy of an object onto itself could change its encryption, through either the
+/// request headers or the bucket default.
 ///
 /// # Errors
-/// As [`default_of`].
+/// Returns the same errors as [`default_of`].
 pub(crate) fn may_change(call: &Call) -> Result<bool, S3Error> {
     let request = &call.request;
     let has_customer_key = OF_OBJECT.is_in(request).or(OF_SOURCE.is_in(request)).is_some();
     Ok(request.header(METHOD).is_some() || has_customer_key || default_of(call)?.is_some())
 }
 
-/// How the bucket at hand encrypts objects whose writers do not say it.
+/// Returns the default encryption of the target bucket, falling back to the cluster-wide default.
 ///
 /// # Errors
-/// AccessDenied if the caller was authorised for none.
+/// Returns `AccessDenied` if no bucket was authorized.
 pub(crate) fn default_of(call: &Call) -> Result<Option<DefaultEncryption>, S3Error> {
     let own = call.bucket()?.settings.encryption.clone();
     let of_cluster =
@@ -165,18 +167,21 @@ pub(crate) fn default_of(call: &Call) -> Result<Option<DefaultEncryption>, S3Err
     Ok(own.or_else(|| call.directory().encrypts_all().then(of_cluster)))
 }
 
-/// The encryption of a new object: as its request says, or else as its bucket does.
+/// Creates the encryption for a new object, from the request headers or otherwise from the bucket
+/// default.
 ///
 /// # Errors
-/// InvalidArgument, KMS.NotFoundException, AccessDenied if the bucket blocks it, and the catalogue's.
+/// Returns `InvalidArgument`, `KMS.NotFoundException`, `AccessDenied` if the bucket blocks the
+/// method, or a catalog error.
 pub(crate) async fn new(call: &Call, key: &Key) -> Result<Option<Box<Encryption>>, S3Error> {
     of_copy(call, key, None).await
 }
 
-/// As [`new`], for a copy whose source has that encryption. A copy of an encrypted object is always encrypted.
+/// Works like [`new`] for a copy whose source has the encryption `source`. A copy of an encrypted
+/// object is always encrypted.
 ///
 /// # Errors
-/// As [`new`].
+/// Returns the same errors as [`new`].
 pub(crate) async fn of_copy(
     call: &Call,
     key: &Key,
@@ -193,8 +198,11 @@ pub(crate) async fn of_copy(
     Ok(Some(Box::new(encryption)))
 }
 
-/// Chooses by the first of these that applies: the request, the bucket's rule, the SSE-KMS key of an object that is
-/// copied onto itself, and SSE-S3 if the source or the whole cluster is encrypted.
+/// Chooses the encryption from the first source that applies:
+/// 1. The request headers.
+/// 2. The bucket default.
+/// 3. The existing SSE-KMS key, if the object is copied onto itself.
+/// 4. SSE-S3, if the copy source is encrypted or the cluster encrypts all objects.
 fn choose(
     call: &Call,
     source: Option<&Encryption>,
@@ -213,7 +221,7 @@ fn choose(
             NewEncryption::Named(id.as_deref().map(kms::key_for_write).transpose()?.flatten())
         }
         (None, None, Some(name)) => {
-            // As at AWS, the source's context is not copied.
+            // As in AWS, the encryption context of the source is not copied.
             if let Some(before) = source.and_then(Encryption::kms_attributes) {
                 attributes.key_id.clone_from(&before.key_id);
                 attributes.bucket_key = attributes.bucket_key.or(before.bucket_key);
@@ -228,7 +236,7 @@ fn choose(
     Ok(Some((wanted, attributes)))
 }
 
-/// The name of the key, if the encryption is SSE-KMS.
+/// Returns the name of the key if the encryption is SSE-KMS.
 fn kms_key(encryption: &Encryption) -> Option<&KeyName> {
     match &encryption.kept_by {
         KeptBy::Named { name, .. } | KeptBy::Outer { name, .. } => Some(name),
@@ -247,10 +255,11 @@ fn check_customer_keys_allowed(call: &Call) -> Result<(), S3Error> {
     Err(S3Error::with(Code::AccessDenied, message))
 }
 
-/// Rejects a part or the completion of an SSE-C upload if the bucket has blocked SSE-C since the upload was created.
+/// Rejects a part or the completion of an SSE-C upload if the bucket has blocked SSE-C since the
+/// upload was created.
 ///
 /// # Errors
-/// AccessDenied.
+/// Returns `AccessDenied` in that case.
 pub(crate) fn check_not_blocked(call: &Call, upload: Option<&Encryption>) -> Result<(), S3Error> {
     match upload.map(|upload| &upload.kept_by) {
         Some(KeptBy::Client) => check_customer_keys_allowed(call),
@@ -258,10 +267,11 @@ pub(crate) fn check_not_blocked(call: &Call, upload: Option<&Encryption>) -> Res
     }
 }
 
-/// Checks the encryption headers that a completion repeats, as minio-go does, against the upload's encryption.
+/// Checks that any encryption headers in a CompleteMultipartUpload request match the upload.
+/// minio-go repeats them there.
 ///
 /// # Errors
-/// InvalidArgument, naming the header that differs.
+/// Returns `InvalidArgument` with the name of the header that differs.
 pub(crate) fn check_repeated(
     request: &Request,
     upload: Option<&Encryption>,
@@ -278,7 +288,7 @@ pub(crate) fn check_repeated(
         context.and_then(|context| kms::context_pairs(context).ok()).unwrap_or_default()
     };
     let is_stored_key = |id: &str| key_name(id).is_ok_and(|name| Some(&name) == stored_key);
-    // The flag has no meaning without SSE-KMS, and is ignored then.
+    // The bucket key flag applies only to SSE-KMS and is otherwise ignored.
     let is_stored_flag = |flag| stored_key.is_none() || flag == stored.bucket_key.unwrap_or(false);
     let comparisons = [
         (METHOD, request.header(METHOD).is_none_or(|method| Some(method) == stored_method)),
@@ -300,10 +310,12 @@ pub(crate) fn check_repeated(
     Err(S3Error::argument(name, request.header(name).unwrap_or_default(), message))
 }
 
-/// Opens the key of an object that was found by that permit, with the client's if it needs that.
+/// Unwraps the data key of an object that was read with `permit`, using the customer-provided key
+/// for SSE-C.
 ///
 /// # Errors
-/// InvalidRequest if that is missing, another, or not wanted.
+/// Returns `InvalidRequest` if the customer-provided key is missing, wrong, or sent for an object
+/// that does not use SSE-C.
 pub(crate) async fn open(
     call: &Call,
     (permit, key): (&Permit, &Key),
@@ -315,7 +327,7 @@ pub(crate) async fn open(
     Ok(call.catalog().open_key(bucket, key, encryption, clients.as_ref()).await?)
 }
 
-/// The request headers that select this encryption, without any customer key.
+/// Returns the request headers that select this encryption, excluding any customer-provided key.
 pub(crate) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, String)> {
     match &encryption.kept_by {
         KeptBy::Cluster { .. } => vec![(METHOD, OWN_KEY.to_owned())],
@@ -327,7 +339,7 @@ pub(crate) fn selecting_headers(encryption: &Encryption) -> Vec<(&'static str, S
     }
 }
 
-/// The headers that tell how an object is encrypted.
+/// Returns the response headers that describe the encryption of an object.
 pub(crate) fn headers(
     encryption: Option<&Encryption>,
     request: &Request,
@@ -340,7 +352,7 @@ pub(crate) fn headers(
     let mut headers = selecting_headers(encryption);
     if let Some(kms) = encryption.kms_attributes() {
         headers.extend(kms.bucket_key.map(|flag| (BUCKET_KEY, flag.to_string())));
-        // AWS returns the context only to the request that sets it.
+        // AWS returns the context only in the response to the request that sets it.
         let sets_context = request.headers.contains_key(CONTEXT) && !request.query.has("uploadId");
         let context = kms.context.as_ref().filter(|_| sets_context);
         headers.extend(context.map(|context| (CONTEXT, context.clone())));
@@ -348,17 +360,17 @@ pub(crate) fn headers(
     headers
 }
 
-/// Tells how an object is encrypted.
+/// Adds the headers that describe the encryption of an object to `reply`.
 pub(crate) fn tell(reply: &mut Reply, encryption: Option<&Encryption>, request: &Request) {
     for (name, value) in headers(encryption, request) {
         reply::set(reply, name, &value);
     }
 }
 
-/// Refuses what is said of encryption where it has no effect.
+/// Rejects encryption headers that have no effect on `operation`.
 ///
 /// # Errors
-/// InvalidArgument, naming the header.
+/// Returns `InvalidArgument` with the name of the header.
 pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<(), S3Error> {
     let makes = operation.writes_object();
     let repeats = matches!(operation, Operation::CompleteMultipartUpload(_));
@@ -375,7 +387,8 @@ pub(crate) fn refuse_idle(operation: &Operation, request: &Request) -> Result<()
     }
 }
 
-/// Only an outage of Vault is a 503: SDKs retry those, and a retry cannot cure a token or a policy.
+/// Maps a KMS error to an S3 code. Only an outage of Vault is a 503, because SDKs retry that
+/// status, and a retry cannot fix a token or a policy.
 const fn vault_code(error: &KeeperError) -> Code {
     match error {
         KeeperError::NoSuchKey => Code::KmsNotFound,
@@ -387,7 +400,8 @@ const fn vault_code(error: &KeeperError) -> Code {
     }
 }
 
-/// Keys are obtained before anything is committed, so a request that may be retried had no effect.
+/// Builds the error for a failed key operation. Keys are obtained before anything is committed, so
+/// a retryable failure is known to have had no effect.
 fn key_error(code: Code, error: &EncryptionError) -> S3Error {
     let outcome = error.is_transient().then_some(Outcome::None);
     S3Error { outcome, ..S3Error::with(code, error.to_string()) }
@@ -448,7 +462,7 @@ mod tests {
             let mut some = all;
             some[index].1 = wrong;
             let refused = asked(&request(&some)).unwrap_err();
-            assert!(!format!("{refused:?}").contains(KEY), "errors tell no key");
+            assert!(!format!("{refused:?}").contains(KEY), "an error must not contain the key");
         }
     }
 

@@ -18,15 +18,16 @@ pub(crate) const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-ena
 /// The header that carries the encryption context.
 pub(crate) const CONTEXT: &str = "x-amz-server-side-encryption-context";
 
-/// The longest key id that AWS KMS accepts.
+/// Maximum length of a key ID, as in AWS KMS.
 const KEY_ID_BYTES_MAX: usize = 2048;
-/// The longest context, in Base64. The context is stored in the object's metadata, and policies compare headers up to
-/// this length.
+/// Maximum length of a Base64-encoded context. The context is stored in the object record, and
+/// policies match headers only up to this length.
 const CONTEXT_BYTES_MAX: usize = 4096;
-/// The alias of the key that AWS manages for S3. It stands for the cluster's default key.
+/// The alias of the key that AWS manages for S3. Quorate maps it to the cluster's default key.
 const MANAGED_ALIAS: &str = "alias/aws/s3";
 
-/// The resource of an ARN: `key/NAME` or `alias/NAME` at AWS, and a bare name in MinIO's `arn:aws:kms:NAME`.
+/// Returns the resource part of an ARN: `key/NAME` or `alias/NAME` in AWS, or the bare name in
+/// MinIO's `arn:aws:kms:NAME`.
 fn arn_resource(arn: &str) -> Option<&str> {
     match arn.split(':').collect::<Vec<_>>()[..] {
         ["arn", _, "kms", _, _, resource] | ["arn", _, "kms", resource] => Some(resource),
@@ -34,10 +35,10 @@ fn arn_resource(arn: &str) -> Option<&str> {
     }
 }
 
-/// Resolves a key id to the name of a key. The region and account of an ARN are ignored.
+/// Resolves a key ID to a key name. The region and account of an ARN are ignored.
 ///
 /// # Errors
-/// KMS.NotFoundException if the id cannot name a key.
+/// Returns `KMS.NotFoundException` if the ID is not a valid key name, alias or ARN.
 pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     let invalid = || {
         let message = "The KMS key id is not valid. Use NAME, alias/NAME, arn:aws:kms:NAME or the ARN \
@@ -55,20 +56,21 @@ pub(crate) fn key_name(id: &str) -> Result<KeyName, S3Error> {
     name.unwrap_or(resource).parse().map_err(|_| invalid())
 }
 
-/// The key that a write with this key id uses. The alias of the managed key yields `None`, as a write without a key id
-/// does, so that the cluster's default key is created if it does not exist yet.
+/// Returns the key for a write that specifies this key ID. The alias of the managed key yields
+/// `None`, like a write without a key ID, so that the cluster's default key is created on demand.
 ///
 /// # Errors
-/// As [`key_name`].
+/// Returns the same errors as [`key_name`].
 pub(crate) fn key_for_write(id: &str) -> Result<Option<KeyName>, S3Error> {
     let name = key_name(id)?;
     Ok((arn_resource(id).unwrap_or(id) != MANAGED_ALIAS).then_some(name))
 }
 
-/// Decodes an encryption context into its pairs.
+/// Decodes an encryption context into its key-value pairs.
 ///
 /// # Errors
-/// InvalidArgument if it is too long, or not a Base64-encoded JSON object of strings.
+/// Returns `InvalidArgument` if the context is too long or is not a Base64-encoded JSON object of
+/// strings.
 pub(crate) fn context_pairs(encoded: &str) -> Result<BTreeMap<String, String>, S3Error> {
     if encoded.len() > CONTEXT_BYTES_MAX {
         let message = format!(
@@ -86,16 +88,17 @@ pub(crate) fn context_pairs(encoded: &str) -> Result<BTreeMap<String, String>, S
     })
 }
 
-/// The value of a header. A value that is not ASCII is an error, because it must not pass for an absent header.
+/// Returns the value of a header. A non-ASCII value is an error, because it must not be treated as
+/// an absent header.
 fn ascii_header<'a>(request: &'a Request, name: &str) -> Result<Option<&'a str>, S3Error> {
     let invalid = |_| S3Error::argument(name, "", format!("The header '{name}' must be ASCII."));
     request.headers.get(name).map(|value| value.to_str().map_err(invalid)).transpose()
 }
 
-/// The SSE-KMS attributes in a request's headers.
+/// Parses the SSE-KMS attributes from the request headers.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if a header is invalid.
 pub(crate) fn attributes(request: &Request) -> Result<KmsAttributes, S3Error> {
     let bucket_key = ascii_header(request, BUCKET_KEY)?.map(|value| {
         let message = "The value of BucketKeyEnabled must be true or false.";
@@ -151,6 +154,6 @@ mod tests {
         for json in ["null", "[]", r#"{"a": 1}"#, r#"{"a": {}}"#, "{", &of_length(3073)] {
             assert_eq!(pairs(json), None, "{json}");
         }
-        assert!(context_pairs("{}").is_err(), "it is not Base64");
+        assert!(context_pairs("{}").is_err(), "the context must be Base64-encoded");
     }
 }

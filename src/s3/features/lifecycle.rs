@@ -1,4 +1,4 @@
-//! Lifecycle rules in documents.
+//! Parsing, validation and rendering of `LifecycleConfiguration` documents.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use crate::s3::xml::{self, Element, Shape, Xml};
 
 use super::tagging::{self, OBJECT_TAGS_MAX};
 
-/// AWS's limits.
+/// Maximum number of rules. This limit and the next two match AWS.
 const RULES_MAX: usize = 1_000;
 const ID_CHARS_MAX: usize = 255;
 const KEPT_MAX: u32 = 100;
@@ -71,10 +71,11 @@ const RULE: Shape = Shape::of(
 );
 const SHAPE: Shape = Shape::of("LifecycleConfiguration", &[RULE.list()]);
 
-/// The rules in a `LifecycleConfiguration`; those without an id have an empty one.
+/// Parses the rules of a `LifecycleConfiguration`. A rule without an ID gets an empty ID.
 ///
 /// # Errors
-/// MalformedXML, InvalidArgument, InvalidRequest.
+/// Returns `MalformedXML`, `InvalidArgument` or `InvalidRequest`, matching AWS for each kind of
+/// mistake.
 pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     if !(1..=RULES_MAX).contains(&root.children.len()) {
@@ -160,7 +161,8 @@ fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
     Ok(())
 }
 
-/// Moves must differ, be told alike, and come before the end.
+/// Checks that transitions have distinct storage classes, do not mix days with dates, and precede
+/// the expiration.
 fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
     let refuse = |code, message: String| Err(S3Error::with(code, message));
     let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
@@ -212,8 +214,9 @@ fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
     Ok(())
 }
 
-/// A `Filter`: nothing, one criterion, or several in an `And`. AWS wants the `And`; other stores take
-/// several without it, and mean the same: all must fit.
+/// Parses a `Filter`, which has no criteria, one criterion, or several inside an `And`. AWS
+/// requires the `And`, but other stores accept several criteria without it, so this parser does
+/// too. All criteria must match in either form.
 fn filter_of(element: &Element) -> Result<LifecycleFilter, S3Error> {
     let and = element.all("And").next();
     if and.is_some_and(|and| and.children.is_empty()) {
@@ -252,18 +255,18 @@ fn filter_of(element: &Element) -> Result<LifecycleFilter, S3Error> {
     Ok(filter)
 }
 
-/// A number of days that there must be.
+/// Parses a required, positive number of days.
 fn days(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
     Some(days_or_zero(text, message)?).filter(|days| *days > 0).ok_or_else(|| invalid(message))
 }
 
-/// As [`days`], for transitions, which may be due after zero days.
+/// Parses a required number of days that may be zero, as it may be for transitions.
 fn days_or_zero(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
     let days = text.ok_or_else(malformed)?.trim().parse::<i64>().map_err(|_| malformed())?;
     u32::try_from(days).map_err(|_| invalid(message))
 }
 
-/// When objects expire, and whether it is said that delete markers do not.
+/// Parses an `Expiration`. The flag is true if `ExpiredObjectDeleteMarker` is explicitly false.
 fn expiration(element: &Element) -> Result<(Option<Expiration>, bool), S3Error> {
     let marker = match element.child("ExpiredObjectDeleteMarker").map(str::trim) {
         Some("true") => Some(true),
@@ -293,7 +296,8 @@ fn midnight(text: &str) -> Result<UnixMillis, S3Error> {
     Ok(UnixMillis(seconds.saturating_mul(1_000)))
 }
 
-/// The class to which objects are moved: any but those that they come from.
+/// Parses the target storage class of a transition. `STANDARD` and `REDUCED_REDUNDANCY` are not
+/// valid targets.
 fn target(element: &Element) -> Result<StorageClass, S3Error> {
     let text = element.child("StorageClass").ok_or_else(malformed)?.trim();
     let named = StorageClass::ALL.into_iter().find(|class| class.name() == text);
@@ -321,7 +325,7 @@ fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Er
     Ok(NoncurrentExpiration { days, kept: kept.transpose()? })
 }
 
-/// The document of these rules.
+/// Renders `rules` as a `LifecycleConfiguration` document.
 pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
     let mut xml = Xml::document("LifecycleConfiguration");
     for rule in rules {
@@ -456,7 +460,8 @@ mod tests {
         assert!(parsed(&rule(&format!("{OLD}{others}"))).unwrap().contains("2017-09-27T00:00:00"));
     }
 
-    /// Terraform compares what it gets with what it sent, and waits until both are the same.
+    /// Terraform reads the configuration back and waits until it is identical to the one that it
+    /// sent.
     #[test]
     fn no_form_of_a_rule_is_changed_into_another_that_means_the_same() {
         let tag = |key: &str| format!("<Tag><Key>{key}</Key><Value></Value></Tag>");

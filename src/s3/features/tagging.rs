@@ -1,4 +1,4 @@
-//! Tags in headers and documents.
+//! Parsing and rendering of tags in headers and XML documents.
 
 use http::HeaderMap;
 
@@ -7,23 +7,23 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
 use crate::s3::xml::{self, Element, Shape, Xml};
 
-/// AWS's limit for an object.
+/// Maximum number of tags on an object, as in AWS.
 pub(crate) const OBJECT_TAGS_MAX: usize = 10;
-/// AWS's limit for a bucket.
+/// Maximum number of tags on a bucket, as in AWS.
 pub(crate) const BUCKET_TAGS_MAX: usize = 50;
-/// 50 tags with the longest keys and values, all escaped.
+/// Size limit for a `Tagging` document. It fits 50 fully escaped tags of maximum length.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// A tag in documents.
+/// The schema of a `Tag` element.
 pub(crate) const TAG: Shape = Shape::of("Tag", &[Shape::text("Key"), Shape::text("Value")]);
-/// A document of tags.
+/// The schema of a `Tagging` document.
 pub(crate) const SHAPE: Shape = Shape::of("Tagging", &[Shape::of("TagSet", &[TAG.list()])]);
-/// The header that gives tags to a new object.
+/// The header that sets the tags of a new object.
 pub(crate) const HEADER: &str = "x-amz-tagging";
 
-/// The tags in `x-amz-tagging`, written like a query.
+/// Parses `x-amz-tagging`, which has the format of a URL query.
 ///
 /// # Errors
-/// InvalidArgument if it is not written so, InvalidTag.
+/// Returns `InvalidArgument` if the format is invalid, or `InvalidTag`.
 pub(crate) fn of_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
     let Some(value) = headers.get(HEADER) else { return Ok(Tags::default()) };
     let text = value.to_str().unwrap_or("(not ASCII)");
@@ -47,19 +47,19 @@ pub(crate) fn of_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
     })
 }
 
-/// The tags in a `Tagging` document, of which there may be `most`.
+/// Parses a `Tagging` document with at most `most` tags.
 ///
 /// # Errors
-/// MalformedXML, InvalidTag.
+/// Returns `MalformedXML` or `InvalidTag`.
 pub(crate) fn of_document(document: &[u8], most: usize) -> Result<Tags, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     of_set(root.all("TagSet").next().ok_or(Code::MalformedXml)?, most)
 }
 
-/// The tags that an element consists of, of which there may be `most`.
+/// Parses the children of `set` as at most `most` tags.
 ///
 /// # Errors
-/// As [`of_document`].
+/// Returns the same errors as [`of_document`].
 pub(crate) fn of_set(set: &Element, most: usize) -> Result<Tags, S3Error> {
     let pair = |tag: &Element| {
         let text = |name: &str| tag.child(name).map(str::to_owned).ok_or(Code::MalformedXml);
@@ -73,7 +73,7 @@ fn invalid(error: InvalidTag) -> S3Error {
     S3Error::with(Code::InvalidTag, error.to_string())
 }
 
-/// The document of these tags.
+/// Renders `tags` as a `Tagging` document.
 pub(crate) fn document(tags: &Tags) -> Xml {
     let mut xml = Xml::document("Tagging");
     xml.open("TagSet");

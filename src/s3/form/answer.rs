@@ -1,4 +1,4 @@
-//! How a form's sender is answered.
+//! The success response to a form upload.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,18 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
 
-/// What a form asks to be answered with.
+/// The kind of success response that a form requests.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// The browser is sent to that page.
+    /// A redirect to this URL.
     Redirect(String),
-    /// 201 with a document, 200, or 204.
+    /// Status 200, 204, or 201 with a `PostResponse` document.
     Status(StatusCode),
 }
 
 impl Answer {
-    /// The answer that the fields name; what they cannot mean counts as absent, as on AWS.
+    /// Reads the requested response from the form fields. As in AWS, an invalid value is treated as
+    /// absent.
     pub(super) fn of(fields: &BTreeMap<String, String>) -> Self {
         let page = fields.get("success_action_redirect").or_else(|| fields.get("redirect"));
         let absolute = |page: &&String| {
@@ -37,7 +38,7 @@ impl Answer {
         })
     }
 
-    /// The answer to `put`, which was done and answered with `done`.
+    /// Converts `done`, the response to the PutObject request `put`, into the response to the form.
     pub(crate) fn render(self, put: &Request, mut done: Reply) -> Reply {
         let etag = done.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
         let etag = etag.unwrap_or_default().to_owned();

@@ -1,4 +1,4 @@
-//! A form's fields: read from the body's start, and turned into a request.
+//! Reading of the form fields, and their conversion to a PutObject request.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -19,7 +19,7 @@ use crate::s3::percent;
 use crate::s3::request::{FormSignature, Request};
 use crate::s3::xml;
 
-/// Fields that are headers of the PutObject under their own names, beside `x-amz-*`.
+/// Fields that become PutObject headers of the same name, in addition to the `x-amz-*` fields.
 const HEADERS: [&str; 9] = [
     "cache-control",
     "content-disposition",
@@ -31,22 +31,22 @@ const HEADERS: [&str; 9] = [
     "if-match",
     "if-none-match",
 ];
-/// Fields that say who signed, and when; they were checked and are no headers of a PutObject.
+/// The signature fields. They have already been verified and do not become headers.
 const SIGNING: [&str; 4] = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 
-/// A form whose fields were read, up to the first byte of its file.
+/// A form that has been read up to the first byte of its file.
 pub(crate) struct Form {
-    /// Values by lower-case names, variables replaced.
+    /// Field values by lower-case name, with `${filename}` substituted.
     fields: BTreeMap<String, String>,
     file: File,
 }
 
 impl Form {
-    /// Reads the fields from the front of `body`.
+    /// Reads the fields from the start of `body`.
     ///
     /// # Errors
-    /// MalformedPOSTRequest, MaxPostPreDataLengthExceededError, InvalidArgument for a field that
-    /// comes twice and for a form without file, IncompleteBody.
+    /// Returns `MalformedPOSTRequest`, `MaxPostPreDataLengthExceededError` or `IncompleteBody`, or
+    /// `InvalidArgument` if a field is repeated or the file is missing.
     pub(crate) async fn read(mut decoder: Decoder, body: &mut Body) -> Result<Self, S3Error> {
         let (mut fields, mut field) = (BTreeMap::new(), None::<(String, Vec<u8>)>);
         let (mut input, mut received) = (Bytes::new(), 0);
@@ -83,7 +83,7 @@ impl Form {
                 }
             }
         };
-        // Old browsers send the whole path.
+        // Old browsers send the full path.
         let filename = filename.rsplit(['/', '\\']).next().unwrap_or_default();
         for value in fields.values_mut() {
             *value = value.replace("${filename}", filename);
@@ -91,15 +91,17 @@ impl Form {
         Ok(Self { fields, file: File::new(decoder, input) })
     }
 
-    /// A field's value; the name is in lower case.
+    /// Returns the value of a field. `name` must be in lower case.
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
         self.fields.get(name).map(String::as_str)
     }
 
-    /// Checks the signed policy against the fields, and gives the sizes that it allows the file.
+    /// Checks the fields against the signed policy, and returns the range of file sizes that it
+    /// allows.
     ///
     /// # Errors
-    /// InvalidPolicyDocument, AccessDenied.
+    /// Returns `InvalidPolicyDocument` if the policy is malformed, or `AccessDenied` if the form
+    /// violates it.
     pub(crate) fn check_policy(
         &self,
         policy: &str,
@@ -109,11 +111,12 @@ impl Form {
         Policy::parse(policy)?.check(now, bucket, &self.fields)
     }
 
-    /// The PutObject that the form, sent as `sent`, stands for.
+    /// Builds the PutObject request that is equivalent to this form. `sent` is the original POST
+    /// request.
     ///
     /// # Errors
-    /// InvalidArgument without a key or for a value that no header can carry, NotImplemented for
-    /// headers that would make it something else.
+    /// Returns `InvalidArgument` if the key is missing or a value is not valid in a header, or
+    /// `NotImplemented` for a header that would change the operation.
     pub(crate) fn request(&self, sent: &Request) -> Result<Request, S3Error> {
         let key = self.field("key").ok_or_else(|| {
             let message = "Bucket POST must contain a field named 'key'. If it is specified, \
@@ -134,14 +137,20 @@ impl Form {
                 "acl" => ("x-amz-acl", value.clone()),
                 "tagging" => ("x-amz-tagging", tags(value)?),
                 name if HEADERS.contains(&name) || is_ours(name) => (name, value.clone()),
-                // A page has fields of its own.
+                // Ignore fields that belong to the web page.
                 _ => continue,
             };
-            let wrong = || S3Error::argument(name, &value, "No header can carry this value.");
+            let wrong = || {
+                S3Error::argument(
+                    name,
+                    &value,
+                    "The value of this field is not valid in an HTTP header.",
+                )
+            };
             let header = HeaderName::try_from(name).map_err(|_| wrong())?;
             headers.insert(header, HeaderValue::from_bytes(value.as_bytes()).map_err(|_| wrong())?);
         }
-        // As in a chunked transfer, the end of the bytes is marked, not announced.
+        // The length of the file is not known in advance, as in a chunked transfer.
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         let head = Head {
             method: Method::PUT,
@@ -161,25 +170,30 @@ impl Form {
         FormSignature { is_version_2, date: date.map(str::to_owned) }
     }
 
-    /// How the form wants to be answered, and its file as a body, of which `body` is the rest.
+    /// Returns the requested success response, and the file as a streaming body. `body` is the
+    /// unread rest of the form.
     pub(crate) fn open(self, body: Body) -> (Answer, Body) {
         let answer = Answer::of(&self.fields);
         (answer, self.file.into_body(body))
     }
 }
 
-/// Keeps a field that was read whole.
+/// Adds a completely read field to `fields`.
 fn take(
     fields: &mut BTreeMap<String, String>,
     field: Option<(String, Vec<u8>)>,
 ) -> Result<(), S3Error> {
     let Some((name, value)) = field else { return Ok(()) };
-    let value = String::from_utf8(value)
-        .map_err(|_| S3Error::argument(&name, "", "A field's value must be UTF-8."))?;
-    // A condition would hold for one of them, and the other would count.
+    let value = String::from_utf8(value).map_err(|_| {
+        S3Error::argument(&name, "", "The value of a form field must be valid UTF-8.")
+    })?;
+    // Reject duplicates, because the policy could otherwise be checked against one value while the
+    // other is used.
     match fields.insert(name.clone(), value) {
         None => Ok(()),
-        Some(_) => Err(S3Error::argument(&name, "", "A form may have each field once only.")),
+        Some(_) => {
+            Err(S3Error::argument(&name, "", "A form field must not appear more than once."))
+        }
     }
 }
 
@@ -187,8 +201,8 @@ fn is_ours(name: &str) -> bool {
     name.starts_with("x-amz-") || name.starts_with("x-quorate-")
 }
 
-/// What the browser says of itself. Nothing vouches for these headers, so the object gets none
-/// of them, and those that would ask for something are refused.
+/// Returns the browser's request headers without those that describe an object, because no
+/// signature covers them. `x-amz-*` and `x-quorate-*` headers are rejected for the same reason.
 fn headers_of_browser(sent: &HeaderMap) -> Result<HeaderMap, S3Error> {
     let asks = |name: &&str| is_ours(name) && *name != "x-amz-user-agent";
     if let Some(name) = sent.keys().map(HeaderName::as_str).find(asks) {
@@ -201,7 +215,8 @@ fn headers_of_browser(sent: &HeaderMap) -> Result<HeaderMap, S3Error> {
     Ok(headers)
 }
 
-/// The field `tagging` is a document, its header a query.
+/// Converts the XML document in the `tagging` field to the query format of the `x-amz-tagging`
+/// header.
 fn tags(document: &str) -> Result<String, S3Error> {
     let root = xml::parse(document.trim().as_bytes(), &tagging::SHAPE)?;
     let sets = root.all("TagSet").flat_map(|set| set.all("Tag"));

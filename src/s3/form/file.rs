@@ -1,4 +1,4 @@
-//! A form's file, as the body of a PutObject.
+//! Streaming of a form's file as the body of a PutObject request.
 
 use std::io;
 
@@ -10,23 +10,23 @@ use http_body_util::BodyExt as _;
 use super::FIELDS_BYTES_MAX;
 use super::parts::{Decoder, Step};
 
-/// Where a form's file begins.
+/// The decoder state at the start of a form's file.
 pub(super) struct File {
     decoder: Decoder,
-    /// Bytes that came with the last field.
+    /// Input that was received together with the last field and is not decoded yet.
     input: Bytes,
-    /// Bytes behind the file's last piece that came since: other fields, which S3 does not look
-    /// at, such as the button that sends the form.
+    /// Bytes received after the end of the file, or `None` before the end. They belong to fields
+    /// that S3 ignores, such as the submit button.
     behind: Option<usize>,
 }
 
 impl File {
-    /// The file that `decoder` is about to find in `input` and what follows it.
+    /// Creates a stream that continues decoding at `input`.
     pub(super) const fn new(decoder: Decoder, input: Bytes) -> Self {
         Self { decoder, input, behind: None }
     }
 
-    /// The file's bytes; `body` is the rest of the form.
+    /// Converts the file to a streaming body. `body` is the unread rest of the form.
     pub(super) fn into_body(self, body: Body) -> Body {
         Body::from_stream(stream::try_unfold((self, body), |(mut file, mut body)| async {
             let piece = file.next(&mut body).await?;
@@ -42,10 +42,12 @@ impl File {
                 Step::Part(_) => self.behind = Some(self.behind.unwrap_or_default()),
                 Step::Hungry => match self.receive(body).await? {
                     Some(input) => self.input = input,
-                    None => return Err(io::Error::other("the form ends before its last boundary")),
+                    None => {
+                        return Err(io::Error::other("the form ended before its closing boundary"));
+                    }
                 },
                 Step::Done => {
-                    // The connection serves further requests once this one was read to its end.
+                    // Read the request to its end so that the connection can be reused.
                     self.behind = Some(self.behind.unwrap_or_default());
                     while self.receive(body).await?.is_some() {}
                     return Ok(None);
@@ -60,7 +62,7 @@ impl File {
         if let Some(behind) = &mut self.behind {
             *behind += input.len();
             if *behind > FIELDS_BYTES_MAX {
-                return Err(io::Error::other("too much follows the form's file"));
+                return Err(io::Error::other("too much form data follows the file"));
             }
         }
         Ok(Some(input))
@@ -77,7 +79,7 @@ mod tests {
     use super::File;
     use crate::s3::form::parts::{Decoder, Step};
 
-    /// The file of a form that comes in pieces of that size.
+    /// Decodes the file of a form that arrives in buffers of `size` bytes.
     async fn file(form: &str, size: usize) -> Result<Bytes, String> {
         let mut decoder = Decoder::new("multipart/form-data; boundary=xx").unwrap();
         let mut input =

@@ -1,14 +1,15 @@
-//! Forms by which browsers upload (S3 API reference, "POST Object"): a PutObject in other clothes.
+//! Browser uploads with HTML forms (S3 API reference, "POST Object").
 //!
-//! The fields come first in the body and say who signed for the upload. They are read, then the
-//! form is turned into the PutObject that it stands for and authorised as any other; the file
-//! streams by as that request's body.
+//! The form fields precede the file in the body and contain the signature. After the fields have
+//! been read, the form is converted to an equivalent PutObject request, which is authorized like
+//! any other. The file is streamed as the body of that request.
 //!
 //! # Invariants
-//! 1. Before the signature was checked no more than [`FIELDS_BYTES_MAX`] are taken in; the file
-//!    is never held.
-//! 2. Every field but those that the reference exempts needs a condition in the signed policy.
-//! 3. A form can put an object and nothing else.
+//! 1. At most [`FIELDS_BYTES_MAX`] bytes are read before the signature is verified. The file is
+//!    never buffered.
+//! 2. Every field needs a condition in the signed policy, except the fields that the S3 API
+//!    reference exempts.
+//! 3. A form can only put an object.
 
 mod answer;
 mod fields;
@@ -27,11 +28,11 @@ use super::request::Request;
 #[path = "../../../tests/fuzz/s3_form.rs"]
 pub(in crate::s3) mod fuzz;
 
-/// What may come before the file, and what may follow it (AWS's limit).
+/// Maximum size of the form data before the file, and also after it, as in AWS.
 const FIELDS_BYTES_MAX: usize = 20 << 10;
 
-/// A decoder for the form in `request`'s body, if there is one: unsigned itself, with a bucket
-/// and no more in its URL.
+/// Returns a decoder if `request` is a form upload: a multipart POST to a bucket, without a key, a
+/// query or an `Authorization` header.
 pub(crate) fn decoder(request: &Request) -> Option<Decoder> {
     let plain = request.method == Method::POST
         && request.bucket.is_some()

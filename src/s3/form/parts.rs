@@ -1,33 +1,34 @@
-//! `multipart/form-data`, decoded piece by piece as it streams by (pure; RFC 7578).
+//! Incremental decoder for `multipart/form-data` (RFC 7578). It does no I/O.
 
 use bytes::{Buf, Bytes};
 
 use crate::s3::error::{Code, S3Error};
 
-/// A line of a part's head: a name and a file name with room to spare.
+/// Maximum length of a part header line. It is ample for a field name and a file name.
 const LINE_BYTES_MAX: usize = 8192;
-/// RFC 2046 allows 70 characters; some clients take more.
+/// Maximum length of the boundary. RFC 2046 allows 70 characters, but some clients use more.
 const BOUNDARY_BYTES_MAX: usize = 200;
 
 enum State {
-    /// Looking for the next fence; what comes before the first one is no part's.
+    /// Searching for the first delimiter. The preceding data is discarded.
     Preamble,
-    /// Looking for the next fence; what comes before it belongs to a part.
+    /// Searching for the next delimiter. The preceding data belongs to the current part.
     Content,
-    /// Behind a fence: the last one ends in two hyphens, any other with its line.
+    /// Directly after a delimiter. Two hyphens follow the closing delimiter, and a line break
+    /// follows any other.
     Fence,
-    /// Collecting the lines of a part's head.
+    /// Reading the header lines of a part.
     Head,
-    /// The last fence was seen; what follows means nothing.
+    /// The closing delimiter has been read. Any further data is ignored.
     Done,
 }
 
-/// What one step of decoding found.
+/// The result of one decoding step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// A part begins.
+    /// A new part begins.
     Part(PartHead),
-    /// Bytes of the part that began last.
+    /// Data of the current part.
     Data(Bytes),
     /// More input is needed.
     Hungry,
@@ -35,21 +36,21 @@ pub(super) enum Step {
     Done,
 }
 
-/// What a part says of itself.
+/// The `Content-Disposition` parameters of a part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartHead {
-    /// The field's name.
+    /// The name of the form field.
     pub(super) name: String,
-    /// The name of the file that the client sends, if it sends one.
+    /// The file name, if the part is a file.
     pub(super) filename: Option<String>,
 }
 
-/// Decodes one form. Bytes of parts are slices of the input.
+/// The decoding state of one form. Part data is returned as slices of the input.
 pub(crate) struct Decoder {
-    /// The line end before a fence, two hyphens and the boundary. A carriage return is nowhere
-    /// in it but at its start, so a match that breaks off can not have hidden another.
+    /// The delimiter: a line break, two hyphens and the boundary. Its only carriage return is the
+    /// first byte, so a failed partial match cannot overlap the start of another match.
     fence: Bytes,
-    /// So much of the fence stood at the end of the input before.
+    /// The number of delimiter bytes that matched at the end of the previous input.
     matched: usize,
     state: State,
     line: Vec<u8>,
@@ -57,7 +58,8 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    /// A decoder for the form whose `Content-Type` is given; `None` if that is no form's.
+    /// Creates a decoder from a `Content-Type` value. Returns `None` unless the type is
+    /// `multipart/form-data` with a valid boundary.
     pub(super) fn new(content_type: &str) -> Option<Self> {
         let (kind, rest) = content_type.split_once(';')?;
         let mut parameters = parameters(rest).into_iter();
@@ -68,15 +70,16 @@ impl Decoder {
             return None;
         }
         let fence = Bytes::from(format!("\r\n--{boundary}"));
-        // The first fence may stand at the very beginning, as if a line had ended before it.
+        // The first delimiter may be at the very start of the body, so treat its line break as
+        // already matched.
         let (matched, line, head) = (2, Vec::new(), PartHead::default());
         Some(Self { fence, matched, state: State::Preamble, line, head })
     }
 
-    /// Takes what it can from the front of `input`.
+    /// Decodes as much as possible from the front of `input`.
     ///
     /// # Errors
-    /// MalformedPOSTRequest.
+    /// Returns `MalformedPOSTRequest` if the form is malformed.
     pub(super) fn step(&mut self, input: &mut Bytes) -> Result<Step, S3Error> {
         loop {
             match self.state {
@@ -124,7 +127,7 @@ impl Decoder {
         }
     }
 
-    /// Compares the input with what is left of the fence.
+    /// Compares the input with the unmatched rest of the delimiter.
     fn go_on_matching(&mut self, input: &mut Bytes) -> Scanned {
         let there = input.len().min(self.fence.len() - self.matched);
         if input[..there] != self.fence[self.matched..self.matched + there] {
@@ -141,7 +144,8 @@ impl Decoder {
         Scanned::Fence
     }
 
-    /// Whether `line` now holds a whole line, its end taken off, or the end of the last fence.
+    /// Moves input into `line`. Returns true when `line` holds a complete line without its line
+    /// break, or the two hyphens of the closing delimiter.
     fn fill_line(&mut self, input: &mut Bytes) -> Result<bool, S3Error> {
         while let Some(byte) = input.first().copied() {
             input.advance(1);
@@ -156,19 +160,19 @@ impl Decoder {
                 return Ok(true);
             }
             if self.line.len() > LINE_BYTES_MAX {
-                return Err(malformed("a line of a part's head is too long"));
+                return Err(malformed("a part header line is too long"));
             }
         }
         Ok(false)
     }
 
-    /// The part's head, once `line` is the empty one behind it.
+    /// Processes one line. Returns the part's headers when `line` is the empty line that ends them.
     fn take_line(&mut self, line: &[u8]) -> Result<Option<PartHead>, S3Error> {
         if matches!(self.state, State::Fence) {
             self.state = match line {
                 b"--" => State::Done,
                 padding if padding.iter().all(u8::is_ascii_whitespace) => State::Head,
-                _ => return Err(malformed("something stands behind a boundary")),
+                _ => return Err(malformed("unexpected data follows a boundary")),
             };
             return Ok(None);
         }
@@ -180,7 +184,8 @@ impl Decoder {
             self.state = State::Content;
             return Ok(Some(head));
         }
-        let line = std::str::from_utf8(line).map_err(|_| malformed("a part's head is no UTF-8"))?;
+        let line =
+            std::str::from_utf8(line).map_err(|_| malformed("a part header is not valid UTF-8"))?;
         if let Some((name, value)) = line.split_once(':')
             && name.trim().eq_ignore_ascii_case("content-disposition")
         {
@@ -203,7 +208,7 @@ enum Scanned {
     Fence,
 }
 
-/// `a=b; c="d;e"`: lower-case names with their values.
+/// Parses parameters such as `a=b; c="d;e"` into lower-case names and their values.
 fn parameters(text: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut rest = text.trim_start_matches([';', ' ', '\t']);
@@ -221,8 +226,8 @@ fn parameters(text: &str) -> Vec<(String, String)> {
     found
 }
 
-/// The text up to the closing quote, and what follows. A backslash protects a quote only: old
-/// browsers send whole Windows paths.
+/// Splits `text` at the closing quote into the value and the rest. A backslash escapes only a
+/// quote, because old browsers send unescaped Windows paths.
 fn unquote(text: &str) -> (String, &str) {
     let mut value = String::new();
     let mut rest = text;
@@ -245,7 +250,7 @@ fn unquote(text: &str) -> (String, &str) {
 
 fn malformed(what: &str) -> S3Error {
     let message = Code::MalformedPost.message();
-    S3Error::with(Code::MalformedPost, format!("{message} In this one {what}."))
+    S3Error::with(Code::MalformedPost, format!("{message} Reason: {what}."))
 }
 
 #[cfg(test)]
@@ -257,7 +262,8 @@ mod tests {
 
     type Parts = Vec<(PartHead, Vec<u8>)>;
 
-    /// The parts of a form that comes in pieces of that size; `None` if it breaks off.
+    /// Decodes a form that arrives in buffers of `size` bytes. Returns `None` if it is malformed or
+    /// truncated.
     fn decode(form: &[u8], size: usize) -> Option<Parts> {
         let mut decoder = Decoder::new("multipart/form-data; boundary=xx").unwrap();
         let mut parts = Parts::new();

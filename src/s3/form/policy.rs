@@ -1,4 +1,5 @@
-//! What the signer of a form allows to be sent with it (S3 API reference, "POST policy"; pure).
+//! Parsing and evaluation of the signed policy that restricts a form upload (S3 API reference,
+//! "POST policy"). This module does no I/O.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -11,10 +12,11 @@ use serde_json::Value;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 
-/// Fields that need no condition: the policy itself and what vouches for it.
+/// Fields that need no condition: the policy and its signature.
 const FREE: [&str; 4] = ["awsaccesskeyid", "policy", "signature", "x-amz-signature"];
 
-/// A field that is there twice is refused, or the conditions of one of them would be dropped.
+/// The JSON form of a policy. Duplicate keys are rejected, because the conditions under one of them
+/// would be lost.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {
@@ -22,7 +24,7 @@ struct Document {
     conditions: Vec<Value>,
 }
 
-/// How a condition compares.
+/// The operator of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
     Equals,
@@ -37,7 +39,7 @@ struct Condition {
     value: String,
 }
 
-/// A policy, read but not applied yet.
+/// A parsed policy.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Policy {
     expires: i64,
@@ -46,29 +48,29 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    /// The policy in a form's field.
+    /// Parses the Base64-encoded value of the `policy` field.
     ///
     /// # Errors
-    /// InvalidPolicyDocument.
+    /// Returns `InvalidPolicyDocument` if the policy is malformed.
     pub(super) fn parse(field: &str) -> Result<Self, S3Error> {
         let plain: String = field.split_ascii_whitespace().collect();
-        let raw = STANDARD.decode(plain).map_err(|_| invalid("it is not in base64"))?;
+        let raw = STANDARD.decode(plain).map_err(|_| invalid("the policy is not valid Base64"))?;
         let Document { expiration: expires, conditions } =
             serde_json::from_slice(&raw).map_err(|error| invalid(&error.to_string()))?;
         let expires = Some(expires.as_str())
             .filter(|text| text.ends_with('Z'))
             .and_then(dates::parse_iso)
-            .ok_or_else(|| invalid(&format!("'{expires}' is no expiration")))?;
+            .ok_or_else(|| invalid(&format!("'{expires}' is not a valid expiration time")))?;
         let mut policy = Self { expires, conditions: Vec::new(), sizes: None };
         for condition in &conditions {
             policy
                 .take(condition)
-                .ok_or_else(|| invalid(&format!("{condition} is no condition")))?;
+                .ok_or_else(|| invalid(&format!("{condition} is not a valid condition")))?;
         }
         Ok(policy)
     }
 
-    /// Takes in one condition; `None` if it is none.
+    /// Adds one condition to the policy. Returns `None` if the condition is invalid.
     fn take(&mut self, condition: &Value) -> Option<()> {
         let (field, comparison, value) = match condition {
             Value::Object(pair) if pair.len() == 1 => {
@@ -92,7 +94,7 @@ impl Policy {
         Some(())
     }
 
-    /// Several ranges hold together.
+    /// Adds a `content-length-range` condition. Multiple ranges are intersected.
     fn take_sizes(&mut self, least: &Value, most: &Value) -> Option<()> {
         let (least, most) = (number(least)?, number(most)?);
         let before = self.sizes.take().unwrap_or(0..=u64::MAX);
@@ -100,11 +102,12 @@ impl Policy {
         Some(())
     }
 
-    /// Whether the form may be sent `now` (seconds since 1970) with those fields, variables
-    /// replaced; `bucket` is where it was sent to. Gives the sizes that the file may have.
+    /// Checks a form that was posted to `bucket` at time `now` (Unix seconds), and returns the
+    /// range of allowed file sizes. `${filename}` must already be substituted in `fields`.
     ///
     /// # Errors
-    /// AccessDenied, naming the condition that does not hold or the field without one.
+    /// Returns `AccessDenied` if the policy has expired, a condition fails, or a field has no
+    /// condition.
     pub(super) fn check(
         &self,
         now: i64,
@@ -138,7 +141,7 @@ impl Condition {
     fn holds(&self, value: &str) -> bool {
         match self.comparison {
             Comparison::Equals => value == self.value,
-            // Several content types are a list, each of which must begin so.
+            // `Content-Type` may be a comma-separated list, and every entry must have the prefix.
             Comparison::StartsWith if self.field == "content-type" => {
                 value.split(',').all(|one| one.trim_start().starts_with(&self.value))
             }
@@ -157,7 +160,7 @@ impl std::fmt::Display for Condition {
     }
 }
 
-/// A number of bytes, which some clients write as text.
+/// Parses a size in bytes. Some clients write it as a JSON string.
 fn number(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
@@ -220,7 +223,7 @@ mod tests {
             assert_eq!(allows(&format!("[{key}{more}]"), &fields), expected, "{more} {fields:?}");
         }
         assert!(!allows(r#"[{"bucket": "other"}]"#, &[]));
-        assert!(!allows("[]", &[]), "the bucket needs a condition, too");
+        assert!(!allows("[]", &[]), "the bucket also needs a condition");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! AbortMultipartUpload.
+//! The AbortMultipartUpload operation.
 
 use http::StatusCode;
 

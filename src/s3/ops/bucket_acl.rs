@@ -1,4 +1,4 @@
-//! GetBucketAcl and PutBucketAcl.
+//! The GetBucketAcl and PutBucketAcl operations.
 
 use http::StatusCode;
 
@@ -11,10 +11,10 @@ use crate::s3::features::acl::{self, Wish};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// A list of 100 grants is far smaller.
+/// Size limit for an ACL document. The maximum of 100 grants needs far less.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 
-/// GetBucketAcl has no parameters.
+/// The GetBucketAcl operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketAcl;
 
@@ -49,10 +49,10 @@ impl PutBucketAcl {
     }
 }
 
-/// Refuses to change lists that have no effect.
+/// Checks that the bucket has ACLs enabled.
 ///
 /// # Errors
-/// AccessControlListNotSupported.
+/// Returns `AccessControlListNotSupported` if ACLs are disabled.
 pub(super) fn check_heeded(bucket: &BucketRecord) -> Result<(), S3Error> {
     match bucket.settings.heeds_acls() {
         true => Ok(()),
@@ -60,11 +60,11 @@ pub(super) fn check_heeded(bucket: &BucketRecord) -> Result<(), S3Error> {
     }
 }
 
-/// The list that headers or else the body give to something of `owner`'s.
+/// Returns the ACL from either the headers or the body, for a resource that belongs to `owner`.
 ///
 /// # Errors
-/// MissingSecurityHeader if there is neither, InvalidRequest if there are both, and what is wrong
-/// with the document.
+/// Returns `MissingSecurityHeader` if neither has an ACL, `InvalidRequest` if both do, or an error
+/// from parsing the document.
 pub(super) async fn read_wish(
     headers: Wish,
     body: Unread,
@@ -76,7 +76,8 @@ pub(super) async fn read_wish(
         (Wish::Nothing, false) => Wish::of_document(&document, owner),
         (wish, true) => Ok(wish),
         (_, false) => {
-            let message = "An access control list is given in headers or in the body, not both.";
+            let message = "Specify the access control list either in the headers or in the body, not in \
+                 both.";
             Err(S3Error::with(Code::InvalidRequest, message))
         }
     }

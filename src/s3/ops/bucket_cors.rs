@@ -1,4 +1,4 @@
-//! GetBucketCors, PutBucketCors, DeleteBucketCors.
+//! The GetBucketCors, PutBucketCors and DeleteBucketCors operations.
 
 use http::StatusCode;
 
@@ -10,7 +10,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Shape, Xml};
 
-/// AWS's limit for the document.
+/// Size limit for a CORS document, as in AWS.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
@@ -32,7 +32,7 @@ const SHAPE: Shape = Shape::of(
     .list()],
 );
 
-/// GetBucketCors has no parameters.
+/// The GetBucketCors operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketCors;
 
@@ -50,7 +50,7 @@ impl GetBucketCors {
     }
 }
 
-/// PutBucketCors has its parameters in the body.
+/// The PutBucketCors operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketCors;
 
@@ -67,7 +67,7 @@ impl PutBucketCors {
     }
 }
 
-/// DeleteBucketCors has no parameters.
+/// The DeleteBucketCors operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketCors;
 
@@ -83,7 +83,7 @@ impl DeleteBucketCors {
     }
 }
 
-/// The rules in a `CORSConfiguration`.
+/// Parses the rules of a `CORSConfiguration`.
 pub(super) fn parse(document: &[u8]) -> Result<Vec<CorsRule>, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     if root.children.is_empty() {

@@ -1,4 +1,4 @@
-//! GetBucketEncryption, PutBucketEncryption, DeleteBucketEncryption.
+//! The GetBucketEncryption, PutBucketEncryption and DeleteBucketEncryption operations.
 
 use http::StatusCode;
 
@@ -13,7 +13,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Element, Shape, Xml};
 
-/// One rule.
+/// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
 const SHAPE: Shape = Shape::of(
     "ServerSideEncryptionConfiguration",
@@ -30,7 +30,7 @@ const SHAPE: Shape = Shape::of(
     )],
 );
 
-/// GetBucketEncryption has no parameters.
+/// The GetBucketEncryption operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketEncryption;
 
@@ -64,7 +64,7 @@ impl GetBucketEncryption {
     }
 }
 
-/// PutBucketEncryption has its parameters in the body.
+/// The PutBucketEncryption operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketEncryption;
 
@@ -81,7 +81,7 @@ impl PutBucketEncryption {
     }
 }
 
-/// DeleteBucketEncryption has no parameters.
+/// The DeleteBucketEncryption operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketEncryption;
 
@@ -96,10 +96,12 @@ impl DeleteBucketEncryption {
     }
 }
 
-/// The one rule of a document. Whether there is such a key is found out when an object needs it, as at AWS.
+/// Parses the single rule of a document. As in AWS, the existence of the key is checked only when
+/// an object needs it.
 ///
 /// # Errors
-/// MalformedXML; InvalidArgument for a key that has no effect.
+/// Returns `MalformedXML`, or `InvalidArgument` for a KMS key ID with an algorithm other than
+/// `aws:kms`.
 pub(super) fn parse(document: &[u8]) -> Result<DefaultEncryption, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     let rule = root.all("Rule").next().ok_or(Code::MalformedXml)?;
@@ -130,7 +132,7 @@ fn parse_default(default: &Element) -> Result<DefaultKey, S3Error> {
         }
         (Some(NAMED_KEY), key) => Ok(DefaultKey::Named(key.map(str::to_owned))),
         (Some("aws:kms:dsse"), _) => {
-            let message = "Two layers of encryption (aws:kms:dsse) are not served.";
+            let message = "Dual-layer encryption (aws:kms:dsse) is not supported.";
             Err(S3Error::with(Code::NotImplemented, message))
         }
         _ => Err(Code::MalformedXml.into()),

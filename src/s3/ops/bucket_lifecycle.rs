@@ -1,4 +1,5 @@
-//! GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration, DeleteBucketLifecycle.
+//! The GetBucketLifecycleConfiguration, PutBucketLifecycleConfiguration and DeleteBucketLifecycle
+//! operations, and the lifecycle headers of other responses.
 
 use std::collections::BTreeSet;
 
@@ -19,10 +20,11 @@ use crate::s3::percent;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// A thousand rules with long prefixes and tags.
+/// Size limit for the document. It fits 1,000 rules with long prefixes and tags.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 
-/// Says which small objects transitions leave alone. Terraform sends it, and waits until it comes back.
+/// The header that selects which small objects are exempt from transitions. Terraform sends it and
+/// waits until a read returns the same value.
 const SMALL_OBJECTS: &str = "x-amz-transition-default-minimum-object-size";
 
 const fn small_name(small: SmallObjects) -> &'static str {
@@ -32,7 +34,7 @@ const fn small_name(small: SmallObjects) -> &'static str {
     }
 }
 
-/// GetBucketLifecycleConfiguration has no parameters.
+/// The GetBucketLifecycleConfiguration operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketLifecycleConfiguration;
 
@@ -54,7 +56,7 @@ impl GetBucketLifecycleConfiguration {
     }
 }
 
-/// PutBucketLifecycleConfiguration has its other parameters in the body.
+/// The header parameter of PutBucketLifecycleConfiguration. The rules are in the body.
 #[derive(Debug)]
 pub(crate) struct PutBucketLifecycleConfiguration(SmallObjects);
 
@@ -72,10 +74,12 @@ impl PutBucketLifecycleConfiguration {
         let bucket = call.bucket()?;
         let mut rules = lifecycle::parse(&document)?;
         if bucket.level != Level::Strong {
-            // Elsewhere an object that was written anew could be taken for the one that expired.
+            // At weaker levels, expiration could delete a newly written object in place of the
+            // expired one.
             let message = format!(
-                "Lifecycle rules need a bucket of level 'strong'; this one is '{}': 'quorate bucket \
-                 set NAME --level strong' changes it. Nothing was done.",
+                "Lifecycle rules require the consistency level 'strong', but this bucket uses \
+                 '{}'. To change the level, run 'quorate bucket set NAME --level strong'. \
+                 Nothing was changed.",
                 bucket.level
             );
             return Err(S3Error::with(Code::NotImplemented, message));
@@ -94,7 +98,7 @@ impl PutBucketLifecycleConfiguration {
     }
 }
 
-/// DeleteBucketLifecycle has no parameters.
+/// The DeleteBucketLifecycle operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketLifecycle;
 
@@ -110,7 +114,8 @@ impl DeleteBucketLifecycle {
     }
 }
 
-/// Says when an upload of that key that began then will be aborted, and by which rule.
+/// Adds the headers that report when, and by which rule, an upload will be aborted. `upload` is its
+/// key and its creation time.
 pub(super) fn tell_abortion(reply: &mut Reply, bucket: &BucketRecord, upload: (&str, UnixMillis)) {
     if let Some((end, rule)) = upload_expiry(&bucket.settings.lifecycle, upload, DAY) {
         reply::set(reply, "x-amz-abort-date", &dates::http(end));
@@ -118,10 +123,11 @@ pub(super) fn tell_abortion(reply: &mut Reply, bucket: &BucketRecord, upload: (&
     }
 }
 
-/// Tells what [`expiration`] finds.
+/// The header that carries the result of [`expiration`].
 pub(super) const EXPIRATION_HEADER: &str = "x-amz-expiration";
 
-/// When a current object will expire, and by which rule.
+/// Returns the expiry date and rule ID of a current object version as a header value, if a rule
+/// applies.
 pub(super) fn expiration(bucket: &BucketRecord, head: &ObjectHead) -> Option<String> {
     let rules: &[LifecycleRule] = &bucket.settings.lifecycle;
     let aging = Aging {

@@ -1,4 +1,4 @@
-//! GetBucketPolicy, PutBucketPolicy, DeleteBucketPolicy, GetBucketPolicyStatus.
+//! The GetBucketPolicy, PutBucketPolicy, DeleteBucketPolicy and GetBucketPolicyStatus operations.
 
 use http::StatusCode;
 
@@ -12,7 +12,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
 
-/// GetBucketPolicy has no parameters.
+/// The GetBucketPolicy operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketPolicy;
 
@@ -31,7 +31,7 @@ impl GetBucketPolicy {
     }
 }
 
-/// PutBucketPolicy has its parameters in the body.
+/// The PutBucketPolicy operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketPolicy;
 
@@ -41,7 +41,8 @@ impl PutBucketPolicy {
     }
 
     pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
-        // One that is too long is refused as a policy, unless it is far too long.
+        // Read beyond the policy limit, so that a moderately oversized policy is reported as
+        // `MalformedPolicy`.
         let text = read_document(&mut body.open(), 4 * POLICY_BYTES_MAX).await?;
         let bucket = call.bucket()?;
         let malformed = |reason: String| S3Error::with(Code::MalformedPolicy, reason);
@@ -62,12 +63,13 @@ impl PutBucketPolicy {
     }
 }
 
-/// The owner whom a policy names by an id of its own or by that of its credential, if there is one.
+/// Resolves a policy principal, given as an owner ID or an access key ID, to an owner ID. Returns
+/// `None` if it is unknown.
 fn owner_of(named: Named<'_>, bucket: &BucketRecord, directory: &Directory) -> Option<String> {
     let owner = OwnerId(named.id.to_owned());
     let credential = directory.credential_of(&owner).or_else(|| directory.credential(named.id));
     match named.name {
-        // Its credential may be deleted, but the bucket is still its own.
+        // The bucket owner remains a valid principal even if its credential has been deleted.
         None if owner == bucket.owner => Some(owner.0),
         name => credential
             .filter(|credential| name.is_none_or(|name| credential.name == name))
@@ -75,7 +77,7 @@ fn owner_of(named: Named<'_>, bucket: &BucketRecord, directory: &Directory) -> O
     }
 }
 
-/// DeleteBucketPolicy has no parameters.
+/// The DeleteBucketPolicy operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketPolicy;
 
@@ -90,7 +92,7 @@ impl DeleteBucketPolicy {
     }
 }
 
-/// GetBucketPolicyStatus has no parameters.
+/// The GetBucketPolicyStatus operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketPolicyStatus;
 
@@ -99,7 +101,7 @@ impl GetBucketPolicyStatus {
         Ok(Self)
     }
 
-    /// Counts access control lists, too: a bucket that they open is no less public.
+    /// Reports a bucket as public if either its policy or its ACL is public.
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
         let mut xml = Xml::document("PolicyStatus");
         xml.value("IsPublic", call.bucket()?.settings.is_public());

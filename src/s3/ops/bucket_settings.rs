@@ -1,4 +1,5 @@
-//! Reading what cannot be set on a bucket: where it is, and that nothing else is there.
+//! GET requests for the bucket settings that cannot be configured. They report the region, or that
+//! the setting is empty.
 
 use crate::s3::access::permission::Action;
 use crate::s3::body::Unread;
@@ -9,11 +10,11 @@ use crate::s3::request::Request;
 use crate::s3::request::router::BUCKET_SETTINGS;
 use crate::s3::xml::Xml;
 
-/// `GET /bucket?location` and its like.
+/// The parameters of `GET /bucket?location` and similar requests.
 #[derive(Debug)]
 pub(crate) struct GetBucketSetting {
     name: &'static str,
-    /// Whether one of several is asked for, by its id.
+    /// Whether the request selects one configuration by ID, instead of listing all of them.
     is_one: bool,
 }
 
@@ -23,7 +24,7 @@ impl GetBucketSetting {
         Ok(Self { name: name.ok_or(Code::NotImplemented)?, is_one: request.query.has("id") })
     }
 
-    /// What it needs permission for.
+    /// Returns the policy action that the request requires.
     pub(crate) fn action(&self) -> Action {
         match self.name {
             "accelerate" => Action::GetAccelerateConfiguration,
@@ -52,7 +53,7 @@ impl GetBucketSetting {
         let document = match self.name {
             "location" => {
                 let mut xml = Xml::document("LocationConstraint");
-                // AWS's oldest region has no name here.
+                // AWS reports `us-east-1` as an empty location.
                 if call.shared.region != "us-east-1" {
                     xml.content(&call.shared.region);
                 }
@@ -72,7 +73,8 @@ impl GetBucketSetting {
     }
 }
 
-/// The document that lists all settings of a kind of which there may be several.
+/// Returns the root element of the list response, for settings that can have several
+/// configurations.
 fn list(name: &str) -> Option<&'static str> {
     match name {
         "analytics" => Some("ListBucketAnalyticsConfigurationResult"),
@@ -83,7 +85,7 @@ fn list(name: &str) -> Option<&'static str> {
     }
 }
 
-/// What AWS answers where nothing was configured.
+/// Returns the error code that AWS uses when the setting is not configured.
 fn absent(name: &str) -> Code {
     match name {
         "replication" => Code::ReplicationNotFound,

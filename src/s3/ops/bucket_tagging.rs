@@ -1,4 +1,4 @@
-//! GetBucketTagging, PutBucketTagging, DeleteBucketTagging.
+//! The GetBucketTagging, PutBucketTagging and DeleteBucketTagging operations.
 
 use http::StatusCode;
 
@@ -10,7 +10,7 @@ use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// GetBucketTagging has no parameters.
+/// The GetBucketTagging operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketTagging;
 
@@ -28,7 +28,7 @@ impl GetBucketTagging {
     }
 }
 
-/// PutBucketTagging has its parameters in the body.
+/// The PutBucketTagging operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketTagging;
 
@@ -45,7 +45,7 @@ impl PutBucketTagging {
     }
 }
 
-/// DeleteBucketTagging has no parameters.
+/// The DeleteBucketTagging operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketTagging;
 

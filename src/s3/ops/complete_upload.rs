@@ -1,4 +1,4 @@
-//! CompleteMultipartUpload.
+//! The CompleteMultipartUpload operation.
 
 use crate::catalog::{
     CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, Completion, ListParts, NamedPart,
@@ -20,7 +20,7 @@ use super::create_upload::checksum_kind;
 use super::upload_part::upload_id;
 use super::version::{self, VERSION_HEADER};
 
-/// 10,000 parts with a checksum each.
+/// Size limit for the document. It fits 10,000 parts with one checksum each.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 const PARTS_MAX: usize = 10_000;
 const SHAPE: Shape = Shape::of(
@@ -102,8 +102,9 @@ impl CompleteMultipartUpload {
         Ok(Done { document: xml, served: receipt.served, headers })
     }
 
-    /// Compares the sizes of the listed parts with `x-amz-mp-object-size`. A repetition of a
-    /// completion finds no upload any more and gets its first answer.
+    /// Checks the total size of the listed parts against `x-amz-mp-object-size`. The check is
+    /// skipped if the upload no longer exists, so that a retried completion receives the original
+    /// response.
     async fn check_size(
         &self,
         call: &Call,
@@ -122,7 +123,7 @@ impl CompleteMultipartUpload {
                 page => page?,
             };
             for part in &page.parts {
-                // They are listed in their order.
+                // `parse` has checked that the list is sorted.
                 if listed.binary_search_by_key(&part.number, |named| named.number).is_ok() {
                     sum = sum.saturating_add(part.size);
                 }
@@ -143,7 +144,7 @@ impl CompleteMultipartUpload {
     }
 }
 
-/// What the headers demand of the object's checksum.
+/// Parses the checksum and checksum type that the headers require of the assembled object.
 fn demanded(request: &Request) -> Result<Option<WholeChecksum>, S3Error> {
     let kind = checksum_kind(request)?;
     let mut sum = None;

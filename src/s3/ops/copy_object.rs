@@ -1,4 +1,4 @@
-//! CopyObject.
+//! The CopyObject operation.
 
 use crate::catalog::{
     ChecksumAlgorithm, NewObject, ObjectHead, ObjectLock, ObjectReader, ObjectSettings, PutReceipt,
@@ -25,14 +25,14 @@ use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, copying};
 use super::locks;
 use super::version::{self, VERSION_HEADER};
 
-/// Where the copy's headers come from (`x-amz-metadata-directive`).
+/// The source of the copy's metadata (`x-amz-metadata-directive`).
 #[derive(Debug)]
 enum Directive {
     Copy,
     Replace(NewObject),
 }
 
-/// Where the copy's tags come from (`x-amz-tagging-directive`).
+/// The source of the copy's tags (`x-amz-tagging-directive`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TagsFrom {
     Source,
@@ -40,7 +40,8 @@ enum TagsFrom {
 }
 
 impl TagsFrom {
-    /// What is set on the copy: its source's tags go with it, if the caller may read them.
+    /// Returns the settings of the copy. Copying the source's tags requires permission to read them
+    /// and to set them on the target.
     fn settings(self, call: &Call, source: &ObjectSettings) -> Result<ObjectSettings, S3Error> {
         let settings = call.access.new_object.clone();
         if self == Self::Request || source.tags.is_empty() {
@@ -55,17 +56,17 @@ impl TagsFrom {
 /// The parameters of CopyObject.
 #[derive(Debug)]
 pub(crate) struct CopyObject {
-    /// What is copied.
+    /// The object to copy.
     pub(crate) source: CopySource,
     key: Key,
     directive: Directive,
     tags: TagsFrom,
     algorithm: Option<ChecksumAlgorithm>,
-    /// Locks are not copied.
+    /// The lock from the request. The source's lock is not copied.
     lock: ObjectLock,
-    /// The class is not copied, either.
+    /// The storage class from the request. The source's class is not copied.
     class: Option<StorageClass>,
-    /// What is demanded of the object that the copy replaces.
+    /// The condition on the object that the copy overwrites.
     condition: WriteCondition,
 }
 
@@ -103,7 +104,7 @@ impl CopyObject {
         Ok(Self { source, key, directive, tags, algorithm, lock, class, condition })
     }
 
-    /// Whether the request says itself which tags the copy shall have.
+    /// Returns whether the copy takes its tags from the request.
     pub(crate) fn sets_tags(&self) -> bool {
         self.tags == TagsFrom::Request
     }
@@ -111,7 +112,8 @@ impl CopyObject {
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
         let onto_itself = call.access.is_onto_itself();
         let restores = self.source.version.is_some();
-        // Whoever names a storage class wants the object written anew.
+        // A storage class in the request counts as a change, because it asks for the object to be
+        // rewritten.
         let changes_encryption = encryption::may_change(&call)?;
         let changes_nothing = !restores && self.class.is_none() && !changes_encryption;
         if onto_itself && changes_nothing && matches!(self.directive, Directive::Copy) {
@@ -136,21 +138,23 @@ impl CopyObject {
         let own = call.clone();
         let source = reader.head.version.map(|version| version.to_string());
         let work = copying(call.clone(), reader.head.size, async move {
-            // In a sloppy bucket two writes that name the same bytes could both be lost to others
-            // and found again: an extent is named by one write only.
+            // Decide whether the metadata can be replaced without copying the data. A sloppy bucket
+            // never shares data: two writes that reference the same extent could both be superseded
+            // and later reappear, so only one write may reference each extent.
             let class = self.class.unwrap_or(own.bucket()?.settings.class);
             let keeps_bytes = onto_itself
                 && reader.head.class == class
                 && self.algorithm.is_none()
                 && encryption.is_none()
                 && self.condition.is_always()
-                // It was the bytes that were opened that met it; by now others may stand there.
+                // A source condition was checked against the opened object, which may have been
+                // overwritten since.
                 && !conditions::has_copy_source(&own.request.headers)
                 && own.catalog().may_share_bytes(own.bucket()?);
             let replaced = match &self.directive {
                 Directive::Replace(object) if keeps_bytes => {
                     let (permit, headers) = (own.access.source()?, object.headers.clone());
-                    // Its own tags may have been changed since it was opened.
+                    // Use the current tags, which may have changed since the source was opened.
                     let (tags, copier) = (self.tags, own.clone());
                     let change = move |standing: &ObjectSettings| tags.settings(&copier, standing);
                     permit.replace_headers(own.catalog(), &self.key, headers, change).await?
@@ -196,8 +200,8 @@ async fn copy(
     Ok(call.catalog().put_object(call.bucket()?, key, object, condition, &mut body).await?)
 }
 
-/// The algorithm asked for, or else the source's own; parts are not copied as parts, so the
-/// values are computed anew.
+/// Returns the checksums to compute for the copy: the requested algorithm, or otherwise those of
+/// the source. The values must be recomputed, because the copy does not preserve part boundaries.
 fn compute(head: &ObjectHead, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumAlgorithm> {
     match asked {
         Some(algorithm) => vec![algorithm],

@@ -1,4 +1,5 @@
-//! The source of a copy: its name, its conditions, and its bytes as a body.
+//! The source of CopyObject and UploadPartCopy: parsing of its name, evaluation of its conditions,
+//! and streaming of its data.
 
 use std::fmt;
 use std::ops::Range;
@@ -26,17 +27,17 @@ use crate::types::Key;
 
 use super::version;
 
-/// Tells which version was copied.
+/// The response header that reports the version that was copied.
 pub(super) const SOURCE_VERSION_HEADER: &str = "x-amz-copy-source-version-id";
 
-/// `x-amz-copy-source`, taken apart.
+/// The parsed value of `x-amz-copy-source`.
 #[derive(Debug)]
 pub(crate) struct CopySource {
-    /// The bucket to read from.
+    /// The source bucket.
     pub(crate) bucket: String,
-    /// The object to read.
+    /// The source key.
     pub(crate) key: Key,
-    /// Its version; the current one, if none is named.
+    /// The source version, or `None` for the current version.
     pub(crate) version: Option<VersionId>,
 }
 
@@ -47,10 +48,10 @@ impl fmt::Display for CopySource {
 }
 
 impl CopySource {
-    /// The source that `request` names.
+    /// Parses the `x-amz-copy-source` header of `request`.
     ///
     /// # Errors
-    /// InvalidArgument.
+    /// Returns `InvalidArgument` if the header is malformed.
     pub(super) fn parse(request: &Request) -> Result<Self, S3Error> {
         let raw = request.header("x-amz-copy-source").unwrap_or_default();
         let wrong = |message: &'static str| S3Error::argument("x-amz-copy-source", raw, message);
@@ -59,7 +60,7 @@ impl CopySource {
             None => (raw, None),
         };
         let version = version.map(version::parse).transpose()?;
-        // A plus is a space here, as in a query.
+        // In this header, `+` is a space, as in a query.
         let path =
             percent::decode_query(path).map_err(|_| wrong("Invalid copy source encoding"))?;
         let path = path.strip_prefix('/').unwrap_or(&path);
@@ -69,14 +70,14 @@ impl CopySource {
         Ok(Self { bucket: bucket.to_owned(), key: to_key(key)?, version })
     }
 
-    /// Opens the source and checks the copy's conditions on it.
+    /// Opens the source object and checks the `x-amz-copy-source-if-*` conditions.
     ///
     /// # Errors
-    /// NoSuchKey, PreconditionFailed, and the catalogue's.
+    /// Returns `NoSuchKey`, `PreconditionFailed` or a catalog error.
     pub(super) async fn open(&self, call: &Call) -> Result<ObjectReader, S3Error> {
         let reader = call.access.source()?.open(call.catalog(), &self.key).await;
         let mut reader = reader.map_err(|error| match error.code {
-            // What is not there to be read is no source.
+            // The requested version is a delete marker.
             Code::MethodNotAllowed => {
                 let message = "The source of a copy request may not specifically refer to a delete \
                                marker by version id.";
@@ -93,7 +94,7 @@ impl CopySource {
     }
 }
 
-/// Bytes of one object on their way into another.
+/// A [`BodySource`] that streams the data of the source object.
 pub(super) struct CopyBody {
     bytes: ByteStream,
     length: u64,
@@ -102,7 +103,7 @@ pub(super) struct CopyBody {
 }
 
 impl CopyBody {
-    /// The bytes of `range`, with the checksums to store.
+    /// Creates a body that reads `range` and computes the checksums in `compute`.
     pub(super) fn new(
         reader: &ObjectReader,
         range: Range<u64>,
@@ -118,7 +119,8 @@ impl CopyBody {
     }
 }
 
-/// Runs `work`, which copies so many bytes, among bulk if they are many: its request told no length.
+/// Runs `work`, which copies `bytes` bytes, on the bulk runtime if the copy is large. The HTTP
+/// layer cannot make this choice, because a copy request does not declare a length.
 pub(super) async fn copying<T: Send + 'static>(
     call: Call,
     bytes: u64,
@@ -129,11 +131,12 @@ pub(super) async fn copying<T: Send + 'static>(
         return work.await;
     }
     let (tell, told) = oneshot::channel();
-    // The client may be gone; then nobody wants it.
+    // The send fails if the client has disconnected, and the result is then not needed.
     let task = async move { drop(tell.send(work.await)) }.in_current_span();
     let _task = call.catalog().coordinator().site().tasks.spawn_bulk("copy", Box::pin(task));
-    // A task that ended without a word may have written the head.
-    let reason = || "the copy was broken off, as when the node stops".to_owned();
+    // If the task ended without a result, it may already have written the object record.
+    let reason =
+        || "the copy was interrupted, possibly because the node is shutting down".to_owned();
     told.await
         .map_err(|_| CatalogError::Unavailable { outcome: Outcome::Unknown, reason: reason() })?
 }
@@ -146,7 +149,8 @@ impl BodySource for CopyBody {
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         let Some(piece) = self.bytes.next().await else { return Ok(None) };
-        // The source's trouble is not the client's: it keeps its own code.
+        // Preserve the error code, so that a failure of the source is not reported as a bad request
+        // body.
         let piece = piece.map_err(|error: CatalogError| S3Error::from(error).rejected())?;
         self.seen += piece.len() as u64;
         if let Some(digests) = &mut self.digests {
@@ -158,7 +162,12 @@ impl BodySource for CopyBody {
     fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
         let whole = self.seen == self.length;
         let digests = self.digests.take().filter(|_| whole);
-        let cut = || S3Error::with(Code::InternalError, "The source's bytes ended early.");
+        let cut = || {
+            S3Error::with(
+                Code::InternalError,
+                "The source object ended before its expected length.",
+            )
+        };
         Ok(digests.ok_or_else(cut).map_err(S3Error::rejected)?.finish())
     }
 }

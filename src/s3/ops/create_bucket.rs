@@ -1,4 +1,4 @@
-//! CreateBucket.
+//! The CreateBucket operation.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::s3::xml::{self, Shape};
 use super::ownership_controls;
 
 const OWNERSHIP: &str = "x-amz-object-ownership";
-/// A `CreateBucketConfiguration` is a few lines.
+/// Size limit for a `CreateBucketConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const SHAPE: Shape = Shape::of(
     "CreateBucketConfiguration",
@@ -68,7 +68,7 @@ impl CreateBucket {
         Ok(Self { name, level, n, wish, ownership, locking })
     }
 
-    /// What is set on the bucket from its first moment on.
+    /// Returns the initial settings of the bucket.
     fn settings(&self, owner: &OwnerId, directory: &Directory) -> Result<BucketSettings, S3Error> {
         let acl = match &self.wish {
             Wish::Nothing => None,
@@ -107,8 +107,8 @@ impl CreateBucket {
         };
         match call.directory().create_bucket(wanted).await {
             Ok(_) => {}
-            // us-east-1 answers a repetition as it answered the first time, unless it asks for
-            // something else than is there.
+            // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
+            // differ from those of the existing bucket.
             Err(DirectoryError::BucketOwned) if !is_alike(&call, name, settings) => {
                 return Err(Code::BucketAlreadyExists.into());
             }
@@ -122,8 +122,7 @@ impl CreateBucket {
     }
 }
 
-/// Whether the bucket that is there lets in the same people as the one that is asked for, and has its
-/// tags.
+/// Returns whether the existing bucket has the requested ACL, object ownership and tags.
 fn is_alike(call: &Call, name: &BucketName, wanted: &BucketSettings) -> bool {
     let there = call.directory().bucket(name.as_str());
     there.is_none_or(|there| {
@@ -154,7 +153,7 @@ pub(super) struct Configuration {
     location: Option<String>,
 }
 
-/// Parses a `CreateBucketConfiguration`, whose location must be this region.
+/// Parses a `CreateBucketConfiguration`. Its location, if present, must be `region`.
 pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configuration, S3Error> {
     if document.iter().all(u8::is_ascii_whitespace) {
         return Ok(Configuration::default());
@@ -163,7 +162,7 @@ pub(super) fn configuration(document: &[u8], region: &str) -> Result<Configurati
     let tags = root.all("Tags").next().map(|tags| tagging::of_set(tags, BUCKET_TAGS_MAX));
     let tags = tags.transpose()?.unwrap_or_default();
     let location = root.child("LocationConstraint").unwrap_or_default().trim();
-    // As AWS called its first region in Europe.
+    // `EU` is the legacy AWS name for `eu-west-1`.
     let named = if location == "EU" { "eu-west-1" } else { location };
     if named.is_empty() || named == region || location == region {
         return Ok(Configuration { tags, location: (!named.is_empty()).then(|| named.to_owned()) });

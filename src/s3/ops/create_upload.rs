@@ -1,4 +1,4 @@
-//! CreateMultipartUpload.
+//! The CreateMultipartUpload operation.
 
 use crate::catalog::{ChecksumAlgorithm, ChecksumKind, NewObject};
 use crate::s3::access::upload_creation;
@@ -59,10 +59,10 @@ impl CreateMultipartUpload {
     }
 }
 
-/// The kind named by `x-amz-checksum-type`.
+/// Parses `x-amz-checksum-type`.
 ///
 /// # Errors
-/// InvalidRequest.
+/// Returns `InvalidRequest` if the value is invalid.
 pub(super) fn checksum_kind(request: &Request) -> Result<Option<ChecksumKind>, S3Error> {
     match request.header("x-amz-checksum-type") {
         None => Ok(None),
@@ -75,7 +75,7 @@ pub(super) fn checksum_kind(request: &Request) -> Result<Option<ChecksumKind>, S
     }
 }
 
-/// The kind that S3 takes where none is named.
+/// Returns the checksum type that S3 uses for `algorithm` by default.
 fn usual_kind(algorithm: ChecksumAlgorithm) -> ChecksumKind {
     match algorithm.allows(ChecksumKind::Composite) {
         true => ChecksumKind::Composite,

@@ -1,4 +1,4 @@
-//! DeleteBucket.
+//! The DeleteBucket operation.
 
 use http::StatusCode;
 
@@ -8,7 +8,7 @@ use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// DeleteBucket has no parameters.
+/// The DeleteBucket operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucket;
 

@@ -1,4 +1,4 @@
-//! DeleteObject.
+//! The DeleteObject operation.
 
 use http::StatusCode;
 

@@ -1,4 +1,5 @@
-//! DeleteObjects: up to 1,000 keys at once, each with its own verdict.
+//! The DeleteObjects operation, which deletes up to 1,000 keys and reports a separate result for
+//! each.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use super::locks;
 use super::version;
 
 const KEYS_MAX: usize = 1000;
-/// 1,000 keys of 1,024 bytes, escaped, and their tags.
+/// Size limit for the document. It fits 1,000 fully escaped keys of 1,024 bytes with their markup.
 pub(crate) const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 const SHAPE: Shape = Shape::of(
     "Delete",
@@ -37,23 +38,23 @@ const SHAPE: Shape = Shape::of(
         .list(),
     ],
 );
-/// So many keys are deleted at the same time.
+/// Number of keys that are deleted concurrently.
 const CONCURRENCY: usize = 16;
 
-/// DeleteObjects has its parameters in the body.
+/// The DeleteObjects operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct DeleteObjects;
 
 pub(super) struct Victim {
     key: String,
     version: Option<VersionId>,
-    /// The ETag that it must have, as the client wrote it.
+    /// The required ETag, exactly as the client sent it.
     etag: Option<String>,
     condition: WriteCondition,
     refusal: Option<S3Error>,
 }
 
-/// What became of one.
+/// The result of deleting one entry.
 struct Deleted {
     victim: Victim,
     result: Result<Removal, S3Error>,
@@ -80,7 +81,7 @@ impl DeleteObjects {
             match result {
                 Ok(removal) => {
                     let served = removal.served;
-                    // The answer is as degraded as its most degraded deletion.
+                    // The response is marked as degraded if any deletion was degraded.
                     let before = worst.is_some_and(|worst: Served| worst.degraded);
                     worst = Some(Served { degraded: served.degraded || before, ..served });
                     if !quiet {
@@ -119,7 +120,7 @@ fn name(xml: &mut Xml, victim: &Victim) {
     }
 }
 
-/// The victims of each key, by their places in the document.
+/// Groups the entries by key. Each group is indexed by position in the document.
 fn by_key(victims: Vec<Victim>) -> Vec<BTreeMap<usize, Victim>> {
     let mut keys: BTreeMap<String, BTreeMap<usize, Victim>> = BTreeMap::new();
     for (place, victim) in victims.into_iter().enumerate() {
@@ -128,7 +129,8 @@ fn by_key(victims: Vec<Victim>) -> Vec<BTreeMap<usize, Victim>> {
     keys.into_values().collect()
 }
 
-/// Deletes what is named of one key one after the other: at once, each would begin anew for the others.
+/// Deletes the entries of one key sequentially. Concurrent deletes of the same key would conflict
+/// and retry.
 async fn delete_in_turn(call: &Call, victims: BTreeMap<usize, Victim>) -> BTreeMap<usize, Deleted> {
     let mut deleted = BTreeMap::new();
     for (place, victim) in victims {

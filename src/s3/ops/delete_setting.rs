@@ -1,4 +1,5 @@
-//! Deleting what cannot be set on a bucket: nothing is left to do.
+//! DELETE requests for bucket settings that cannot be configured. They always succeed, because
+//! there is nothing to delete.
 
 use http::StatusCode;
 
@@ -10,7 +11,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::router::DELETABLE;
 
-/// `DELETE /bucket?website` and its like.
+/// The parameters of `DELETE /bucket?website` and `DELETE /bucket?replication`.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketSetting {
     name: &'static str,
@@ -22,7 +23,7 @@ impl DeleteBucketSetting {
         Ok(Self { name: name.ok_or(Code::NotImplemented)? })
     }
 
-    /// What it needs permission for.
+    /// Returns the policy action that the request requires.
     pub(crate) fn action(&self) -> Action {
         match self.name {
             "replication" => Action::PutReplicationConfiguration,

@@ -1,4 +1,4 @@
-//! GetObjectAttributes.
+//! The GetObjectAttributes operation.
 
 use crate::catalog::{Checksum, ObjectHead};
 use crate::s3::access::permission::Action;
@@ -14,9 +14,9 @@ use crate::types::Key;
 use super::get_object::check_version;
 use super::version;
 
-/// AWS's limit for one page of parts.
+/// Maximum number of parts per page, as in AWS.
 const PAGE_MAX: usize = 1000;
-/// What can be asked for.
+/// The attributes that a client can request.
 const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 
 /// The parameters of GetObjectAttributes.
@@ -60,7 +60,7 @@ impl GetObjectAttributes {
         let mut xml = Xml::document("GetObjectAttributesResponse");
         let wants = |name: &str| self.wanted.contains(&name);
         if wants("ETag") {
-            // Without quotes here, alone among S3's documents.
+            // This is the only S3 document in which the ETag is not quoted.
             xml.text("ETag", &head.etag);
         }
         if wants("Checksum") && !head.checksums.is_empty() {
@@ -92,7 +92,7 @@ impl GetObjectAttributes {
         xml.open("ObjectParts").value("PartsCount", head.parts.len());
         xml.value("PartNumberMarker", self.after).value("NextPartNumberMarker", last);
         xml.value("MaxParts", self.max).value("IsTruncated", later.count() > page.len());
-        // AWS lists parts only where they have checksums to show.
+        // AWS lists only the parts that have checksums.
         for part in page.iter().filter(|part| part.checksums().next().is_some()) {
             xml.open("Part").value("PartNumber", part.number).value("Size", part.size);
             for sum in part.checksums() {
@@ -104,7 +104,8 @@ impl GetObjectAttributes {
     }
 }
 
-/// A composite checksum without the number of parts (`-N`): AWS tells that everywhere but here.
+/// Removes the part count suffix (`-N`) from a composite checksum. AWS omits the suffix only in
+/// this operation.
 fn without_count(sum: &Checksum) -> Checksum {
     let value = sum.value.split_once('-').map_or(sum.value.as_str(), |(value, _)| value);
     Checksum { value: value.to_owned(), ..sum.clone() }

@@ -1,4 +1,4 @@
-//! GetObject: conditions, ranges, parts, overrides.
+//! The GetObject operation, including conditions, ranges, part reads and response header overrides.
 
 use std::ops::Range;
 
@@ -27,7 +27,7 @@ use super::locks;
 use super::upload_part::part_number;
 use super::version;
 
-/// Query parameters that replace a header of the answer.
+/// Query parameters that override a response header, each with the name of that header.
 const OVERRIDES: [(&str, &str); 6] = [
     ("response-cache-control", "cache-control"),
     ("response-content-disposition", "content-disposition"),
@@ -40,21 +40,21 @@ const OVERRIDES: [(&str, &str); 6] = [
 /// The parameters of GetObject and HeadObject.
 #[derive(Debug)]
 pub(crate) struct GetObject {
-    /// The object.
+    /// The key to read.
     pub(super) key: Key,
     part: Option<u16>,
     overrides: Vec<(&'static str, String)>,
     checksum_mode: ChecksumMode,
 }
 
-/// Whether checksums are wanted (`x-amz-checksum-mode`).
+/// Whether the client requested checksums (`x-amz-checksum-mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChecksumMode {
     Enabled,
     Absent,
 }
 
-/// What of an object is answered.
+/// The portion of an object to return, with the matching status and checksums.
 struct Selection {
     status: StatusCode,
     range: Range<u64>,
@@ -101,16 +101,17 @@ impl GetObject {
         Ok(reply)
     }
 
-    /// The answer without body, and which bytes belong into it.
+    /// Builds the response headers, and returns them with the byte range for the body.
     ///
     /// # Errors
-    /// PreconditionFailed, InvalidRange, InvalidPartNumber, InvalidRequest.
+    /// Returns `PreconditionFailed`, `InvalidRange`, `InvalidPartNumber` or `InvalidRequest`.
     pub(super) fn head_reply(
         &self,
         call: &Call,
         head: &ObjectHead,
     ) -> Result<(Reply, Range<u64>), S3Error> {
-        // Anybody's link could make a page of what was stored as an image.
+        // With overrides, an anonymous link could make a browser render a stored image as an HTML
+        // page.
         if matches!(call.caller, Caller::Anonymous) && !self.overrides.is_empty() {
             let message =
                 "Request specific response headers cannot be used for anonymous GET requests.";
@@ -146,7 +147,7 @@ impl GetObject {
         if tags > 0 && permit.also(Action::GetObjectTagging, &head.settings).is_ok() {
             reply::set(&mut reply, "x-amz-tagging-count", &tags.to_string());
         }
-        // Only what is current expires.
+        // The expiration header applies only to the current version.
         let bucket = permit.bucket_to_search();
         if permit.version().is_none()
             && let Some(expiration) = expiration(bucket, head)
@@ -183,7 +184,8 @@ impl GetObject {
         match header.map_or(Asked::Whole, |header| range::parse(header, head.size)) {
             Asked::Whole => Ok(whole(head)),
             Asked::Part(range) => {
-                // A checksum of all bytes vouches for no part of them, unless the part is all.
+                // The object's checksum is valid for a range only if the range covers the whole
+                // object.
                 let all = range == (0..head.size);
                 let checksums = if all { head.checksums.clone() } else { Vec::new() };
                 let status = StatusCode::PARTIAL_CONTENT;
@@ -201,8 +203,8 @@ fn whole(head: &ObjectHead) -> Selection {
     Selection { status: StatusCode::OK, range: 0..head.size, checksums, parts: None }
 }
 
-/// One part of a multipart object; any other object is its own part 1. A part that is not
-/// there is 416 InvalidPartNumber, as AWS answers.
+/// Selects one part of a multipart object. Any other object consists of a single part, number 1. As
+/// in AWS, a missing part is a 416 `InvalidPartNumber` error.
 fn select_part(head: &ObjectHead, number: u16) -> Result<Selection, S3Error> {
     let status = |range: &Range<u64>| match range.is_empty() {
         true => StatusCode::OK,
@@ -214,10 +216,12 @@ fn select_part(head: &ObjectHead, number: u16) -> Result<Selection, S3Error> {
     }
     let mut start = 0;
     for (index, part) in head.parts.iter().enumerate() {
-        // Clients count 1, 2, 3, … whatever numbers the parts were uploaded under.
+        // Parts are numbered consecutively from 1 here, regardless of the numbers used during the
+        // upload.
         if index + 1 == usize::from(number) {
             let range = start..start + part.size;
-            // A part's checksum is of the part alone; its type says how the object's was made.
+            // The checksum value covers only this part, but the reported type is that of the
+            // object's checksum.
             let kind = head.checksums.first().map(|sum| sum.kind);
             let typed = |sum: &Checksum| Checksum { kind: kind.unwrap_or(sum.kind), ..sum.clone() };
             let checksums = part.checksums().map(typed).collect();
@@ -231,8 +235,8 @@ fn select_part(head: &ObjectHead, number: u16) -> Result<Selection, S3Error> {
         .detail("ActualPartCount", head.parts.len().max(1).to_string()))
 }
 
-/// The bytes of `range`. The first piece is awaited, so that bytes that cannot be had are an
-/// error and no broken-off 200.
+/// Returns the data of `range` as a body. It waits for the first buffer, so that unavailable data
+/// results in an error response instead of a truncated 200.
 async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error> {
     let mut bytes = reader.read(range);
     let first = match bytes.next().await {
@@ -242,15 +246,15 @@ async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error>
     let first = stream::iter(first.map(Ok));
     let counted = first.chain(bytes).inspect(|piece| match piece {
         Ok(piece) => metrics::BYTES_OUT.inc_by(piece.len() as u64),
-        Err(error) => tracing::warn!(%error, "an object's bytes broke off"),
+        Err(error) => tracing::warn!(%error, "object read failed after the response had started"),
     });
     Ok(Body::from_stream(counted))
 }
 
-/// Checks `versionId`; which version is meant, the caller's permit knows.
+/// Validates the `versionId` parameter. The permit of the call carries the parsed version.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if the version ID is invalid.
 pub(super) fn check_version(request: &Request) -> Result<(), S3Error> {
     version::asked(request).map(drop)
 }

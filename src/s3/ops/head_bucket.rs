@@ -1,4 +1,4 @@
-//! HeadBucket.
+//! The HeadBucket operation.
 
 use http::StatusCode;
 
@@ -8,7 +8,7 @@ use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// HeadBucket has no parameters.
+/// The HeadBucket operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct HeadBucket;
 
@@ -20,7 +20,7 @@ impl HeadBucket {
     pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
         let mut reply = reply::empty(StatusCode::OK);
         reply::set(&mut reply, "x-amz-bucket-region", &call.shared.region);
-        // The bucket's own level: what its requests will be served at.
+        // Report the bucket's default consistency level.
         reply::set(&mut reply, "x-quorate-level", &call.bucket()?.level.to_string());
         Ok(reply)
     }

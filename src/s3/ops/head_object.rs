@@ -1,4 +1,4 @@
-//! HeadObject: what GetObject would answer, without the bytes.
+//! The HeadObject operation, which returns the headers of GetObject without the body.
 
 use crate::s3::body::Unread;
 use crate::s3::call::Call;

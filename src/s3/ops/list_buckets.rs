@@ -1,4 +1,5 @@
-//! ListBuckets: the caller's own; who has no signature has none.
+//! The ListBuckets operation. It lists the buckets that the caller owns, so the list is empty for
+//! an anonymous caller.
 
 use crate::s3::body::Unread;
 use crate::s3::call::Call;
@@ -11,7 +12,7 @@ use crate::s3::xml::Xml;
 
 use super::listing::{decode_token, encode_token};
 
-/// AWS's limit for one page.
+/// Maximum number of buckets per page, as in AWS.
 const PAGE_MAX: u32 = 10_000;
 const PARAMETERS: [&str; 4] = ["bucket-region", "continuation-token", "max-buckets", "prefix"];
 
@@ -22,7 +23,7 @@ pub(crate) struct ListBuckets {
     after: Option<String>,
     max: usize,
     region: Option<String>,
-    /// Whether the request has any parameter: only then AWS tells where each bucket is.
+    /// Whether the request has any parameter. AWS reports each bucket's region only in that case.
     is_narrowed: bool,
 }
 
@@ -33,7 +34,7 @@ impl ListBuckets {
             let message = "max-buckets must be an integer between 1 and 10000";
             return Err(S3Error::argument("max-buckets", &max.to_string(), message));
         }
-        // An empty one begins at the beginning: some clients always send the last answer's.
+        // An empty token starts from the beginning, because some clients always send the parameter.
         let token = request.query.get("continuation-token").filter(|token| !token.is_empty());
         let after = token.map(decode_token).transpose()?;
         let is_narrowed = PARAMETERS.iter().any(|name| request.query.has(name));

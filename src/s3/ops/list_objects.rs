@@ -1,4 +1,4 @@
-//! ListObjects, the first version.
+//! The ListObjects operation (version 1).
 
 use bytes::Bytes;
 

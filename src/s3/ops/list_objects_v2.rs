@@ -1,4 +1,4 @@
-//! ListObjectsV2.
+//! The ListObjectsV2 operation.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::s3::request::Request;
 
 use super::listing::{self, Listing, decode_token, encode_token};
 
-/// Whether owners are listed.
+/// Whether the listing includes object owners (`fetch-owner`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Owners {
     Fetched,
@@ -24,14 +24,14 @@ pub(crate) struct ListObjectsV2 {
     token: Option<(String, Bytes)>,
     start_after: Option<String>,
     owners: Owners,
-    /// Whether headers and tags are wanted, too: a parameter of MinIO's.
+    /// Whether the listing includes metadata and tags. This is a MinIO extension.
     with_metadata: bool,
 }
 
 impl ListObjectsV2 {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let token = match request.query.get("continuation-token") {
-            // s3-tests: an empty token is none, but is repeated.
+            // An empty token is ignored but echoed in the response, as the s3-tests suite expects.
             Some("") => Some((String::new(), Bytes::new())),
             Some(token) => Some((token.to_owned(), decode_token(token)?)),
             None => None,

@@ -1,4 +1,4 @@
-//! ListParts.
+//! The ListParts operation.
 
 use crate::catalog::{ListParts as Page, PartsPage};
 use crate::s3::body::Unread;
@@ -16,7 +16,7 @@ use super::list_uploads::checksum_elements;
 use super::listing::{self, Encoding};
 use super::upload_part::upload_id;
 
-/// AWS's limit for one page.
+/// Maximum number of parts per page, as in AWS.
 const PAGE_MAX: u32 = 1000;
 
 /// The parameters of ListParts.

@@ -1,4 +1,4 @@
-//! ListMultipartUploads.
+//! The ListMultipartUploads operation.
 
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ impl ListMultipartUploads {
     pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
         let key_marker = request.query.get("key-marker").unwrap_or_default().to_owned();
         let upload = request.query.get("upload-id-marker").filter(|marker| !marker.is_empty());
-        // Without a key marker the other one has no meaning (S3 API reference).
+        // `upload-id-marker` is ignored without `key-marker` (S3 API reference).
         let upload_marker = match upload.filter(|_| !key_marker.is_empty()) {
             None => None,
             Some(text) => Some(text.parse().map_err(|_| {
@@ -89,7 +89,7 @@ impl ListMultipartUploads {
     }
 }
 
-/// The algorithm and kind that an upload was started with.
+/// Writes the checksum algorithm and type with which the upload was created.
 pub(super) fn checksum_elements(xml: &mut Xml, upload: &UploadSummary) {
     if let Some((algorithm, kind)) = upload.object.begun_with() {
         xml.text("ChecksumAlgorithm", body::algorithm_name(algorithm));

@@ -1,4 +1,4 @@
-//! ListObjectVersions.
+//! The ListObjectVersions operation.
 
 use bytes::Bytes;
 
@@ -76,7 +76,7 @@ impl ListObjectVersions {
     async fn page(&self, call: &Call) -> Result<VersionsPage, S3Error> {
         let bucket = call.bucket()?;
         if self.listing.max == 0 {
-            // Nothing was read, so the bucket's level is all that can be said of the answer.
+            // No read is needed, so report the bucket's consistency level.
             let served = Served { level: bucket.level, degraded: false };
             return Ok(VersionsPage { entries: Vec::new(), next: None, served });
         }
@@ -91,7 +91,8 @@ impl ListObjectVersions {
     }
 }
 
-/// Opens the element of a version and says what it is.
+/// Opens the element for a version or delete marker and writes its fields. The caller closes the
+/// element.
 fn describe(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
     let head = &version.head;
     xml.open(if version.is_marker { "DeleteMarker" } else { "Version" });

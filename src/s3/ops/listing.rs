@@ -1,4 +1,5 @@
-//! What all listings share: prefix, delimiter, page size, encoding, opaque tokens.
+//! Code shared by the list operations: prefix, delimiter, page size, key encoding and continuation
+//! tokens.
 
 use std::borrow::Cow;
 
@@ -21,27 +22,27 @@ use crate::s3::reply;
 use crate::s3::request::Request;
 use crate::s3::xml::Xml;
 
-/// AWS's limit for one page.
+/// Maximum number of entries per page, as in AWS.
 const PAGE_MAX: u32 = 1000;
-/// What a listing says of an object takes about so many bytes.
+/// Typical size of the XML for one listed object.
 const USUAL_LINE_BYTES: usize = 384;
-/// Format of continuation tokens.
+/// The format version of continuation tokens.
 const TOKEN_FORMAT: u8 = 1;
 
-/// How names are written in a listing.
+/// The encoding of keys and prefixes in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
-    /// As they are.
+    /// No encoding.
     Plain,
-    /// Percent-encoded (`encoding-type=url`), for names that XML cannot carry.
+    /// Percent-encoding (`encoding-type=url`), for keys that XML cannot represent.
     Url,
 }
 
 impl Encoding {
-    /// What `request` asks for.
+    /// Parses the `encoding-type` parameter.
     ///
     /// # Errors
-    /// InvalidArgument.
+    /// Returns `InvalidArgument` for an unknown encoding.
     pub(super) fn parse(request: &Request) -> Result<Self, S3Error> {
         match request.query.get("encoding-type") {
             None | Some("") => Ok(Self::Plain),
@@ -53,7 +54,7 @@ impl Encoding {
         }
     }
 
-    /// The text as it is written.
+    /// Encodes `text` for the response.
     pub(super) fn show(self, text: &str) -> Cow<'_, str> {
         match self {
             Self::Plain => Cow::Borrowed(text),
@@ -61,7 +62,7 @@ impl Encoding {
         }
     }
 
-    /// Says so in the document.
+    /// Writes the `EncodingType` element if keys are encoded.
     pub(super) fn declare(self, xml: &mut Xml) {
         if self == Self::Url {
             xml.text("EncodingType", "url");
@@ -69,24 +70,24 @@ impl Encoding {
     }
 }
 
-/// The parameters that listings of keys share.
+/// The parameters common to all key listings.
 #[derive(Debug)]
 pub(super) struct Listing {
-    /// Only names that begin so.
+    /// The prefix that listed keys must have.
     pub(super) prefix: String,
-    /// Groups names; not empty.
+    /// The delimiter that groups keys into common prefixes. It is never empty.
     pub(super) delimiter: Option<String>,
-    /// At most so many lines.
+    /// Maximum number of entries in the page.
     pub(super) max: usize,
-    /// How names are written.
+    /// The encoding of keys in the response.
     pub(super) encoding: Encoding,
 }
 
 impl Listing {
-    /// The parameters in `request`; `max` is the page size's name.
+    /// Parses the common parameters. `max` is the name of the page size parameter.
     ///
     /// # Errors
-    /// InvalidArgument.
+    /// Returns `InvalidArgument` if the page size or encoding is invalid.
     pub(super) fn parse(request: &Request, max: &str) -> Result<Self, S3Error> {
         let text = |name: &str| request.query.get(name).unwrap_or_default().to_owned();
         Ok(Self {
@@ -97,14 +98,14 @@ impl Listing {
         })
     }
 
-    /// The page after `after`.
+    /// Reads the page that starts after the position `after`.
     ///
     /// # Errors
-    /// The catalogue's.
+    /// Returns an error if the catalog read fails.
     pub(super) async fn page(&self, call: &Call, after: Bytes) -> Result<ListPage, S3Error> {
         let bucket = call.bucket()?;
         if self.max == 0 {
-            // Nothing was read, so the bucket's level is all that can be said of the answer.
+            // No read is needed, so report the bucket's consistency level.
             let served = Served { level: bucket.level, degraded: false };
             return Ok(ListPage { entries: Vec::new(), next: None, served });
         }
@@ -117,7 +118,7 @@ impl Listing {
         Ok(call.catalog().list_objects(bucket, &request).await?)
     }
 
-    /// The elements that repeat the request.
+    /// Writes the elements that echo the request parameters.
     pub(super) fn repeat(&self, xml: &mut Xml, bucket: &BucketRecord) {
         xml.text("Name", bucket.name.as_str()).text("Prefix", &self.encoding.show(&self.prefix));
         if let Some(delimiter) = &self.delimiter {
@@ -125,7 +126,7 @@ impl Listing {
         }
     }
 
-    /// Common prefixes, behind the objects.
+    /// Writes the `CommonPrefixes` elements, which follow the objects.
     pub(super) fn prefixes<'a>(&self, xml: &mut Xml, prefixes: impl Iterator<Item = &'a Bytes>) {
         for prefix in prefixes {
             let prefix = String::from_utf8_lossy(prefix);
@@ -134,7 +135,7 @@ impl Listing {
     }
 }
 
-/// The common prefixes of a page.
+/// Returns the common prefixes of a page.
 pub(super) fn prefixes(page: &ListPage) -> impl Iterator<Item = &Bytes> {
     page.entries.iter().filter_map(|entry| match entry {
         ListEntry::CommonPrefix(prefix) => Some(prefix),
@@ -142,14 +143,14 @@ pub(super) fn prefixes(page: &ListPage) -> impl Iterator<Item = &Bytes> {
     })
 }
 
-/// The document for a page, with room for all its lines if they are of the usual length.
+/// Starts the response document, with enough capacity for a page of typical entries.
 pub(super) fn document(page: &ListPage) -> Xml {
     let mut xml = Xml::document("ListBucketResult");
     xml.reserve(page.entries.len() * USUAL_LINE_BYTES);
     xml
 }
 
-/// The objects of a page.
+/// Returns the objects of a page.
 pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectHead> {
     page.entries.iter().filter_map(|entry| match entry {
         ListEntry::Object(head) => Some(head),
@@ -157,7 +158,8 @@ pub(super) fn objects(page: &ListPage) -> impl Iterator<Item = &ObjectHead> {
     })
 }
 
-/// What the client sends back as marker to go on: the last line's name.
+/// Returns the marker for the next page, which is the name of the last entry. Returns `None` on the
+/// last page.
 pub(super) fn next_marker(page: &ListPage) -> Option<String> {
     let next = page.next.as_ref()?;
     let name = match page.entries.last() {
@@ -168,7 +170,8 @@ pub(super) fn next_marker(page: &ListPage) -> Option<String> {
     Some(String::from_utf8_lossy(name).into_owned())
 }
 
-/// `Owner` of something in that bucket; the bucket's owner, unless it is set otherwise.
+/// Writes an element with the effective owner of an object or upload, which defaults to the bucket
+/// owner.
 pub(super) fn owner(
     xml: &mut Xml,
     element: &'static str,
@@ -180,7 +183,7 @@ pub(super) fn owner(
     Ok(())
 }
 
-/// What every listing says of an object after its key.
+/// Writes the fields that follow the key of an object in every listing.
 pub(super) fn describe(xml: &mut Xml, head: &ObjectHead) {
     xml.text("LastModified", &dates::iso_of_second(head.modified)).etag(&head.etag);
     for sum in &head.checksums {
@@ -192,8 +195,8 @@ pub(super) fn describe(xml: &mut Xml, head: &ObjectHead) {
     xml.value("Size", head.size);
 }
 
-/// The object's own headers and tags, for MinIO's client, which searches by them. Who may list an object may not
-/// always read it: then nothing of them is told.
+/// Writes the metadata and tags of an object, which the MinIO client uses for searches. Permission
+/// to list does not imply permission to read, so each is omitted unless the caller may read it.
 pub(super) fn describe_more(xml: &mut Xml, head: &ObjectHead, call: &Call) {
     let Ok(permit) = call.access.to_read(head.key.as_str(), None) else { return };
     if permit.judge(&head.settings).is_ok() {
@@ -216,7 +219,8 @@ pub(super) fn describe_more(xml: &mut Xml, head: &ObjectHead, call: &Call) {
     }
 }
 
-/// The name of a header as MinIO writes it there: `X-Amz-Meta-Colour`, but `cache-control`.
+/// Returns a header name in the case that MinIO uses in listings: `X-Amz-Meta-Colour`, but
+/// `cache-control`.
 fn written(name: &str) -> Cow<'_, str> {
     if !name.starts_with("x-amz-") {
         return Cow::Borrowed(name);
@@ -228,7 +232,7 @@ fn written(name: &str) -> Cow<'_, str> {
     Cow::Owned(capitals.collect::<Vec<_>>().join("-"))
 }
 
-/// An opaque token for a position.
+/// Encodes a listing position as an opaque continuation token.
 pub(super) fn encode_token(position: &[u8]) -> String {
     let mut raw = vec![TOKEN_FORMAT];
     raw.extend_from_slice(&Crc32c::of(position).0.to_le_bytes());
@@ -236,10 +240,10 @@ pub(super) fn encode_token(position: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(raw)
 }
 
-/// The position that a token was made for.
+/// Decodes a continuation token into a listing position.
 ///
 /// # Errors
-/// InvalidArgument for anything that no node of ours made.
+/// Returns `InvalidArgument` if the token's encoding, format version or checksum is wrong.
 pub(super) fn decode_token(token: &str) -> Result<Bytes, S3Error> {
     let wrong = || {
         let message = "The continuation token provided is incorrect";

@@ -1,4 +1,4 @@
-//! GetObjectLockConfiguration and PutObjectLockConfiguration.
+//! The GetObjectLockConfiguration and PutObjectLockConfiguration operations.
 
 use http::StatusCode;
 
@@ -12,7 +12,7 @@ use crate::s3::xml::{self, Shape, Xml};
 
 use super::locks;
 
-/// An `ObjectLockConfiguration` is a few lines.
+/// Size limit for an `ObjectLockConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const SHAPE: Shape = Shape::of(
     "ObjectLockConfiguration",
@@ -32,11 +32,11 @@ const SHAPE: Shape = Shape::of(
         ),
     ],
 );
-/// AWS's bounds of a default retention.
+/// Maximum default retention period, as in AWS.
 const DAYS_MAX: u32 = 36_500;
 const YEARS_MAX: u32 = 100;
 
-/// GetObjectLockConfiguration has no parameters.
+/// The GetObjectLockConfiguration operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetObjectLockConfiguration;
 
@@ -64,7 +64,7 @@ impl GetObjectLockConfiguration {
     }
 }
 
-/// PutObjectLockConfiguration has its parameters in the body.
+/// The PutObjectLockConfiguration operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutObjectLockConfiguration;
 
@@ -84,10 +84,10 @@ impl PutObjectLockConfiguration {
     }
 }
 
-/// What an `ObjectLockConfiguration` asks for.
+/// Parses an `ObjectLockConfiguration`.
 ///
 /// # Errors
-/// MalformedXML, InvalidRetentionPeriod; NotImplemented for holds that end with an event.
+/// Returns `MalformedXML` or `InvalidRetentionPeriod`, or `NotImplemented` for an event-based hold.
 pub(super) fn parse(document: &[u8]) -> Result<LockRule, S3Error> {
     let malformed = || S3Error::new(Code::MalformedXml);
     let root = xml::parse(document, &SHAPE)?;

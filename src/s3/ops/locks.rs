@@ -1,4 +1,5 @@
-//! Object lock in requests and answers: `x-amz-object-lock-*`, and their elements.
+//! Object Lock in requests and responses: the `x-amz-object-lock-*` headers and the values that
+//! they share with XML documents.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -16,12 +17,13 @@ use crate::s3::request::Request;
 
 const MODE: &str = "x-amz-object-lock-mode";
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
-/// The headers that retain what is written.
+/// The headers that set the retention of a new object.
 pub(in crate::s3) const RETENTION_HEADERS: [&str; 2] = [MODE, UNTIL];
-/// The header that holds what is written.
+/// The header that sets the legal hold of a new object.
 pub(in crate::s3) const HOLD_HEADER: &str = "x-amz-object-lock-legal-hold";
 
-/// Which locks of that key, or of a version of it, the caller insists on passing by, and may.
+/// Returns the locks to bypass for a key or version. Governance retention is bypassed only if the
+/// caller both requests it and has permission.
 pub(super) fn bypass(call: &Call, key: &str, version: Option<VersionId>) -> Bypass {
     let insists = call.request.header("x-amz-bypass-governance-retention");
     let insists = insists.is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -32,10 +34,11 @@ pub(super) fn bypass(call: &Call, key: &str, version: Option<VersionId>) -> Bypa
     }
 }
 
-/// The lock that the headers ask for.
+/// Parses the retention and legal hold headers.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if a value is invalid, or if only one of the two retention headers is
+/// present.
 pub(in crate::s3) fn asked(request: &Request) -> Result<ObjectLock, S3Error> {
     let wrong = |name: &str, value: &str, message| S3Error::argument(name, value, message);
     let retention = match (request.header(MODE), request.header(UNTIL)) {
@@ -60,10 +63,11 @@ pub(in crate::s3) fn asked(request: &Request) -> Result<ObjectLock, S3Error> {
     Ok(ObjectLock { retention, hold: hold.transpose()? })
 }
 
-/// Checks the lock of an object that is to be put.
+/// Validates the lock of a new object.
 ///
 /// # Errors
-/// InvalidRequest without object lock, InvalidArgument for what is over already.
+/// Returns `InvalidRequest` if the bucket does not have Object Lock enabled, or `InvalidArgument`
+/// if the retention date is not in the future.
 pub(super) fn check(call: &Call, object: &NewObject) -> Result<(), S3Error> {
     if object.lock.is_none() {
         return Ok(());
@@ -73,10 +77,10 @@ pub(super) fn check(call: &Call, object: &NewObject) -> Result<(), S3Error> {
     object.lock.retention.map_or(Ok(()), |retention| check_date(retention, now))
 }
 
-/// Refuses what needs object lock where there is none.
+/// Checks that the bucket has Object Lock enabled.
 ///
 /// # Errors
-/// InvalidRequest.
+/// Returns `InvalidRequest` if it does not.
 pub(super) fn check_bucket(bucket: &BucketRecord) -> Result<(), S3Error> {
     if bucket.lock.is_some() {
         return Ok(());
@@ -85,10 +89,10 @@ pub(super) fn check_bucket(bucket: &BucketRecord) -> Result<(), S3Error> {
     Err(S3Error::with(Code::InvalidRequest, message))
 }
 
-/// Refuses retention that would be over at once.
+/// Checks that the retention date is in the future.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if it is not.
 pub(super) fn check_date(retention: Retention, now: UnixMillis) -> Result<(), S3Error> {
     if retention.until > now {
         return Ok(());
@@ -97,7 +101,8 @@ pub(super) fn check_date(retention: Retention, now: UnixMillis) -> Result<(), S3
     Err(S3Error::argument("RetainUntilDate", &dates::iso(retention.until), message))
 }
 
-/// Says how an object is locked, if the caller may know it: who may read an object may not for that.
+/// Adds the lock headers of an object to `reply`. Each requires its own permission, which
+/// permission to read the object does not imply.
 pub(super) fn tell(reply: &mut Reply, head: &ObjectHead, permit: &Permit) {
     let may = |action| permit.also(action, &head.settings).is_ok();
     if let Some(retention) = head.lock.retention
@@ -113,7 +118,7 @@ pub(super) fn tell(reply: &mut Reply, head: &ObjectHead, permit: &Permit) {
     }
 }
 
-/// A mode by its name.
+/// Parses a retention mode.
 pub(super) fn parse_mode(text: &str) -> Option<RetentionMode> {
     match text {
         "GOVERNANCE" => Some(RetentionMode::Governance),
@@ -122,7 +127,7 @@ pub(super) fn parse_mode(text: &str) -> Option<RetentionMode> {
     }
 }
 
-/// The name of a mode.
+/// Returns the API name of a retention mode.
 pub(in crate::s3) const fn mode_name(mode: RetentionMode) -> &'static str {
     match mode {
         RetentionMode::Governance => "GOVERNANCE",
@@ -130,7 +135,7 @@ pub(in crate::s3) const fn mode_name(mode: RetentionMode) -> &'static str {
     }
 }
 
-/// A legal hold by its name.
+/// Parses a legal hold status.
 pub(super) fn parse_hold(text: &str) -> Option<LegalHold> {
     match text {
         "ON" => Some(LegalHold::On),
@@ -139,7 +144,7 @@ pub(super) fn parse_hold(text: &str) -> Option<LegalHold> {
     }
 }
 
-/// The name of a legal hold.
+/// Returns the API name of a legal hold status.
 pub(in crate::s3) const fn hold_name(hold: LegalHold) -> &'static str {
     match hold {
         LegalHold::On => "ON",
@@ -147,7 +152,8 @@ pub(in crate::s3) const fn hold_name(hold: LegalHold) -> &'static str {
     }
 }
 
-/// A date as documents and headers carry it. One that was told comes back as it was.
+/// Parses an RFC 3339 date. Milliseconds are preserved, so a date from an earlier response parses
+/// to the same value.
 pub(super) fn parse_date(text: &str) -> Option<UnixMillis> {
     let date = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
     let seconds = u64::try_from(date.unix_timestamp()).ok()?;

@@ -1,9 +1,10 @@
-//! One file per operation: its parameters parsed, the catalogue asked, the answer rendered.
+//! Handlers of the S3 operations. Each handler parses its parameters, calls the catalog, and
+//! renders the response.
 //!
 //! # Invariants
-//! 1. `parse` reads everything that an operation needs of its head; `run` decides nothing that
-//!    could have been refused before the body was polled.
-//! 2. Buckets and objects come from the call's `Access` only.
+//! 1. `parse` reads everything that the operation needs from the request line and headers. `run`
+//!    performs no check that could have rejected the request before the body was polled.
+//! 2. Handlers obtain buckets and objects only from the `Access` of their call.
 
 pub(crate) mod abort_upload;
 pub(crate) mod bucket_acl;

@@ -1,4 +1,4 @@
-//! GetObjectAcl and PutObjectAcl.
+//! The GetObjectAcl and PutObjectAcl operations.
 
 use http::StatusCode;
 
@@ -53,8 +53,8 @@ impl PutObjectAcl {
         let permit = call.access.target()?;
         let bucket = permit.bucket_to_search();
         check_heeded(bucket)?;
-        // The list may name the object's owner, so it is read first; it stays the same object's,
-        // or the change below is refused.
+        // Read the object first, because the ACL may refer to its owner. The update below fails if
+        // the owner has changed in the meantime.
         let (head, _) = permit.head(call.catalog(), &self.key).await?;
         let owner = permit.owner_of(&head.settings).clone();
         let wish = read_wish(self.wish, body, &owner).await?;

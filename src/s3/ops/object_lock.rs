@@ -1,5 +1,5 @@
-//! Retention and legal hold of one version: GetObjectRetention, PutObjectRetention,
-//! GetObjectLegalHold, PutObjectLegalHold.
+//! The operations on the retention and legal hold of one object version: GetObjectRetention,
+//! PutObjectRetention, GetObjectLegalHold and PutObjectLegalHold.
 
 use http::StatusCode;
 
@@ -18,7 +18,7 @@ use crate::types::Key;
 use super::get_object::check_version;
 use super::locks;
 
-/// Both documents are a few lines.
+/// Size limit for both documents, which are normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const RETENTION: Shape = Shape::of(
     "Retention",
@@ -31,7 +31,7 @@ const RETENTION: Shape = Shape::of(
 );
 const LEGAL_HOLD: Shape = Shape::of("LegalHold", &[Shape::text("Status")]);
 
-/// The lock of the version that the caller's permit speaks of.
+/// Reads the lock of the version that the call's permit selects.
 async fn read(call: &Call, key: &Key) -> Result<(ObjectLock, Served), S3Error> {
     let permit = call.access.target()?;
     locks::check_bucket(permit.bucket_to_search())?;
@@ -91,7 +91,8 @@ impl PutObjectRetention {
         if let Some(retention) = retention {
             locks::check_date(retention, now)?;
         }
-        // The retention that stands must not seem to be over too early.
+        // Use the conservative lock clock, so that the current retention never appears to expire
+        // early.
         let now = call.catalog().time_for_locks()?;
         let bypass = locks::bypass(&call, self.0.as_str(), permit.version());
         let change = move |lock: ObjectLock| lock.retained(retention, bypass, now);
@@ -140,10 +141,10 @@ impl PutObjectLegalHold {
     }
 }
 
-/// What a `Retention` asks for; an empty one takes retention off.
+/// Parses a `Retention` document. An empty document removes the retention.
 ///
 /// # Errors
-/// MalformedXML; NotImplemented for holds that end with an event.
+/// Returns `MalformedXML`, or `NotImplemented` for an event-based hold.
 pub(super) fn parse_retention(document: &[u8]) -> Result<Option<Retention>, S3Error> {
     let malformed = || S3Error::new(Code::MalformedXml);
     let root = xml::parse(document, &RETENTION)?;
@@ -158,10 +159,10 @@ pub(super) fn parse_retention(document: &[u8]) -> Result<Option<Retention>, S3Er
     }
 }
 
-/// What a `LegalHold` asks for.
+/// Parses a `LegalHold` document.
 ///
 /// # Errors
-/// MalformedXML.
+/// Returns `MalformedXML` if the status is missing or invalid.
 pub(super) fn parse_hold(document: &[u8]) -> Result<LegalHold, S3Error> {
     let root = xml::parse(document, &LEGAL_HOLD)?;
     let hold = root.child("Status").and_then(|status| locks::parse_hold(status.trim()));

@@ -1,4 +1,4 @@
-//! GetObjectTagging, PutObjectTagging, DeleteObjectTagging.
+//! The GetObjectTagging, PutObjectTagging and DeleteObjectTagging operations.
 
 use http::StatusCode;
 

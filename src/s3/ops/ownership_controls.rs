@@ -1,4 +1,5 @@
-//! GetBucketOwnershipControls, PutBucketOwnershipControls, DeleteBucketOwnershipControls.
+//! The GetBucketOwnershipControls, PutBucketOwnershipControls and DeleteBucketOwnershipControls
+//! operations.
 
 use http::StatusCode;
 
@@ -11,12 +12,12 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Shape, Xml};
 
-/// One rule.
+/// Size limit for the document, which contains a single rule.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
 const SHAPE: Shape =
     Shape::of("OwnershipControls", &[Shape::of("Rule", &[Shape::text("ObjectOwnership")])]);
 
-/// GetBucketOwnershipControls has no parameters.
+/// The GetBucketOwnershipControls operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketOwnershipControls;
 
@@ -36,7 +37,7 @@ impl GetBucketOwnershipControls {
     }
 }
 
-/// PutBucketOwnershipControls has its parameters in the body.
+/// The PutBucketOwnershipControls operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketOwnershipControls;
 
@@ -56,7 +57,7 @@ impl PutBucketOwnershipControls {
     }
 }
 
-/// DeleteBucketOwnershipControls has no parameters.
+/// The DeleteBucketOwnershipControls operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeleteBucketOwnershipControls;
 
@@ -77,16 +78,16 @@ const NAMES: [(&str, Ownership); 3] = [
     ("ObjectWriter", Ownership::ObjectWriter),
 ];
 
-/// The ownership of that name.
+/// Parses an `ObjectOwnership` value.
 pub(super) fn named(name: &str) -> Option<Ownership> {
     NAMES.into_iter().find(|(other, _)| *other == name).map(|(_, ownership)| ownership)
 }
 
-/// Refuses to switch off a list that grants something to others: who counts on it would be shut
-/// out without a word.
+/// Checks that `ownership` does not disable an ACL that grants access to other accounts, which
+/// would silently lose that access.
 ///
 /// # Errors
-/// InvalidBucketAclWithObjectOwnership.
+/// Returns `InvalidBucketAclWithObjectOwnership` if it does.
 pub(super) fn check_list(
     ownership: Ownership,
     list: Option<&Acl>,

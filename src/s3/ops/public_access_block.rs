@@ -1,4 +1,4 @@
-//! GetPublicAccessBlock, PutPublicAccessBlock, DeletePublicAccessBlock.
+//! The GetPublicAccessBlock, PutPublicAccessBlock and DeletePublicAccessBlock operations.
 
 use http::StatusCode;
 
@@ -10,7 +10,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Shape, Xml};
 
-/// Four truth values.
+/// Size limit for the document, which contains four booleans.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
 const ROOT: &str = "PublicAccessBlockConfiguration";
 const SHAPE: Shape = Shape::of(
@@ -23,7 +23,7 @@ const SHAPE: Shape = Shape::of(
     ],
 );
 
-/// GetPublicAccessBlock has no parameters.
+/// The GetPublicAccessBlock operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetPublicAccessBlock;
 
@@ -46,7 +46,7 @@ impl GetPublicAccessBlock {
     }
 }
 
-/// PutPublicAccessBlock has its parameters in the body.
+/// The PutPublicAccessBlock operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutPublicAccessBlock;
 
@@ -63,7 +63,7 @@ impl PutPublicAccessBlock {
     }
 }
 
-/// DeletePublicAccessBlock has no parameters.
+/// The DeletePublicAccessBlock operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct DeletePublicAccessBlock;
 
@@ -80,7 +80,7 @@ impl DeletePublicAccessBlock {
     }
 }
 
-/// What is not named is not blocked.
+/// Parses a `PublicAccessBlockConfiguration`. An omitted setting is false.
 pub(super) fn parse(document: &[u8]) -> Result<PublicAccessBlock, S3Error> {
     let mut block = PublicAccessBlock::default();
     for child in &xml::parse(document, &SHAPE)?.children {

@@ -1,4 +1,4 @@
-//! PutObject.
+//! The PutObject operation.
 
 use http::StatusCode;
 
@@ -60,10 +60,10 @@ impl PutObject {
     }
 }
 
-/// Refuses a body that announces too much.
+/// Checks the declared length of a body against [`BODY_BYTES_MAX`].
 ///
 /// # Errors
-/// EntityTooLarge.
+/// Returns `EntityTooLarge` if the length exceeds it.
 pub(super) fn check_size(body: &Unread) -> Result<(), S3Error> {
     let size = body.promise.length.unwrap_or_default();
     if size <= BODY_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! UploadPart.
+//! The UploadPart operation.
 
 use http::StatusCode;
 
@@ -30,7 +30,7 @@ impl UploadPart {
     pub(crate) async fn run(self, call: Call, mut body: Unread) -> Result<Reply, S3Error> {
         check_size(&body)?;
         let Self { key, upload, part } = self;
-        // Known before the body is asked for: that the part is allowed, and the upload's checksum.
+        // Authorize the part and read the upload's checksum algorithm before polling the body.
         let (call, started) = call.authorize_upload(&key, upload).await?;
         let bucket = call.bucket()?;
         encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
@@ -54,7 +54,8 @@ impl UploadPart {
     }
 }
 
-/// A part may leave its checksum out, then it is computed here, but not bring another one.
+/// Checks that a part uses the checksum algorithm of its upload. A part may omit the checksum, and
+/// the server then computes it.
 fn check_algorithm(
     wanted: ChecksumAlgorithm,
     given: Option<ChecksumAlgorithm>,
@@ -74,19 +75,19 @@ fn check_algorithm(
     }
 }
 
-/// The upload that `request` names.
+/// Parses the `uploadId` parameter.
 ///
 /// # Errors
-/// NoSuchUpload for anything that is no upload id of ours.
+/// Returns `NoSuchUpload` if the value is not a valid upload ID.
 pub(super) fn upload_id(request: &Request) -> Result<UploadId, S3Error> {
     let text = request.query.get("uploadId").unwrap_or_default();
     text.parse().map_err(|_| S3Error::new(Code::NoSuchUpload).detail("UploadId", text))
 }
 
-/// The part number that `request` names.
+/// Parses the `partNumber` parameter.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` unless the value is between 1 and 10,000.
 pub(super) fn part_number(request: &Request) -> Result<u16, S3Error> {
     let text = request.query.get("partNumber").unwrap_or_default();
     let number = text.parse::<u16>().ok().filter(|number| (1..=10_000).contains(number));

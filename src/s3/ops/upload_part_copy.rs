@@ -1,4 +1,4 @@
-//! UploadPartCopy.
+//! The UploadPartCopy operation.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ use super::version;
 /// The parameters of UploadPartCopy.
 #[derive(Debug)]
 pub(crate) struct UploadPartCopy {
-    /// What is copied.
+    /// The object to copy from.
     pub(crate) source: CopySource,
     key: Key,
     upload: UploadId,

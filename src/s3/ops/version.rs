@@ -1,25 +1,26 @@
-//! Versions in requests and answers: `versionId`, `x-amz-version-id`, `x-amz-delete-marker`.
+//! Object versions in requests and responses: `versionId`, `x-amz-version-id` and
+//! `x-amz-delete-marker`.
 
 use crate::catalog::{ObjectHead, VersionId};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 
-/// The header that names a version.
+/// The response header that carries a version ID.
 pub(super) const VERSION_HEADER: &str = "x-amz-version-id";
 
-/// The version that `request` asks for, if it names one.
+/// Parses the `versionId` parameter, if present.
 ///
 /// # Errors
-/// InvalidArgument for what is no version's id.
+/// Returns `InvalidArgument` if the value is not a valid version ID.
 pub(in crate::s3) fn asked(request: &Request) -> Result<Option<VersionId>, S3Error> {
     request.query.get("versionId").map(parse).transpose()
 }
 
-/// A version's id.
+/// Parses a version ID.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if `text` is empty or invalid.
 pub(super) fn parse(text: &str) -> Result<VersionId, S3Error> {
     if text.is_empty() {
         let message = "Version id cannot be the empty string";
@@ -29,10 +30,10 @@ pub(super) fn parse(text: &str) -> Result<VersionId, S3Error> {
     text.parse().map_err(invalid)
 }
 
-/// Refuses a version where none can be meant.
+/// Rejects the `versionId` parameter, for operations that do not accept it.
 ///
 /// # Errors
-/// InvalidArgument.
+/// Returns `InvalidArgument` if the parameter is present.
 pub(super) fn refuse(request: &Request) -> Result<(), S3Error> {
     if !request.query.has("versionId") {
         return Ok(());
@@ -41,20 +42,22 @@ pub(super) fn refuse(request: &Request) -> Result<(), S3Error> {
     Err(S3Error::argument("versionId", "", message))
 }
 
-/// Says which version was read.
+/// Adds the version ID of an object to `reply`, if it has one.
 pub(super) fn tell(reply: &mut Reply, head: &ObjectHead) {
     if let Some(version) = head.version {
         reply::set(reply, VERSION_HEADER, &version.to_string());
     }
 }
 
-/// The id of a version that was made; without one while versioning is suspended.
+/// Returns the version ID to report for a write. Returns `None` if the bucket is unversioned or
+/// versioning is suspended.
 pub(super) fn made(head: &ObjectHead) -> Option<String> {
     let id = head.version.filter(|version| *version != VersionId::Null);
     id.map(|version| version.to_string())
 }
 
-/// The error of reading a delete marker, as S3 tells it.
+/// Builds the S3 error for reading a delete marker: 405 if the request specified the version, and
+/// 404 otherwise.
 pub(in crate::s3) fn is_marker(
     version: VersionId,
     modified: crate::env::UnixMillis,

@@ -1,4 +1,4 @@
-//! GetBucketVersioning and PutBucketVersioning.
+//! The GetBucketVersioning and PutBucketVersioning operations.
 
 use http::StatusCode;
 
@@ -10,15 +10,15 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::xml::{self, Shape, Xml};
 
-/// A `VersioningConfiguration` is a few lines.
+/// Size limit for a `VersioningConfiguration`, which is normally a few lines.
 const DOCUMENT_BYTES_MAX: usize = 64 << 10;
 const SHAPE: Shape = Shape::of(
     "VersioningConfiguration",
-    // Of the two spellings one is in S3's schema and the other in its reference.
+    // The S3 schema and the S3 API reference spell this element differently.
     &[Shape::text("Status"), Shape::text("MfaDelete"), Shape::text("MFADelete")],
 );
 
-/// GetBucketVersioning has no parameters.
+/// The GetBucketVersioning operation, which has no parameters.
 #[derive(Debug)]
 pub(crate) struct GetBucketVersioning;
 
@@ -38,7 +38,7 @@ impl GetBucketVersioning {
     }
 }
 
-/// PutBucketVersioning has its parameters in the body.
+/// The PutBucketVersioning operation, whose parameters are in the request body.
 #[derive(Debug)]
 pub(crate) struct PutBucketVersioning;
 
@@ -58,16 +58,17 @@ impl PutBucketVersioning {
     }
 }
 
-/// What a `VersioningConfiguration` asks for.
+/// Parses a `VersioningConfiguration`.
 ///
 /// # Errors
-/// MalformedXML, IllegalVersioningConfigurationException; NotImplemented for MFA delete.
+/// Returns `MalformedXML` or `IllegalVersioningConfigurationException`, or `NotImplemented` for MFA
+/// delete.
 pub(super) fn parse(document: &[u8]) -> Result<Versioning, S3Error> {
     let root = xml::parse(document, &SHAPE)?;
     match root.child("MfaDelete").or_else(|| root.child("MFADelete")).map(str::trim) {
         None | Some("Disabled") => {}
         Some("Enabled") => {
-            let message = "MFA delete is not served.";
+            let message = "MFA delete is not supported.";
             return Err(S3Error::with(Code::NotImplemented, message));
         }
         Some(_) => return Err(Code::MalformedXml.into()),

@@ -1,4 +1,4 @@
-//! Answers: their bodies and the headers that they share.
+//! Builders for S3 responses: bodies, common headers and error documents.
 
 pub(super) mod slow;
 
@@ -16,39 +16,39 @@ use crate::s3::request::Request;
 use crate::s3::request::headers;
 use crate::s3::xml::Xml;
 
-/// What every operation yields.
+/// The HTTP response of an operation.
 pub(crate) type Reply = Response<Body>;
 
-/// The two ids of a request.
+/// The two IDs that identify a request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestIds {
-    /// `x-amz-request-id`: in every answer, error body and log line.
+    /// The value of `x-amz-request-id`. It appears in every response, error body and log line.
     pub(crate) request: String,
-    /// `x-amz-id-2`, the host id of error bodies.
+    /// The value of `x-amz-id-2`. It appears as `HostId` in error bodies.
     pub(crate) host: String,
 }
 
 impl RequestIds {
-    /// Fresh ids.
+    /// Generates random IDs.
     pub(crate) fn draw(entropy: &dyn Entropy) -> Self {
         let request = format!("{:016X}", entropy.next_u64());
         Self { request, host: hex::encode(entropy.next_id()) }
     }
 }
 
-/// An answer without body.
+/// Returns a response without a body.
 pub(crate) fn empty(status: StatusCode) -> Reply {
     let mut reply = Response::new(Body::empty());
     *reply.status_mut() = status;
     reply
 }
 
-/// An answer with a document.
+/// Returns a 200 response with an XML document.
 pub(crate) fn xml(document: Xml) -> Reply {
     xml_text(StatusCode::OK, document.finish())
 }
 
-/// An answer with a document's text.
+/// Returns a response with already serialized XML.
 pub(crate) fn xml_text(status: StatusCode, text: String) -> Reply {
     let mut reply = Response::new(Body::from(text));
     *reply.status_mut() = status;
@@ -56,21 +56,21 @@ pub(crate) fn xml_text(status: StatusCode, text: String) -> Reply {
     reply
 }
 
-/// An answer with JSON.
+/// Returns a 200 response with a JSON body.
 pub(crate) fn json(text: String) -> Reply {
     let mut reply = Response::new(Body::from(text));
     reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     reply
 }
 
-/// Sets a header; a value that no header can carry is left out.
+/// Sets a header. An invalid name or value is silently skipped.
 pub(crate) fn set(reply: &mut Reply, name: &str, value: &str) {
     let pair = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()));
     let (Ok(name), Ok(value)) = pair else { return };
     reply.headers_mut().insert(name, value);
 }
 
-/// Sets a header that was stored with an object.
+/// Sets a header that was stored with an object, restoring its original bytes.
 pub(crate) fn set_stored(reply: &mut Reply, name: &str, value: &str) {
     let (Ok(name), Some(value)) = (HeaderName::try_from(name), headers::value(value)) else {
         return;
@@ -78,7 +78,7 @@ pub(crate) fn set_stored(reply: &mut Reply, name: &str, value: &str) {
     reply.headers_mut().insert(name, value);
 }
 
-/// Says which level served, and whether an owner was missing.
+/// Sets the headers that report the consistency level, and whether a replica was unavailable.
 pub(crate) fn served(reply: &mut Reply, served: Served) {
     set(reply, "x-quorate-level", &served.level.to_string());
     if served.degraded {
@@ -86,22 +86,22 @@ pub(crate) fn served(reply: &mut Reply, served: Served) {
     }
 }
 
-/// Where the object of `request` is found. AWS names the scheme http whatever was used.
+/// Returns the URL of the object that `request` addresses. As in AWS, the scheme is always `http`.
 pub(crate) fn location(request: &Request) -> String {
     format!("http://{}{}", request.host, percent::encode_path(&request.path))
 }
 
-/// `ETag` in its quotes.
+/// Sets the `ETag` header, adding the quotes.
 pub(crate) fn etag(reply: &mut Reply, value: &str) {
     set(reply, "etag", &format!("\"{value}\""));
 }
 
-/// `Last-Modified`.
+/// Sets the `Last-Modified` header.
 pub(crate) fn last_modified(reply: &mut Reply, time: UnixMillis) {
     set(reply, "last-modified", &dates::http(time));
 }
 
-/// `x-amz-checksum-*`, with the kind.
+/// Sets the `x-amz-checksum-*` headers, including the checksum type.
 pub(crate) fn checksums(reply: &mut Reply, checksums: &[Checksum]) {
     for sum in checksums {
         set(reply, body::header_name(sum.algorithm), &sum.value);
@@ -109,7 +109,7 @@ pub(crate) fn checksums(reply: &mut Reply, checksums: &[Checksum]) {
     }
 }
 
-/// `ChecksumCRC32` and the like, with the kind, as elements.
+/// Writes an element for each checksum, such as `ChecksumCRC32`, followed by `ChecksumType`.
 pub(crate) fn checksum_elements(xml: &mut Xml, checksums: &[Checksum]) {
     for sum in checksums {
         part_checksum_element(xml, sum);
@@ -119,12 +119,12 @@ pub(crate) fn checksum_elements(xml: &mut Xml, checksums: &[Checksum]) {
     }
 }
 
-/// `ChecksumCRC32` and the like.
+/// Writes the element for one checksum, such as `ChecksumCRC32`.
 pub(crate) fn part_checksum_element(xml: &mut Xml, sum: &Checksum) {
     xml.text(body::element_name(sum.algorithm), &sum.value);
 }
 
-/// `FULL_OBJECT` or `COMPOSITE`.
+/// Returns the API name of a checksum type.
 pub(crate) const fn kind_name(kind: ChecksumKind) -> &'static str {
     match kind {
         ChecksumKind::FullObject => "FULL_OBJECT",
@@ -132,7 +132,7 @@ pub(crate) const fn kind_name(kind: ChecksumKind) -> &'static str {
     }
 }
 
-/// The document of an error.
+/// Renders the XML body of an error response.
 pub(crate) fn error_document(error: &S3Error, resource: &str, ids: &RequestIds) -> String {
     let mut xml = Xml::bare("Error");
     xml.text("Code", error.code.text()).text("Message", &error.message);
@@ -143,7 +143,7 @@ pub(crate) fn error_document(error: &S3Error, resource: &str, ids: &RequestIds) 
     xml.finish()
 }
 
-/// The answer that an error becomes; without body for HEAD and 304.
+/// Converts an error to a response. The response to a HEAD request has no body.
 pub(crate) fn error(error: &S3Error, method: &Method, resource: &str, ids: &RequestIds) -> Reply {
     let status = error.status();
     let mut reply = match *method {

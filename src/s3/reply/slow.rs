@@ -1,4 +1,5 @@
-//! Answers that may take long: white space keeps the connection alive until the document comes.
+//! Responses to long-running operations. The server sends whitespace to keep the connection alive
+//! until the result is ready.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,29 +17,35 @@ use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
 use crate::s3::xml::{DECLARATION, Xml};
 
-/// So long an operation may answer with its own status: longer than an owner that is silent is waited for,
-/// and shorter than clients wait. After that a 200 begins. AWS documents an error inside it for these
-/// operations, and SDKs look for it.
+/// Time after which a 200 response starts even though the operation is still running. It is longer
+/// than the timeout for an unresponsive replica and shorter than client timeouts. AWS documents
+/// that these operations can report an error inside a 200 response, and SDKs check for one.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// How often a space is sent from then on.
+/// Interval between the spaces that keep the connection alive.
 const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(5);
 
-/// How an operation fails whose 200 has begun.
+/// The way in which an operation reports a failure after its 200 response has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LateFailure {
-    /// A document tells it: clients cannot go on without something of the document.
+    /// The body contains an error document. This is safe if clients must parse the body to
+    /// continue.
     Told,
-    /// The answer breaks off: many take any whole 200 for a copy, and then delete its source.
+    /// The response is aborted. Many clients treat any complete 200 as a successful copy and then
+    /// delete the source.
     BrokenOff,
 }
 
 impl LateFailure {
-    /// The end of an answer whose 200 has begun, as `tell` writes it; an error breaks it off.
+    /// Returns the end of a response that has already started, rendered by `tell`. An `Err` result
+    /// aborts the response.
     fn end(self, outcome: Outcome, tell: impl FnOnce(Outcome) -> Bytes) -> Result<Bytes, S3Error> {
         match outcome {
             Err(error) if self == Self::BrokenOff => {
-                tracing::info!(code = error.code.text(), "a copy failed after its 200");
+                tracing::info!(
+                    code = error.code.text(),
+                    "copy failed after its 200 response had started"
+                );
                 Err(error)
             }
             outcome => Ok(tell(outcome)),
@@ -46,13 +53,13 @@ impl LateFailure {
     }
 }
 
-/// What such an operation comes to.
+/// The result of a long-running operation.
 pub(crate) struct Done {
-    /// The answer's document.
+    /// The response document.
     pub(crate) document: Xml,
-    /// How it was served.
+    /// The consistency level at which the operation was served.
     pub(crate) served: Served,
-    /// Further headers, if the answer has not begun by then.
+    /// Additional headers. They are sent only if the response has not started yet.
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
@@ -65,11 +72,13 @@ impl From<(Xml, Served)> for Done {
 type Outcome = Result<Done, S3Error>;
 type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 
-/// The answer to `work`, at once if it is done soon. A response that begins before `work` is done has the `announced`
-/// headers: Mountpoint exits if a completion does not report the encryption that it requested.
+/// Runs `work` and returns its response. If `work` takes longer than [`PATIENCE`], the response
+/// starts early with the `announced` headers. Those are needed because Mountpoint exits if a
+/// completion does not report the encryption that it requested.
 ///
 /// # Errors
-/// Those of `work`, if they come soon; later ones are sent as `late` says.
+/// Returns the error of `work` if it fails before the response has started. `late` determines how
+/// later errors are reported.
 pub(crate) async fn answer<D: Into<Done>>(
     call: &Call,
     late: LateFailure,
@@ -127,7 +136,10 @@ fn tail(call: &Call, outcome: Outcome) -> Bytes {
     let text = match outcome {
         Ok(done) => done.document.finish(),
         Err(error) => {
-            tracing::info!(code = error.code.text(), "a slow operation failed after its 200");
+            tracing::info!(
+                code = error.code.text(),
+                "operation failed after its 200 response had started"
+            );
             reply::error_document(&error, &call.request.path, &call.ids)
         }
     };

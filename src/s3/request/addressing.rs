@@ -1,13 +1,17 @@
-//! Requests that were meant for the bucket in their host, where that host is not known as a bucket's (pure).
+//! Detection of virtual-hosted-style requests whose domain is missing from `s3.root_domains`. This
+//! module does no I/O.
 //!
-//! Path style takes `DELETE /photos` for the end of a bucket, though the client may mean the object `photos`
-//! of the bucket that its host names. Only what path style takes for a request about a bucket or about the
-//! account can be another one: `/photos/a` is an object in both styles. Such a request is refused if
-//! 1. it says what only requests for objects say, or asks for a list of objects without naming a bucket;
-//! 2. it says nothing that tells the styles apart, would change something or pass a list for an object's
-//!    bytes, and its host begins with the name of a bucket of the caller's.
+//! Such a request is parsed as path-style, which can be dangerous: `DELETE /photos` deletes the
+//! bucket `photos`, although the client may mean the object `photos` in the bucket named by the
+//! host. The risk exists only if the path has no key, because `/photos/a` addresses an object in
+//! both styles. A request without a key is rejected in two cases:
+//! 1. It has a parameter or header that applies only to objects, or it lists objects without naming
+//!    a bucket.
+//! 2. It is valid in both styles, the host starts with the name of one of the caller's buckets, and
+//!    a wrong guess would modify data or return a listing in place of an object.
 //!
-//! HEAD is not judged by its host: half of all programs begin with HeadBucket, and it does no harm.
+//! The second rule does not apply to HEAD, because it is harmless and many applications start with
+//! HeadBucket.
 
 use http::Method;
 
@@ -17,7 +21,7 @@ use crate::s3::request::Request;
 
 use super::router::SUB_RESOURCES;
 
-/// Operations on objects, as SDKs name them in `x-id`.
+/// The object operations, as SDKs name them in the `x-id` parameter.
 const OBJECT_OPERATIONS: [&str; 25] = [
     "AbortMultipartUpload",
     "CompleteMultipartUpload",
@@ -46,27 +50,29 @@ const OBJECT_OPERATIONS: [&str; 25] = [
     "UploadPartCopy",
 ];
 
-/// Query parameters with a value that only objects have; those that begin with `response-` are more.
+/// Query parameters that apply only to objects when they have a value. Parameters that start with
+/// `response-` do too.
 const OBJECT_PARAMETERS: [&str; 3] = ["partNumber", "uploadId", "versionId"];
 
-/// Sub-resources that only objects have.
+/// Sub-resources that apply only to objects.
 const OBJECT_RESOURCES: [&str; 7] =
     ["attributes", "legal-hold", "renameObject", "restore", "retention", "select", "torrent"];
 
-/// Headers, or how they begin, that only objects have if they come without a body: settings of buckets are
-/// documents, which have checksums, too.
+/// Header name prefixes that indicate an object if the request has no body. With a body they are
+/// ambiguous, because bucket configuration documents also have checksums.
 const CHECKSUM_HEADERS: [&str; 3] =
     ["x-amz-checksum-", "x-amz-sdk-checksum-algorithm", "x-amz-trailer"];
 
-/// Parameters of lists of objects that lists of buckets do not take.
+/// Parameters that apply to object listings but not to ListBuckets.
 const LISTING: [&str; 7] =
     ["delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "start-after"];
 
-/// Refuses `request` if it gives itself away as one that was meant for the bucket in its host.
-/// `is_callers` says whether the caller has a bucket of that name.
+/// Rejects `request` if it appears to be intended for the bucket in its host. `is_callers` returns
+/// whether the caller has a bucket with the given name.
 ///
 /// # Errors
-/// InvalidRequest, or MethodNotAllowed for what nothing but a bucket takes; with what to configure.
+/// Returns `InvalidRequest`, or `MethodNotAllowed` for a method that needs a bucket. The message
+/// explains what to configure.
 pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Result<(), S3Error> {
     if request.host_bucket.is_some() || request.key.is_some() {
         return Ok(());
@@ -74,8 +80,9 @@ pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Res
     let Some(bucket) = &request.bucket else { return check_account(request) };
     if let Some(sign) = sign_of_object(request) {
         let message = format!(
-            "In path style this request is about the bucket '{bucket}', but it asks for an object \
-             ({sign}): nothing was done. {}",
+            "This request was parsed as a path-style request for the bucket '{bucket}', but it \
+             has a parameter or header that applies only to objects ({sign}). Nothing was \
+             changed. {}",
             advice(request)
         );
         return Err(S3Error::with(Code::InvalidRequest, message));
@@ -86,17 +93,19 @@ pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Res
         None => Ok(()),
         Some((name, domain)) => {
             let message = format!(
-                "This may be about the bucket '{bucket}', or about an object in your bucket \
-                 '{name}', with whose name the host begins: nothing was done. If the host names the \
-                 bucket, add '{domain}' to s3.root_domains on every node; if it names the store, \
-                 add '{name}.{domain}'."
+                "This request is ambiguous: it could address the bucket '{bucket}', or an object \
+                 in your bucket '{name}', because the host starts with that name. Nothing was \
+                 changed. If the host includes the bucket name, add '{domain}' to \
+                 s3.root_domains on every node. If the host is the endpoint itself, add \
+                 '{name}.{domain}'."
             );
             Err(S3Error::with(Code::InvalidRequest, message))
         }
     }
 }
 
-/// Says in a NoSuchBucket that the host may name the bucket, if it may.
+/// Adds a configuration hint to a `NoSuchBucket` error if the host starts with the name of one of
+/// the caller's buckets.
 pub(crate) fn explain(
     mut error: S3Error,
     request: &Request,
@@ -108,8 +117,8 @@ pub(crate) fn explain(
     let mut hosts = auth::readings(&request.host).into_iter();
     if let Some((name, domain)) = hosts.find(|(name, _)| is_callers(name)) {
         error.message = format!(
-            "{} If you mean your bucket '{name}', with whose name the host begins, add '{domain}' to \
-             s3.root_domains on every node.",
+            "{} The host starts with the name of your bucket '{name}'. To address that bucket, \
+             add '{domain}' to s3.root_domains on every node.",
             error.message
         )
         .into();
@@ -117,7 +126,7 @@ pub(crate) fn explain(
     error
 }
 
-/// Without a bucket there are lists of buckets, and nothing else.
+/// Checks a request without a bucket. ListBuckets is the only valid operation.
 fn check_account(request: &Request) -> Result<(), S3Error> {
     let query = request.query.pairs.iter();
     let mut signs = query.filter_map(|(name, value)| match (name.as_str(), value.as_deref()) {
@@ -132,26 +141,31 @@ fn check_account(request: &Request) -> Result<(), S3Error> {
         (&Method::GET, Some(sign)) => (Code::InvalidRequest, sign),
         (method, _) => (Code::MethodNotAllowed, method.to_string()),
     };
-    let message =
-        format!("This request needs a bucket ({sign}), and names none. {}", advice(request));
+    let message = format!(
+        "This request requires a bucket ({sign}) but does not specify one. {}",
+        advice(request)
+    );
     Err(S3Error::with(code, message))
 }
 
-/// What to do so that the bucket is found.
+/// Returns the remedy to include in an error message.
 fn advice(request: &Request) -> String {
     match auth::readings(&request.host).into_iter().next() {
         Some((_, domain)) => format!(
-            "If the host '{}' names the bucket, add '{domain}' to s3.root_domains on every node; else \
-             let the client use path style.",
+            "If the host '{}' includes the bucket name, add '{domain}' to s3.root_domains on \
+             every node. Otherwise, configure the client to use path-style requests.",
             request.host
         ),
         None => {
-            "Let the client use path style: only hosts below s3.root_domains name buckets.".into()
+            "Configure the client to use path-style requests. Virtual-hosted-style requests work \
+             only for subdomains of s3.root_domains."
+                .into()
         }
     }
 }
 
-/// What gives a request for an object away, though its path has one part only.
+/// Returns a parameter or header that shows that a request with a single path segment is intended
+/// for an object.
 fn sign_of_object(request: &Request) -> Option<String> {
     let of_query = request.query.pairs.iter().find_map(|(name, value)| {
         let value = value.as_deref().unwrap_or_default();
@@ -167,7 +181,7 @@ fn sign_of_object(request: &Request) -> Option<String> {
         }
     });
     of_query.or_else(|| {
-        // Settings of buckets are sent with some of these headers.
+        // Requests for bucket settings also use some of these headers.
         let is_plain = !request.query.pairs.iter().any(|(name, _)| is_resource(name));
         let of_objects = if is_plain { object_headers(&request.method) } else { &[] };
         let sums: &[&str] = match request.method {
@@ -180,7 +194,7 @@ fn sign_of_object(request: &Request) -> Option<String> {
     })
 }
 
-/// Headers, or how they begin, that only requests for objects have.
+/// Returns the header name prefixes that only object requests use with `method`.
 fn object_headers(method: &Method) -> &'static [&'static str] {
     match *method {
         Method::GET | Method::HEAD => &["range", "x-amz-checksum-mode"],
@@ -196,7 +210,8 @@ fn object_headers(method: &Method) -> &'static [&'static str] {
     }
 }
 
-/// Whether buckets and objects both take such a request, and a mistake would do harm.
+/// Returns whether the request is valid for both a bucket and an object, and confusing the two
+/// would be harmful.
 fn fits_both(request: &Request) -> bool {
     let mut names = request.query.pairs.iter().map(|(name, _)| name.as_str());
     let of_bucket = ["x-amz-bucket-object-lock-enabled", "x-amz-object-ownership", "x-quorate-n"];
@@ -214,13 +229,13 @@ fn is_resource(name: &str) -> bool {
     SUB_RESOURCES.contains(&name)
 }
 
-/// Parameters of signatures, of both versions.
+/// Returns whether `name` is a parameter of a Version 2 or Version 4 signature.
 fn is_signing(name: &str) -> bool {
     name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"))
         || matches!(name, "AWSAccessKeyId" | "Expires" | "Signature")
 }
 
-/// Whether a body follows, or may follow.
+/// Returns whether the request has a body, or may have one.
 fn brings_document(request: &Request) -> bool {
     let length =
         request.header("x-amz-decoded-content-length").or(request.header("content-length"));
@@ -245,7 +260,7 @@ mod tests {
         Request::parse(parts, &["s3.known.org".to_owned()]).unwrap()
     }
 
-    /// Of a caller who has the buckets `mybucket` and `storage`.
+    /// Checks a request from a caller that has the buckets `mybucket` and `storage`.
     fn refused(line: &str, host: &str, header: Option<&str>) -> Option<S3Error> {
         check(&request(line, host, header), |name| ["mybucket", "storage"].contains(&name)).err()
     }
@@ -293,7 +308,7 @@ mod tests {
             ("PUT /photos?acl", None, true),
             ("GET /photos", None, true),
             ("GET /photos?X-Amz-Signature=0", None, true),
-            // Plainly path style.
+            // These requests are clearly path-style.
             ("PUT /photos/a", None, false),
             ("DELETE /photos/a", None, false),
             ("GET /photos/a?x-id=GetObject", None, false),
@@ -305,7 +320,7 @@ mod tests {
             ("PUT /photos", Some("content-length: 150"), false),
             ("PUT /photos", Some("x-amz-object-ownership: ObjectWriter"), false),
             ("PUT /storage", None, false),
-            // These change nothing.
+            // These requests modify nothing.
             ("HEAD /photos", None, false),
             ("GET /photos?acl", None, false),
             ("GET /", None, false),

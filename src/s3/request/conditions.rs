@@ -1,4 +1,5 @@
-//! Conditions on reads, copy sources and writes (RFC 9110 §13, as S3 applies them; pure).
+//! Conditional headers of reads, copy sources and writes (RFC 9110 §13, as S3 applies it). This
+//! module does no I/O.
 
 use http::HeaderMap;
 
@@ -6,18 +7,18 @@ use crate::catalog::{Likeness, ObjectHead, WriteCondition};
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 
-/// What conditions say of an object.
+/// The result of evaluating the conditional headers against an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Go on.
+    /// All conditions are satisfied.
     Holds,
-    /// 304 on reads.
+    /// A read must return 304 Not Modified.
     NotModified,
-    /// 412.
+    /// The request must fail with 412 Precondition Failed.
     Failed,
 }
 
-/// Header names of one set of conditions.
+/// The header names of one set of conditions.
 struct Names {
     matches: &'static str,
     none_match: &'static str,
@@ -38,12 +39,13 @@ const COPY_SOURCE: Names = Names {
     unmodified: "x-amz-copy-source-if-unmodified-since",
 };
 
-/// The conditions of a GET or HEAD.
+/// Evaluates the conditions of a GET or HEAD request.
 pub(crate) fn of_read(headers: &HeaderMap, head: &ObjectHead) -> Verdict {
     judge(headers, head, &READ)
 }
 
-/// The conditions of a copy on its source; what would be 304 is a failure there.
+/// Evaluates the conditions on the source of a copy. A result that would be a 304 for a read is a
+/// failure here.
 pub(crate) fn of_copy_source(headers: &HeaderMap, head: &ObjectHead) -> Verdict {
     match judge(headers, head, &COPY_SOURCE) {
         Verdict::Holds => Verdict::Holds,
@@ -51,19 +53,19 @@ pub(crate) fn of_copy_source(headers: &HeaderMap, head: &ObjectHead) -> Verdict 
     }
 }
 
-/// Whether a copy has any condition on its source.
+/// Returns whether a copy has any condition on its source.
 pub(crate) fn has_copy_source(headers: &HeaderMap) -> bool {
     let Names { matches, none_match, modified, unmodified } = COPY_SOURCE;
     [matches, none_match, modified, unmodified].iter().any(|name| headers.contains_key(*name))
 }
 
-/// Whether a range still applies, given `If-Range`.
+/// Returns whether the `Range` header applies, given `If-Range`.
 pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectHead) -> bool {
     let Some(value) = headers.get("if-range").and_then(|value| value.to_str().ok()) else {
         return true;
     };
     match dates::parse_http(value) {
-        // Exactly the date that was told (RFC 9110 §13.1.5).
+        // The date must match `Last-Modified` exactly (RFC 9110 §13.1.5).
         Some(date) => dates::seconds(head.modified) == date,
         None => names_etag(value, &head.etag),
     }
@@ -71,7 +73,7 @@ pub(crate) fn range_applies(headers: &HeaderMap, head: &ObjectHead) -> bool {
 
 fn judge(headers: &HeaderMap, head: &ObjectHead, names: &Names) -> Verdict {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    // A date that cannot be read is no condition (RFC 9110 §13.1.3).
+    // An invalid date is ignored (RFC 9110 §13.1.3).
     let date = |name: &str| text(name).and_then(dates::parse_http);
     let modified = dates::seconds(head.modified);
     let unchanged = match text(names.matches) {
@@ -88,10 +90,11 @@ fn judge(headers: &HeaderMap, head: &ObjectHead, names: &Names) -> Verdict {
     if news { Verdict::Holds } else { Verdict::NotModified }
 }
 
-/// What a write demands of the object that it replaces.
+/// Parses the condition that a write places on the object that it overwrites.
 ///
 /// # Errors
-/// NotImplemented for several conditions at once, or for dates, which no write can keep.
+/// Returns `NotImplemented` for a date condition, which writes cannot enforce, or for a combination
+/// of conditions.
 pub(crate) fn of_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     for name in ["if-modified-since", "if-unmodified-since"] {
@@ -104,14 +107,16 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
         (Some(tags), None) => Ok(WriteCondition::Matches(tags_of(tags))),
         (None, Some(tags)) if tags.trim() == "*" => Ok(WriteCondition::Absent),
         (None, Some(tags)) => Ok(WriteCondition::Differs(tags_of(tags))),
-        (Some(_), Some(_)) => Err(S3Error::conditional_write("If-None-Match beside If-Match")),
+        (Some(_), Some(_)) => {
+            Err(S3Error::conditional_write("If-None-Match together with If-Match"))
+        }
     }
 }
 
-/// What a deletion demands of the object: its ETag, its size, when it was written.
+/// Parses the condition of a delete, which may test the ETag, size and modification time.
 ///
 /// # Errors
-/// As [`of_write`]; InvalidArgument for what is no number or date.
+/// Returns the same errors as [`of_write`], or `InvalidArgument` for an invalid size or date.
 pub(crate) fn of_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let (size, modified) = (text("x-amz-if-match-size"), text("x-amz-if-match-last-modified-time"));
@@ -119,23 +124,27 @@ pub(crate) fn of_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> 
         return likeness(text("if-match"), size, modified);
     }
     match of_write(headers)? {
-        // It is what the client saw of the object, as in DeleteObjects.
+        // Treat a single ETag as DeleteObjects does.
         WriteCondition::Matches(tags) if tags.len() == 1 => likeness(text("if-match"), None, None),
         other => Ok(other),
     }
 }
 
-/// The condition of what a client says that it saw of an object.
+/// Builds the condition that an object has the given ETag, size and modification time.
 ///
 /// # Errors
-/// InvalidArgument for what is no number or date.
+/// Returns `InvalidArgument` for an invalid size or date.
 pub(crate) fn likeness(
     etag: Option<&str>,
     size: Option<&str>,
     modified: Option<&str>,
 ) -> Result<WriteCondition, S3Error> {
-    let invalid =
-        |text: &str| S3Error::with(Code::InvalidArgument, format!("'{text}' is no condition"));
+    let invalid = |text: &str| {
+        S3Error::with(
+            Code::InvalidArgument,
+            format!("'{text}' is not a valid size or date for a condition"),
+        )
+    };
     let size = size.map(|text| text.trim().parse::<u64>().map_err(|_| invalid(text)));
     let modified = modified.map(|text| {
         let date = dates::parse_http(text.trim()).or_else(|| dates::parse_iso(text.trim()));
@@ -149,7 +158,7 @@ pub(crate) fn likeness(
     Ok(WriteCondition::Like(Likeness { etag, size, modified }))
 }
 
-/// Whether who sends it with a write or deletion learns something of what the object holds.
+/// Returns whether the outcome of `condition` reveals more about an object than its existence.
 pub(crate) fn tells(condition: &WriteCondition) -> bool {
     let named = |tag: &String| tag != "*";
     match condition {
@@ -161,13 +170,13 @@ pub(crate) fn tells(condition: &WriteCondition) -> bool {
     }
 }
 
-/// Entity tags, with or without quotes.
+/// Parses a list of entity tags, which may be quoted or unquoted.
 fn tags_of(list: &str) -> Vec<String> {
     let plain = |tag: &str| tag.trim().trim_start_matches("W/").trim_matches('"').to_owned();
     list.split(',').map(plain).collect()
 }
 
-/// Whether a list of entity tags, with or without quotes, names `etag`.
+/// Returns whether a list of entity tags matches `etag`.
 fn names_etag(list: &str, etag: &str) -> bool {
     list.trim() == "*" || tags_of(list).iter().any(|tag| tag == etag)
 }

@@ -1,4 +1,4 @@
-//! Headers that describe an object, and headers that this release refuses.
+//! Validation of request headers, and extraction of the headers that are stored with an object.
 
 use http::{HeaderMap, HeaderValue};
 
@@ -10,7 +10,7 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
 use crate::s3::request::Request;
 
-/// Headers that are kept with an object and given back with it.
+/// Standard headers that are stored with an object and returned when it is read.
 const KEPT: [&str; 6] = [
     "cache-control",
     "content-disposition",
@@ -19,10 +19,11 @@ const KEPT: [&str; 6] = [
     "content-type",
     "expires",
 ];
-/// `x-amz-meta-*` names and values may have so many bytes together.
+/// Maximum total size of the `x-amz-meta-*` names and values.
 const METADATA_BYTES_MAX: usize = 2048;
 
-/// `x-amz-*` headers that some operation reads or that change nothing.
+/// The accepted `x-amz-*` headers, in sorted order. Each is either read by an operation or has no
+/// effect.
 const KNOWN: [&str; 68] = [
     "x-amz-acl",
     "x-amz-api-version",
@@ -93,17 +94,18 @@ const KNOWN: [&str; 68] = [
     "x-amz-trailer",
     "x-amz-transition-default-minimum-object-size",
 ];
-/// Known headers that only these values leave without effect.
+/// Headers that are accepted only with the listed values, which have no effect.
 const ONLY: [(&str, &[&str]); 3] = [
     ("x-amz-api-version", &["2006-03-01"]),
-    // Listings tell it of objects that were archived, and none is.
+    // The restore status applies only to archived objects, and Quorate has none.
     ("x-amz-optional-object-attributes", &["RestoreStatus"]),
-    // What a client could read, not what it must get: an answer would name it if it were so.
+    // This header only advertises a client capability. A response that used it would declare that.
     ("x-amz-te", &["append-md5"]),
 ];
 
-/// Headers that ask for nothing if they are empty, as programs send them whose setting is empty. Not so
-/// checksums, conditions, locks, customers' keys and what a copy reads: there it is a mistake to be told.
+/// Headers that are treated as absent when empty, because applications send them for unset
+/// configuration options. Checksums, conditions, locks, customer-provided keys and copy sources are
+/// excluded, because an empty value there is a mistake that must be reported.
 const EMPTY_IS_ABSENT: [&str; 22] = [
     "x-amz-acl",
     "x-amz-checksum-algorithm",
@@ -129,8 +131,8 @@ const EMPTY_IS_ABSENT: [&str; 22] = [
     "x-amz-website-redirect-location",
 ];
 
-/// Takes out headers that are there but say nothing. Only after the signature was checked, which covers
-/// them.
+/// Removes the headers in [`EMPTY_IS_ABSENT`] that are empty. Call this only after verifying the
+/// signature, which covers them.
 pub(crate) fn forget_empty(headers: &mut HeaderMap) {
     for name in EMPTY_IS_ABSENT {
         let mut values = headers.get_all(name).iter();
@@ -140,11 +142,11 @@ pub(crate) fn forget_empty(headers: &mut HeaderMap) {
     }
 }
 
-/// Refuses every `x-amz-*` header that would ask for something that is not served, or that is there
-/// twice: a policy must not judge one of them while the other takes effect.
+/// Rejects unsupported `x-amz-*` and `x-quorate-*` headers, and repeated `x-amz-*` headers. With a
+/// repeated header, a policy could check one value while the other takes effect.
 ///
 /// # Errors
-/// NotImplemented or InvalidArgument, naming the header.
+/// Returns `NotImplemented` or `InvalidArgument` with the name of the header.
 pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
     for (name, value) in &request.headers {
         let name = name.as_str();
@@ -157,7 +159,7 @@ pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
         let value = value.to_str().unwrap_or_default();
         let may_repeat = name.starts_with("x-amz-checksum-") || name == "x-amz-object-attributes";
         if !may_repeat && request.headers.get_all(name).iter().nth(1).is_some() {
-            let message = format!("The header {name} is given more than once.");
+            let message = format!("The header {name} must not appear more than once.");
             let value = if encryption::is_secret(name) { "" } else { value };
             return Err(S3Error::argument(name, value, message));
         }
@@ -175,15 +177,15 @@ pub(crate) fn refuse_unserved(request: &Request) -> Result<(), S3Error> {
     Ok(())
 }
 
-/// The consistency level of a new bucket, or of one request.
+/// The header that sets the consistency level of a new bucket or of one request.
 pub(crate) const LEVEL_HEADER: &str = "x-quorate-level";
-/// Copies of a new bucket's records.
+/// The header that sets the replication factor of a new bucket.
 pub(crate) const COPIES_HEADER: &str = "x-quorate-n";
 
-/// The level that `headers` ask for, if they do.
+/// Parses the consistency level in `headers`, if present.
 ///
 /// # Errors
-/// InvalidArgument for what is no level.
+/// Returns `InvalidArgument` if the value is not a valid level.
 pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
     let Some(value) = headers.get(LEVEL_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
@@ -191,10 +193,10 @@ pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
     text.parse().map(Some).map_err(refused)
 }
 
-/// The number of copies that `headers` ask for, if they do.
+/// Parses the replication factor in `headers`, if present.
 ///
 /// # Errors
-/// InvalidArgument for what is no number of copies.
+/// Returns `InvalidArgument` unless the value is between 1 and [`COPIES_MAX`].
 pub(crate) fn copies(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
     let Some(value) = headers.get(COPIES_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
@@ -207,14 +209,14 @@ pub(crate) fn copies(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
     }
 }
 
-/// Headers that make a write, or anything but a read of an object, conditional.
+/// The standard conditional headers.
 const CONDITIONS: [&str; 4] =
     ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since"];
 
-/// Refuses conditions on what is no read of an object.
+/// Rejects conditional headers, for operations that do not support them.
 ///
 /// # Errors
-/// NotImplemented, naming the header and the level that it needs.
+/// Returns `NotImplemented` with the name of the header.
 pub(crate) fn refuse_conditions(request: &Request) -> Result<(), S3Error> {
     match CONDITIONS.iter().find(|name| request.headers.contains_key(**name)) {
         Some(name) => Err(S3Error::conditional_write(name)),
@@ -222,13 +224,13 @@ pub(crate) fn refuse_conditions(request: &Request) -> Result<(), S3Error> {
     }
 }
 
-/// The storage class of an object.
+/// The header that carries the storage class of an object.
 pub(crate) const CLASS_HEADER: &str = "x-amz-storage-class";
 
-/// The storage class that `headers` name, if they do.
+/// Parses the storage class in `headers`, if present.
 ///
 /// # Errors
-/// InvalidStorageClass.
+/// Returns `InvalidStorageClass` if the class is unknown.
 pub(crate) fn class(headers: &HeaderMap) -> Result<Option<StorageClass>, S3Error> {
     let Some(value) = headers.get(CLASS_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
@@ -236,10 +238,11 @@ pub(crate) fn class(headers: &HeaderMap) -> Result<Option<StorageClass>, S3Error
     text.parse().map(Some).map_err(invalid)
 }
 
-/// What `headers` say of a new object. `aws-chunked` is framing, not encoding, and is taken off.
+/// Extracts the stored headers and the storage class of a new object. `aws-chunked` is removed from
+/// `Content-Encoding`, because it describes only the transfer.
 ///
 /// # Errors
-/// MetadataTooLarge, InvalidStorageClass.
+/// Returns `MetadataTooLarge` or `InvalidStorageClass`.
 pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
     let mut kept: Vec<(String, String)> = Vec::new();
     let mut metadata_bytes = 0;
@@ -254,7 +257,7 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
             value = without_aws_chunked(&value);
         }
         if let Some(metadata) = metadata {
-            // A character for each byte that came.
+            // Each character represents one received byte.
             metadata_bytes += metadata.len() + value.chars().count();
         }
         if !value.is_empty() || metadata.is_some() {
@@ -270,13 +273,14 @@ pub(crate) fn new_object(headers: &HeaderMap) -> Result<NewObject, S3Error> {
     Ok(NewObject { headers: kept, class: class(headers)?, ..NewObject::default() })
 }
 
-/// Headers are Latin-1 (RFC 9110 §5.5): one character per byte, so that [`value`] gives back
-/// the client's own bytes, whatever they meant.
+/// Decodes a header value as Latin-1 (RFC 9110 §5.5), one character per byte, so that [`value`] can
+/// restore the client's exact bytes.
 fn text(value: &HeaderValue) -> String {
     value.as_bytes().iter().map(|byte| char::from(*byte)).collect()
 }
 
-/// The header for a text that [`new_object`] kept; `None` if no header can carry it.
+/// Converts a value stored by [`new_object`] back to a header value. Returns `None` if it is not a
+/// valid header value.
 pub(crate) fn value(text: &str) -> Option<HeaderValue> {
     let bytes = text.chars().map(|c| u8::try_from(u32::from(c)).ok()).collect::<Option<Vec<u8>>>();
     HeaderValue::from_bytes(&bytes.unwrap_or_else(|| text.as_bytes().to_vec())).ok()
@@ -321,17 +325,17 @@ mod tests {
         for (name, value) in [
             ("x-amz-acl", "private"),
             ("x-amz-storage-class", "GLACIER"),
-            // AWS's C++ SDK, and so pyarrow, sends it with every request.
+            // The AWS C++ SDK, and therefore pyarrow, sends this with every request.
             ("x-amz-api-version", "2006-03-01"),
-            // AWS's SDK for Java sends it with every read.
+            // The AWS SDK for Java sends this with every read.
             ("x-amz-te", "append-md5"),
-            // Terraform sends it with lifecycle rules.
+            // Terraform sends this with lifecycle rules.
             ("x-amz-transition-default-minimum-object-size", "all_storage_classes_128K"),
             // Thanos sends the empty context with every SSE-KMS write.
             ("x-amz-server-side-encryption-context", "e30="),
             ("x-amz-meta-a", "b"),
             ("x-amzn-trace-id", "t"),
-            // CloudFront sends it with every request.
+            // CloudFront sends this with every request.
             ("x-amz-cf-id", "c"),
         ] {
             assert!(refuse_unserved(&with(name, value)).is_ok(), "{name}");

@@ -1,4 +1,5 @@
-//! A request's head, taken apart once: host and path to bucket and key, the query, the headers.
+//! Parsing and routing of S3 requests. [`Request`] holds the bucket, key, query and headers, and
+//! [`router`] selects the operation.
 
 pub(super) mod addressing;
 pub(super) mod conditions;
@@ -17,7 +18,7 @@ use crate::types::{InvalidKey, Key};
 
 use crate::s3::error::{Code, S3Error};
 
-/// Query parameters of version 4 that are no headers.
+/// Query parameters that belong to a Version 4 signature and must not be converted to headers.
 const PRESIGNING: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
@@ -29,39 +30,39 @@ const PRESIGNING: [&str; 8] = [
     "x-amz-signedheaders",
 ];
 
-/// The signature of a browser's form.
+/// The signature attributes of a browser form.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FormSignature {
-    /// Whether it is of version 2, and not 4.
+    /// Whether the form uses Signature Version 2 instead of Version 4.
     pub(crate) is_version_2: bool,
-    /// When it was made, as the form says; version 2 does not say it.
+    /// The signing time in the form's `x-amz-date` field. Version 2 has none.
     pub(crate) date: Option<String>,
 }
 
-/// A request without its body.
+/// A parsed S3 request, without its body.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// What signatures cover of it.
+    /// The method, path, query, headers and host.
     pub(crate) head: Head,
-    /// The bucket named by path or virtual host.
+    /// The bucket from the path or the virtual host.
     pub(crate) bucket: Option<String>,
-    /// The key, not checked yet.
+    /// The object key, not yet validated.
     pub(crate) key: Option<String>,
-    /// How the form was signed that the request came in, if it came in one.
+    /// The signature attributes, if the request was converted from a browser form.
     pub(crate) form: Option<FormSignature>,
 }
 
 impl Request {
-    /// [`Request::of`] where only hosts below `root_domains` name buckets.
+    /// Calls [`Request::of`], treating only subdomains of `root_domains` as buckets.
     #[cfg(test)]
     pub(crate) fn parse(parts: Parts, root_domains: &[String]) -> Result<Self, S3Error> {
         Self::of(parts, |host| bucket_of_host(host, root_domains, |_| false))
     }
 
-    /// Takes `parts` apart; `bucket_of_host` finds the bucket that a host names.
+    /// Parses `parts`. `bucket_of_host` extracts the bucket from a host name.
     ///
     /// # Errors
-    /// InvalidURI if the path or query is not decodable.
+    /// Returns `InvalidURI` if the path or query cannot be decoded.
     pub(crate) fn of(
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
@@ -80,9 +81,10 @@ impl Request {
         Ok(Self { bucket: filled(bucket), key, head, form: None })
     }
 
-    /// Takes headers that a presigned URL carries in its query for what they are: SDKs move
-    /// `x-amz-acl`, `x-amz-meta-*` and their like there, signed with the rest. Checksums stay
-    /// behind: JavaScript's SDK signs the one of an empty body into every URL.
+    /// Copies the `x-amz-*` query parameters of a presigned URL into the headers. SDKs move headers
+    /// such as `x-amz-acl` and `x-amz-meta-*` to the query, where the signature covers them.
+    /// Checksums are not copied, because the JavaScript SDK signs the checksum of an empty body
+    /// into every URL.
     pub(crate) fn adopt_presigned_headers(&mut self) {
         let Head { query, headers, .. } = &mut self.head;
         for (name, value) in &query.pairs {
@@ -100,26 +102,26 @@ impl Request {
         }
     }
 
-    /// The bucket's name.
+    /// Returns the bucket name.
     ///
     /// # Errors
-    /// InvalidBucketName if the request names none.
+    /// Returns `InvalidBucketName` if the request has no bucket.
     pub(crate) fn bucket(&self) -> Result<&str, S3Error> {
         self.bucket.as_deref().ok_or_else(|| Code::InvalidBucketName.into())
     }
 
-    /// The object's key.
+    /// Returns the validated object key.
     ///
     /// # Errors
-    /// KeyTooLongError, InvalidURI.
+    /// Returns `KeyTooLongError`, or `InvalidURI` if the key is empty.
     pub(crate) fn key(&self) -> Result<Key, S3Error> {
         to_key(self.key.as_deref().unwrap_or_default())
     }
 
-    /// A number in the query.
+    /// Parses the numeric query parameter `name`, if present.
     ///
     /// # Errors
-    /// InvalidArgument unless it lies within 0 to 2,147,483,647.
+    /// Returns `InvalidArgument` unless the value is between 0 and 2,147,483,647.
     pub(crate) fn number(&self, name: &str) -> Result<Option<u32>, S3Error> {
         let Some(text) = self.query.get(name).filter(|text| !text.is_empty()) else {
             return Ok(None);
@@ -143,10 +145,10 @@ impl Deref for Request {
     }
 }
 
-/// A key from its text.
+/// Validates `text` as an object key.
 ///
 /// # Errors
-/// KeyTooLongError, InvalidURI if it is empty.
+/// Returns `KeyTooLongError`, or `InvalidURI` if `text` is empty.
 pub(crate) fn to_key(text: &str) -> Result<Key, S3Error> {
     Key::new(text.to_owned()).map_err(|error| match error {
         InvalidKey::TooLong { length } => S3Error::new(Code::KeyTooLong)

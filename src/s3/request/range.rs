@@ -1,19 +1,19 @@
-//! Byte ranges (RFC 9110 §14, as S3 applies them; pure).
+//! Parsing of byte ranges (RFC 9110 §14, as S3 applies it). This module does no I/O.
 
 use std::ops::Range;
 
-/// What a `Range` header asks of an object.
+/// The result of applying a `Range` header to an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
-    /// Everything: no range, several ranges, or one that cannot be read, as S3 does.
+    /// The whole object. As in S3, multiple ranges and malformed ranges are ignored.
     Whole,
-    /// These bytes.
+    /// This byte range of the object.
     Part(Range<u64>),
-    /// 416.
+    /// The range selects no bytes of the object, which results in a 416 response.
     Unsatisfiable,
 }
 
-/// What `header` asks of an object of `size` bytes.
+/// Applies the `Range` header value `header` to an object of `size` bytes.
 pub(crate) fn parse(header: &str, size: u64) -> Asked {
     let Some((first, last)) = header
         .trim()
@@ -34,7 +34,8 @@ pub(crate) fn parse(header: &str, size: u64) -> Asked {
     }
 }
 
-/// The bytes of `x-amz-copy-source-range`, which names both ends; `None` if it cannot be read.
+/// Parses `x-amz-copy-source-range`, which must specify both ends. Returns `None` if it is
+/// malformed.
 pub(crate) fn parse_exact(header: &str) -> Option<Range<u64>> {
     let (first, last) = header.strip_prefix("bytes=")?.split_once('-')?;
     let (first, last) = (number(first)?, number(last)?);
@@ -47,7 +48,7 @@ fn within(range: Range<u64>) -> Asked {
 
 fn number(text: &str) -> Option<u64> {
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    // Digits beyond 64 bits mean "very far".
+    // A number that overflows 64 bits saturates.
     plain.then(|| text.parse().unwrap_or(u64::MAX))
 }
 

@@ -1,9 +1,10 @@
-//! From method, bucket, key and sub-resource to a route (pure).
+//! The router, which selects an operation from the method, bucket, key and sub-resource. It does no
+//! I/O.
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 
-/// Every route; each is an operation, but the last two.
+/// The result of routing. Every variant except the last two is an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
     ListBuckets,
@@ -70,7 +71,7 @@ pub(crate) enum Route {
     NotAllowed,
 }
 
-/// Query parameters that choose another operation, whether this release serves it or not.
+/// Query parameters that select an operation, including unsupported operations.
 pub(crate) const SUB_RESOURCES: [&str; 43] = [
     "abac",
     "accelerate",
@@ -117,7 +118,7 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
     "writeOffsetBytes",
 ];
 
-/// Settings of a bucket that can be read, though none can be made.
+/// Bucket settings that can be read but not configured.
 pub(crate) const BUCKET_SETTINGS: [&str; 11] = [
     "accelerate",
     "analytics",
@@ -131,12 +132,14 @@ pub(crate) const BUCKET_SETTINGS: [&str; 11] = [
     "requestPayment",
     "website",
 ];
-/// Those that can be deleted; none is ever there.
+/// The settings in [`BUCKET_SETTINGS`] that also accept a DELETE, which has no effect.
 pub(crate) const DELETABLE: [&str; 2] = ["replication", "website"];
 
-/// The sub-resource that `request` names; `Err` if it names several, or one that S3 does not
-/// know: an unknown word without a value is no harmless parameter, unless an object is read. Pages
-/// name a `font.woff2?85641326` so that browsers fetch it anew. SDKs write `?word=` for `?word`.
+/// Returns the sub-resource of `request`, or `Err` if it has several or an unknown one.
+///
+/// An unknown parameter without a value counts as an unknown sub-resource, and so does `?word=`,
+/// which SDKs send for `?word`. Object reads are exempt, because web pages append cache-busting
+/// parameters, as in `font.woff2?85641326`.
 fn sub_resource(request: &Request) -> Result<Option<&str>, ()> {
     let reads_object = request.key.is_some() && matches!(request.method.as_str(), "GET" | "HEAD");
     let mut found = None;
@@ -155,7 +158,7 @@ fn sub_resource(request: &Request) -> Result<Option<&str>, ()> {
     Ok(found)
 }
 
-/// Parameters that clients send without a value and mean nothing by.
+/// Parameters that clients may send with an empty value and that are not sub-resources.
 const HARMLESS: [&str; 17] = [
     "bucket-region",
     "continuation-token",
@@ -176,7 +179,7 @@ const HARMLESS: [&str; 17] = [
     "versionId",
 ];
 
-/// The route of `request`.
+/// Returns the route of `request`.
 pub(crate) fn route(request: &Request) -> Route {
     let Ok(sub) = sub_resource(request) else { return Route::Unserved };
     let method = request.method.as_str();
@@ -206,7 +209,7 @@ fn bucket_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
     }
 }
 
-/// Settings of a bucket that can be made.
+/// Routes a request for a configurable bucket setting.
 fn setting_route(method: &str, sub: &str) -> Route {
     match (method, sub) {
         ("GET", "acl") => Route::GetBucketAcl,
@@ -246,7 +249,7 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
     let copies = request.headers.contains_key("x-amz-copy-source");
     match (method, sub) {
         ("GET", None) => Route::GetObject,
-        // GetPart, which wants the bytes of a part.
+        // This is GetPart, which reads the data of a part and is not supported.
         ("GET", Some("uploadId")) if request.query.has("part") => Route::Unserved,
         ("GET", Some("uploadId")) => Route::ListParts,
         ("GET", Some("attributes")) => Route::GetObjectAttributes,
@@ -275,12 +278,13 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
     }
 }
 
-/// 501 for a sub-resource that is not served, by its name.
+/// Returns the 501 error for an unsupported sub-resource. The message lists the query parameter
+/// names.
 pub(crate) fn not_served(request: &Request) -> S3Error {
     let names: Vec<&str> = request.query.pairs.iter().map(|(name, _)| name.as_str()).collect();
     let names = names.join("&");
     let message = format!(
-        "{} with the query '{names}' implies functionality that this release does not serve.",
+        "{} with the query '{names}' implies functionality that is not implemented.",
         request.method
     );
     S3Error::with(Code::NotImplemented, message)

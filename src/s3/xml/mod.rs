@@ -1,4 +1,4 @@
-//! XML in and out, as small as S3 needs it.
+//! A minimal XML reader and writer for S3 documents.
 
 mod reader;
 mod shape;

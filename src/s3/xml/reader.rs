@@ -1,8 +1,8 @@
-//! Reads request documents into a small tree; names lose their namespace prefixes.
+//! Parser that reads a request document into a small tree and strips namespace prefixes.
 //!
-//! Whoever writes an element means something by it, so what [`Shape`] does not know is refused by name:
-//! a misspelt `VersionId` would delete another version. Attributes, comments and white space between
-//! elements mean nothing in S3's documents.
+//! An element that is not in the document's [`Shape`] is rejected by name instead of being ignored.
+//! For example, ignoring a misspelled `VersionId` would delete the wrong version. Attributes,
+//! comments and whitespace between elements have no meaning in S3 documents and are ignored.
 
 use quick_xml::Reader;
 use quick_xml::events::{BytesRef, Event};
@@ -11,37 +11,37 @@ use crate::s3::error::{Code, S3Error};
 
 use super::Shape;
 
-/// A document may have so many elements: 10,000 parts with a handful of fields each.
+/// Maximum number of elements in a document. It fits 10,000 parts with several fields each.
 const ELEMENTS_MAX: usize = 120_000;
 
-/// An element: its text, or its children.
+/// A parsed element, which has either text or children.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Element {
-    /// Its name without prefix.
+    /// The element name, without a namespace prefix.
     pub(crate) name: &'static str,
-    /// Its own text, white space kept.
+    /// The text content, with whitespace preserved.
     pub(crate) text: String,
-    /// Its child elements, in order.
+    /// The child elements, in document order.
     pub(crate) children: Vec<Element>,
 }
 
 impl Element {
-    /// The text of the child of that name.
+    /// Returns the text of the first child named `name`.
     pub(crate) fn child(&self, name: &str) -> Option<&str> {
         self.children.iter().find(|child| child.name == name).map(|child| child.text.as_str())
     }
 
-    /// All children of that name.
+    /// Returns all children named `name`.
     pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Element> {
         self.children.iter().filter(move |child| child.name == name)
     }
 }
 
-/// The root element of `document`, which must be of that shape.
+/// Parses `document`, validates it against the schema `root`, and returns the root element.
 ///
 /// # Errors
-/// MalformedXML for anything that is not one well-formed, harmless document; NotImplemented for what S3
-/// has and this release has not.
+/// Returns `MalformedXML` if the document is not well-formed, has a document type declaration, or
+/// violates the schema. Returns `NotImplemented` for an S3 element that Quorate does not support.
 pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3Error> {
     let malformed = || S3Error::new(Code::MalformedXml);
     let mut reader = Reader::from_reader(document);
@@ -74,7 +74,8 @@ pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3
                 }
             }
             Event::Text(text) => {
-                // XML 1.1 would take U+0085 and U+2028, which keys may have, for ends of lines.
+                // Use XML 1.0 rules. XML 1.1 treats U+0085 and U+2028 as line breaks, but keys may
+                // contain them.
                 let text = text.xml10_content().map_err(|_| malformed())?;
                 push_text(&mut stack, &text)?;
             }
@@ -86,7 +87,7 @@ pub(crate) fn parse(document: &[u8], root: &'static Shape) -> Result<Element, S3
                 let c = resolve(&reference).ok_or_else(malformed)?;
                 push_text(&mut stack, c.encode_utf8(&mut [0; 4]))?;
             }
-            // A document type could define entities: refused.
+            // Reject document type declarations, because they can define entities.
             Event::DocType(_) => return Err(malformed()),
             Event::Eof => break,
             _ => {}
@@ -174,14 +175,14 @@ mod tests {
     fn what_nobody_would_read_is_refused_by_name() {
         let long = format!("<{}/>", "x".repeat(1000));
         for (inner, code, named) in [
-            ("<VersionID>1</VersionID>", Code::MalformedXml, "no element VersionID in Object"),
-            ("<key>1</key>", Code::MalformedXml, "no element key in Object"),
-            ("<Key><Key/></Key>", Code::MalformedXml, "no element Key in Key"),
-            ("<Key/><Key/>", Code::MalformedXml, "Key stands twice"),
-            ("1", Code::MalformedXml, "Object has elements"),
-            ("&#49;", Code::MalformedXml, "Object has elements"),
+            ("<VersionID>1</VersionID>", Code::MalformedXml, "unknown element VersionID in Object"),
+            ("<key>1</key>", Code::MalformedXml, "unknown element key in Object"),
+            ("<Key><Key/></Key>", Code::MalformedXml, "unknown element Key in Key"),
+            ("<Key/><Key/>", Code::MalformedXml, "duplicate element Key"),
+            ("1", Code::MalformedXml, "unexpected text in Object"),
+            ("&#49;", Code::MalformedXml, "unexpected text in Object"),
             ("<Later/>", Code::NotImplemented, "Later in Object"),
-            (long.as_str(), Code::MalformedXml, "no element xxx"),
+            (long.as_str(), Code::MalformedXml, "unknown element xxx"),
         ] {
             let text = format!("<Delete><Object>{inner}</Object></Delete>");
             let refused = parse(text.as_bytes(), &DELETE).unwrap_err();
@@ -203,7 +204,7 @@ mod tests {
 
             let text = xml.finish();
 
-            // NUL and its like have no legal form in XML; everything else comes back.
+            // NUL cannot be represented in XML. Every other key must round-trip.
             if let Ok(root) = parse(text.as_bytes(), &DELETE) {
                 prop_assert!(root.child("Key") == Some(key.as_str()));
             } else {

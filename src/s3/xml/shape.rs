@@ -1,14 +1,14 @@
-//! What a document may say: its elements, each with the elements or the text that it may have.
+//! Schemas of request documents. A schema lists the children or text that each element may contain.
 
 use crate::s3::error::{Code, S3Error};
 
-/// Names of clients are told back up to this length.
+/// Maximum length of an unknown element name that is echoed in an error message.
 const NAME_CHARS_MAX: usize = 64;
 
-/// An element, as S3's API reference describes it.
+/// The schema of one element, following the S3 API reference.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape {
-    /// Its name without prefix.
+    /// The element name, without a namespace prefix.
     pub(super) name: &'static str,
     holds: Holds,
     is_list: bool,
@@ -22,35 +22,36 @@ enum Holds {
 }
 
 impl Shape {
-    /// An element with text.
+    /// Declares an element that contains text.
     pub(crate) const fn text(name: &'static str) -> Self {
         Self { name, holds: Holds::Text, is_list: false }
     }
 
-    /// An element with these elements, each of which may be left out.
+    /// Declares an element with these children, all of which are optional.
     pub(crate) const fn of(name: &'static str, elements: &'static [Self]) -> Self {
         Self { name, holds: Holds::Elements(elements), is_list: false }
     }
 
-    /// An element that asks for something that S3 has and this release has not.
+    /// Declares an element for an S3 feature that Quorate does not support.
     pub(crate) const fn unserved(name: &'static str) -> Self {
         Self { name, holds: Holds::Unserved, is_list: false }
     }
 
-    /// The same, as often as one likes.
+    /// Allows the element to be repeated.
     pub(crate) const fn list(self) -> Self {
         Self { is_list: true, ..self }
     }
 
-    /// Whether it has text of its own.
+    /// Returns whether the element contains text.
     pub(super) const fn has_text(&self) -> bool {
         matches!(self.holds, Holds::Text)
     }
 
-    /// The element of that name in this one, where those in `before` stand already.
+    /// Returns the schema of the child `name`. `before` yields the names of the preceding siblings.
     ///
     /// # Errors
-    /// MalformedXML or NotImplemented, naming the element.
+    /// Returns `MalformedXML` for an unknown or duplicate element, or `NotImplemented` for an
+    /// unsupported one.
     pub(super) fn element(
         &self,
         name: &[u8],
@@ -63,31 +64,33 @@ impl Shape {
         let found = elements.iter().find(|element| element.name.as_bytes() == name);
         let found = found.ok_or_else(|| {
             let name: String = String::from_utf8_lossy(name).chars().take(NAME_CHARS_MAX).collect();
-            refused(format!("there is no element {name} in {}", self.name))
+            refused(format!("unknown element {name} in {}", self.name))
         })?;
         if matches!(found.holds, Holds::Unserved) {
-            let message =
-                format!("{} in {} is not served: nothing was done.", found.name, self.name);
+            let message = format!(
+                "The element {} in {} is not supported. Nothing was changed.",
+                found.name, self.name
+            );
             return Err(S3Error::with(Code::NotImplemented, message));
         }
         if !found.is_list && before.any(|other| other == found.name) {
-            return Err(refused(format!("{} stands twice in {}", found.name, self.name)));
+            return Err(refused(format!("duplicate element {} in {}", found.name, self.name)));
         }
         Ok(found)
     }
 
-    /// Refuses text where elements belong.
+    /// Checks that `text` is allowed in this element. Whitespace is always allowed.
     ///
     /// # Errors
-    /// MalformedXML.
+    /// Returns `MalformedXML` if the element may contain only child elements.
     pub(super) fn check_text(&self, text: &str) -> Result<(), S3Error> {
         match self.has_text() || text.chars().all(char::is_whitespace) {
             true => Ok(()),
-            false => Err(refused(format!("{} has elements and no text of its own", self.name))),
+            false => Err(refused(format!("unexpected text in {}", self.name))),
         }
     }
 }
 
 fn refused(reason: String) -> S3Error {
-    S3Error::with(Code::MalformedXml, format!("{} Here {reason}.", Code::MalformedXml.message()))
+    S3Error::with(Code::MalformedXml, format!("{} Reason: {reason}.", Code::MalformedXml.message()))
 }

@@ -1,14 +1,14 @@
-//! Writes S3's answers: elements and text, nothing else.
+//! Writer for S3 response documents. It supports only elements and text.
 
 use std::fmt::{Display, Write as _};
 
 /// The namespace of every S3 document.
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// What every document begins with.
+/// The XML declaration at the start of every document.
 pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
-/// A document being written.
+/// A builder for an XML document.
 #[derive(Debug)]
 pub(crate) struct Xml {
     text: String,
@@ -16,7 +16,7 @@ pub(crate) struct Xml {
 }
 
 impl Xml {
-    /// A document whose root element carries S3's namespace.
+    /// Starts a document whose root element has the S3 namespace.
     pub(crate) fn document(root: &'static str) -> Self {
         let mut text = String::with_capacity(512);
         text.push_str(DECLARATION);
@@ -28,13 +28,13 @@ impl Xml {
         Self { text, open: vec![root] }
     }
 
-    /// A document whose root element has no namespace, as errors.
+    /// Starts a document whose root element has no namespace, as in error responses.
     pub(crate) fn bare(root: &'static str) -> Self {
         let text = format!("{DECLARATION}<{root}>");
         Self { text, open: vec![root] }
     }
 
-    /// Makes room for so many more bytes at once.
+    /// Reserves capacity for `bytes` more bytes.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.text.reserve(bytes);
     }
@@ -46,7 +46,7 @@ impl Xml {
         self
     }
 
-    /// Closes the element opened last.
+    /// Closes the most recently opened element.
     pub(crate) fn close(&mut self) -> &mut Self {
         if let Some(name) = self.open.pop() {
             self.tag("</", name);
@@ -54,14 +54,15 @@ impl Xml {
         self
     }
 
-    /// A tag, in pieces: a listing has ten thousand, and formatting costs several times as much.
+    /// Writes a tag without `format!`, which is several times slower. A listing has about ten
+    /// thousand tags.
     fn tag(&mut self, begin: &str, name: &str) {
         self.text.push_str(begin);
         self.text.push_str(name);
         self.text.push('>');
     }
 
-    /// An element with escaped text.
+    /// Writes an element with escaped text.
     pub(crate) fn text(&mut self, name: &'static str, value: &str) -> &mut Self {
         self.tag("<", name);
         escape(&mut self.text, value);
@@ -69,7 +70,8 @@ impl Xml {
         self
     }
 
-    /// An element whose name comes from elsewhere. It is left out if no element can be called so.
+    /// Writes an element whose name is not a constant. The element is skipped if `name` is not a
+    /// safe XML name.
     pub(crate) fn named(&mut self, name: &str, value: &str) -> &mut Self {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if name.starts_with(|first: char| first.is_ascii_alphabetic()) && name.bytes().all(is_plain)
@@ -81,7 +83,7 @@ impl Xml {
         self
     }
 
-    /// An element with a number or a truth value.
+    /// Writes an element with a number or a boolean. The value is not escaped.
     pub(crate) fn value(&mut self, name: &'static str, value: impl Display) -> &mut Self {
         self.tag("<", name);
         let _ = write!(self.text, "{value}");
@@ -89,7 +91,7 @@ impl Xml {
         self
     }
 
-    /// An element with an ETag in its quotes.
+    /// Writes an `ETag` element, adding the quotes.
     pub(crate) fn etag(&mut self, value: &str) -> &mut Self {
         self.text.push_str("<ETag>&quot;");
         escape(&mut self.text, value);
@@ -97,13 +99,13 @@ impl Xml {
         self
     }
 
-    /// Raw text inside the element opened last.
+    /// Writes escaped text into the current element.
     pub(crate) fn content(&mut self, value: &str) -> &mut Self {
         escape(&mut self.text, value);
         self
     }
 
-    /// Opens a grantee of that kind, which S3 says in an attribute.
+    /// Opens a `Grantee` element with the `xsi:type` attribute `kind`.
     pub(crate) fn open_grantee(&mut self, kind: &'static str) -> &mut Self {
         let _ = write!(
             self.text,
@@ -113,7 +115,7 @@ impl Xml {
         self
     }
 
-    /// Closes what is open and yields the document.
+    /// Closes all open elements and returns the document.
     pub(crate) fn finish(mut self) -> String {
         while !self.open.is_empty() {
             self.close();
@@ -122,10 +124,11 @@ impl Xml {
     }
 }
 
-/// Control characters become numeric references, as AWS writes them, although XML 1.0 readers
-/// refuse most: clients with such keys ask for `encoding-type=url`.
+/// Appends `value` with XML escapes. As in AWS, control characters become numeric references,
+/// although XML 1.0 parsers reject most of them. Clients with such keys use `encoding-type=url`.
 fn escape(out: &mut String, value: &str) {
-    // Almost all text has nothing to escape. That is seen without a branch for each byte, and it is copied in one piece.
+    // Fast path: most text needs no escapes. A branch-free scan detects this, and the text is then
+    // copied at once.
     if !value.bytes().fold(false, |any, byte| any | MAY_BEGIN_ESCAPE[usize::from(byte)]) {
         return out.push_str(value);
     }
@@ -150,14 +153,14 @@ fn escape(out: &mut String, value: &str) {
     out.push_str(rest);
 }
 
-/// For each byte, whether a character that needs an escape begins with it.
+/// Lookup table of the bytes that can start a character that needs an escape.
 static MAY_BEGIN_ESCAPE: [bool; 256] = {
     let (mut all, mut byte) = ([false; 256], 0_u8);
     while byte.is_ascii() {
         all[byte as usize] = needs_escape(byte as char);
         byte += 1;
     }
-    // U+FFFE and U+FFFF.
+    // This is the first byte of U+FFFE and U+FFFF.
     all[0xef] = true;
     all
 };
