@@ -20,7 +20,7 @@ use super::access::authorize::authorize;
 use super::access::caller::Caller;
 use super::access::circumstances::Circumstances;
 use super::admission::Admission;
-use super::body::{Content, Promise, Unread};
+use super::body::{Content, Promise, UnreadBody};
 use super::call::{Call, Shared};
 use super::dates;
 use super::endpoints::health::{self, Health};
@@ -205,11 +205,11 @@ impl S3Front {
         let _room = self.shared.admission.admit_document(&call.caller, length, longest)?;
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
-            return operation.run(call, Unread { body, payload, promise, clock }).await;
+            return operation.run(call, UnreadBody { body, payload, promise, clock }).await;
         };
         let (answer, body) = form.open(body);
         let put = call.request.clone();
-        let done = operation.run(call, Unread { body, payload, promise, clock }).await?;
+        let done = operation.run(call, UnreadBody { body, payload, promise, clock }).await?;
         Ok(answer.render(&put, done))
     }
 

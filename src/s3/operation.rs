@@ -4,7 +4,7 @@
 use crate::replication::Level;
 
 use super::access::permission::{Need, needed};
-use super::body::{Content, Unread};
+use super::body::{Content, UnreadBody};
 use super::call::Call;
 use super::error::{Code, S3Error};
 use super::features::acl;
@@ -42,7 +42,7 @@ macro_rules! operations {
             ///
             /// # Errors
             /// Returns the error to send to the client.
-            pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+            pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
                 // Box the future so that a small request does not allocate the state of the largest
                 // operation.
                 match self { $(Self::$name(operation) => Box::pin(operation.run(call, body)).await,)* }
@@ -51,7 +51,7 @@ macro_rules! operations {
             fn parse_route(route: Route, request: &Request) -> Result<Self, S3Error> {
                 match route {
                     $(Route::$name => ops::$module::$name::parse(request).map(Self::$name),)*
-                    Route::Unserved => Err(router::not_served(request)),
+                    Route::Unsupported => Err(router::unsupported_error(request)),
                     Route::NotAllowed => Err(Code::MethodNotAllowed.into()),
                 }
             }

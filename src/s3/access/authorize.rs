@@ -38,7 +38,7 @@ use crate::s3::request::headers::LEVEL_HEADER;
 
 use super::caller::Caller;
 use super::circumstances::{Circumstances, Known, NamedUpload, Seen};
-use super::permission::{Action, List, Need, On, needed};
+use super::permission::{Action, ActionTarget, GrantingAcl, Need, needed};
 use super::upload_creation::UploadCreation;
 
 /// The state of the object to which an access check applies.
@@ -96,17 +96,18 @@ impl Case {
                 // If object ownership was never configured, follow the AWS default, under which the
                 // bucket owner owns every object.
                 let chosen = self.bucket.settings.ownership.is_some();
-                let anothers =
-                    chosen && action.on() == On::OwnObject && self.may_be_anothers(object);
+                let anothers = chosen
+                    && action.target() == ActionTarget::OwnObject
+                    && self.may_be_anothers(object);
                 if (for_owner || !restricted) && !anothers {
                     return true;
                 }
             }
             Opinion::Silent => {}
         }
-        let owns = match action.on() {
-            On::Bucket | On::Key | On::Object => for_owner,
-            On::OwnObject => self.owns(action, object),
+        let owns = match action.target() {
+            ActionTarget::Bucket | ActionTarget::Key | ActionTarget::Object => for_owner,
+            ActionTarget::OwnObject => self.owns(action, object),
         };
         owns || self.is_listed(action, object)
             || action.implied_by().is_some_and(|other| self.allows(other, object))
@@ -118,7 +119,7 @@ impl Case {
         let (seen, stage) = match object {
             Object::Unread if action.needs_object() => (Seen::Nothing, Stage::Early),
             // The keys are in the request document, which has not been read yet.
-            Object::Unread if key.is_none() && action.on() != On::Bucket => {
+            Object::Unread if key.is_none() && action.target() != ActionTarget::Bucket => {
                 (Seen::NoKey, Stage::Early)
             }
             Object::Unread => (Seen::Irrelevant, Stage::Final),
@@ -129,9 +130,11 @@ impl Case {
         let upload = self.circumstances.upload.as_ref().filter(|_| action == Action::PutObject);
         let stage = if matches!(upload, Some(NamedUpload::Unread)) { Stage::Early } else { stage };
         let name = self.bucket.name.as_str();
-        let resource = match action.on() {
-            On::Bucket => Some(name.to_owned()),
-            On::Key | On::Object | On::OwnObject => key.map(|key| format!("{name}/{key}")),
+        let resource = match action.target() {
+            ActionTarget::Bucket => Some(name.to_owned()),
+            ActionTarget::Key | ActionTarget::Object | ActionTarget::OwnObject => {
+                key.map(|key| format!("{name}/{key}"))
+            }
         };
         let facts = Known {
             circumstances: &self.circumstances,
@@ -187,13 +190,16 @@ impl Case {
             false => Groups::Heeded,
         };
         let caller = self.caller.owner();
-        match (action.list(), object) {
-            (List::Neither, _) | (List::OfObject(_), Object::Absent | Object::Any) => false,
-            (List::OfBucket(permission), _) => {
+        match (action.granting_acl(), object) {
+            (GrantingAcl::Neither, _)
+            | (GrantingAcl::OfObject(_), Object::Absent | Object::Any) => false,
+            (GrantingAcl::OfBucket(permission), _) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
-            (List::OfObject(_), Object::Unread) => caller.is_some() || groups == Groups::Heeded,
-            (List::OfObject(permission), Object::Found(settings)) => {
+            (GrantingAcl::OfObject(_), Object::Unread) => {
+                caller.is_some() || groups == Groups::Heeded
+            }
+            (GrantingAcl::OfObject(permission), Object::Found(settings)) => {
                 settings.acl.as_ref().is_some_and(|list| list.grants(caller, permission, groups))
             }
         }

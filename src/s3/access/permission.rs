@@ -7,7 +7,7 @@ use crate::s3::operation::Operation;
 /// The kind of resource to which an action applies. It determines which owner may perform the
 /// action by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum On {
+pub(crate) enum ActionTarget {
     /// The bucket. The bucket owner is allowed.
     Bucket,
     /// A key, regardless of the object stored under it. The bucket owner is allowed.
@@ -20,7 +20,7 @@ pub(crate) enum On {
 
 /// The ACL that can allow an action, with the permission that it must grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum List {
+pub(crate) enum GrantingAcl {
     /// The bucket ACL.
     OfBucket(Permission),
     /// The object ACL.
@@ -30,7 +30,7 @@ pub(crate) enum List {
 }
 
 macro_rules! actions {
-    ($($(#[$doc:meta])* $name:ident $text:literal $on:ident $right:ident $list:expr;)*) => {
+    ($($(#[$doc:meta])* $name:ident $text:literal $target:ident $right:ident $acl:expr;)*) => {
         /// An S3 policy action.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Action {
@@ -48,8 +48,8 @@ macro_rules! actions {
             }
 
             /// Returns the kind of resource to which the action applies.
-            pub(crate) const fn on(self) -> On {
-                match self { $(Self::$name => On::$on,)* }
+            pub(crate) const fn target(self) -> ActionTarget {
+                match self { $(Self::$name => ActionTarget::$target,)* }
             }
 
             /// Returns the operator-granted right that includes the action.
@@ -58,14 +58,14 @@ macro_rules! actions {
             }
 
             /// Returns the ACL that can allow the action.
-            pub(crate) const fn list(self) -> List {
-                match self { $(Self::$name => $list,)* }
+            pub(crate) const fn granting_acl(self) -> GrantingAcl {
+                match self { $(Self::$name => $acl,)* }
             }
         }
     };
 }
 
-use List::{Neither, OfBucket, OfObject};
+use GrantingAcl::{Neither, OfBucket, OfObject};
 
 actions! {
     AbortMultipartUpload "AbortMultipartUpload" Key Write OfBucket(Permission::Write);
@@ -144,7 +144,7 @@ actions! {
 impl Action {
     /// Returns whether the decision depends on the object, which must then be read first.
     pub(crate) fn needs_object(self) -> bool {
-        matches!(self.on(), On::Object | On::OwnObject)
+        matches!(self.target(), ActionTarget::Object | ActionTarget::OwnObject)
     }
 
     /// Returns whether the action concerns bucket settings, of which every node has a local copy.
@@ -153,7 +153,7 @@ impl Action {
             self,
             Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads
         );
-        self.on() == On::Bucket && !lists
+        self.target() == ActionTarget::Bucket && !lists
     }
 
     /// Returns whether the action manages the bucket policy. The owner may always do so, because a

@@ -41,7 +41,7 @@ enum Framing {
 }
 
 /// A request body that has not been polled yet, so `100 Continue` has not been sent.
-pub(crate) struct Unread {
+pub(crate) struct UnreadBody {
     /// The raw HTTP body.
     pub(crate) body: Body,
     /// The framing and payload hash from the signature.
@@ -52,7 +52,7 @@ pub(crate) struct Unread {
     pub(crate) clock: Arc<dyn Clock>,
 }
 
-impl Unread {
+impl UnreadBody {
     /// Starts reading the body.
     pub(crate) fn open(self) -> Incoming {
         Incoming::new(self.body, self.payload, self.promise, self.clock)
@@ -276,7 +276,7 @@ mod tests {
     use bytes::Bytes;
     use futures_util::{FutureExt as _, StreamExt as _, stream};
 
-    use super::{Incoming, Unread};
+    use super::{Incoming, UnreadBody};
     use crate::auth::{ChunkSigner, Payload, SigningKey};
     use crate::catalog::{BodySource as _, VerifiedBody};
     use crate::env::{Clock as _, OsClock};
@@ -312,7 +312,7 @@ mod tests {
         let pieces: Vec<_> = wire.chunks(1_000).map(Bytes::copy_from_slice).collect();
         let pieces = stream::iter(pieces.into_iter().map(Ok::<_, std::io::Error>));
         let clock = Arc::new(OsClock::new());
-        Unread { body: Body::from_stream(pieces), payload, promise, clock }.open()
+        UnreadBody { body: Body::from_stream(pieces), payload, promise, clock }.open()
     }
 
     async fn read(mut body: Incoming) -> Result<(Vec<u8>, VerifiedBody), S3Error> {
@@ -442,7 +442,7 @@ mod tests {
             });
             let body = Body::from_stream(pieces);
             let (payload, promise) = (Payload::Unsigned, Promise::default());
-            let unread = Unread { body, payload, promise, clock };
+            let unread = UnreadBody { body, payload, promise, clock };
             read(unread.open()).await.map(|(bytes, _)| bytes.len()).map_err(|error| error.code)
         };
 

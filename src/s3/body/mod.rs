@@ -15,7 +15,7 @@ mod promise;
 pub(crate) use digests::{
     Digests, element_name, header_name, name as algorithm_name, parse as parse_algorithm,
 };
-pub(crate) use incoming::{BODY_BYTES_MAX, Unread, read_document};
+pub(crate) use incoming::{BODY_BYTES_MAX, UnreadBody, read_document};
 pub(crate) use promise::{Content, Promise};
 
 #[cfg(test)]

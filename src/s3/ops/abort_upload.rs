@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -23,7 +23,7 @@ impl AbortMultipartUpload {
         Ok(Self { key: request.key()?, upload: upload_id(request)? })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (call, _) = call.authorize_upload(&self.key, self.upload).await?;
         let served = call.catalog().abort_upload(call.bucket()?, &self.key, self.upload).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);

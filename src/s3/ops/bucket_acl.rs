@@ -4,7 +4,7 @@ use http::StatusCode;
 
 use crate::directory::settings::SettingsChange;
 use crate::directory::{BucketRecord, OwnerId};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl::{self, Wish};
@@ -23,7 +23,7 @@ impl GetBucketAcl {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let list = bucket.settings.acl.as_ref().filter(|_| bucket.settings.heeds_acls());
         Ok(reply::xml(acl::document(&bucket.owner, list, call.directory())))
@@ -39,7 +39,7 @@ impl PutBucketAcl {
         Wish::of_headers(&request.headers).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         check_heeded(bucket)?;
         let wish = read_wish(self.0, body, &bucket.owner).await?;
@@ -67,7 +67,7 @@ pub(super) fn check_heeded(bucket: &BucketRecord) -> Result<(), S3Error> {
 /// from parsing the document.
 pub(super) async fn read_wish(
     headers: Wish,
-    body: Unread,
+    body: UnreadBody,
     owner: &OwnerId,
 ) -> Result<Wish, S3Error> {
     let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;

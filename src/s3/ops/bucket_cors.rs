@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::settings::{CorsRule, SettingsChange};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -41,7 +41,7 @@ impl GetBucketCors {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match &bucket.settings.cors[..] {
             [] => Err(S3Error::of_bucket(Code::NoSuchCorsConfiguration, bucket)),
@@ -59,7 +59,7 @@ impl PutBucketCors {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let rules = SettingsChange::Cors(parse(&document)?);
         call.directory().change_settings(call.bucket()?, rules).await?;
@@ -76,7 +76,7 @@ impl DeleteBucketCors {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Cors(Vec::new());
         call.directory().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))

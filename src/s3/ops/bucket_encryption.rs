@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::directory::settings::{
     BlockedEncryption, DefaultEncryption, DefaultKey, SettingsChange,
 };
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption::{NAMED_KEY, OWN_KEY, default_of};
@@ -39,7 +39,7 @@ impl GetBucketEncryption {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let absent = || S3Error::of_bucket(Code::ServerSideEncryptionNotFound, bucket);
         let DefaultEncryption { under, bucket_key, blocked } =
@@ -73,7 +73,7 @@ impl PutBucketEncryption {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let change = SettingsChange::Encryption(Some(parse(&document)?));
         call.directory().change_settings(call.bucket()?, change).await?;
@@ -90,7 +90,7 @@ impl DeleteBucketEncryption {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.directory().change_settings(call.bucket()?, SettingsChange::Encryption(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }

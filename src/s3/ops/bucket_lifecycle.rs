@@ -11,7 +11,7 @@ use crate::directory::settings::lifecycle::{Aging, DAY, Rank, expiry, upload_exp
 use crate::directory::settings::{LifecycleRule, SettingsChange, SmallObjects};
 use crate::env::UnixMillis;
 use crate::replication::Level;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
@@ -43,7 +43,7 @@ impl GetBucketLifecycleConfiguration {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match &bucket.settings.lifecycle[..] {
             [] => Err(S3Error::of_bucket(Code::NoSuchLifecycleConfiguration, bucket)),
@@ -69,7 +69,7 @@ impl PutBucketLifecycleConfiguration {
         named.map(Self).ok_or_else(|| S3Error::argument(SMALL_OBJECTS, text, message))
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let bucket = call.bucket()?;
         let mut rules = lifecycle::parse(&document)?;
@@ -107,7 +107,7 @@ impl DeleteBucketLifecycle {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Lifecycle(Vec::new(), SmallObjects::default());
         call.directory().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))

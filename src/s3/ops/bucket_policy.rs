@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::directory::settings::SettingsChange;
 use crate::directory::settings::policy::{Named, POLICY_BYTES_MAX, Policy};
 use crate::directory::{BucketRecord, Directory, OwnerId};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -21,7 +21,7 @@ impl GetBucketPolicy {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let settings = &bucket.settings;
         let judged = || settings.policy.as_ref().map(Policy::text);
@@ -40,7 +40,7 @@ impl PutBucketPolicy {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         // Read beyond the policy limit, so that a moderately oversized policy is reported as
         // `MalformedPolicy`.
         let text = read_document(&mut body.open(), 4 * POLICY_BYTES_MAX).await?;
@@ -86,7 +86,7 @@ impl DeleteBucketPolicy {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.directory().change_settings(call.bucket()?, SettingsChange::Policy(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
@@ -102,7 +102,7 @@ impl GetBucketPolicyStatus {
     }
 
     /// Reports a bucket as public if either its policy or its ACL is public.
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let mut xml = Xml::document("PolicyStatus");
         xml.value("IsPublic", call.bucket()?.settings.is_public());
         Ok(reply::xml(xml))

@@ -2,7 +2,7 @@
 //! the setting is empty.
 
 use crate::s3::access::permission::Action;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -41,7 +41,7 @@ impl GetBucketSetting {
         }
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         if let Some(list) = list(self.name) {
             if self.is_one {
                 return Err(S3Error::of_bucket(Code::NoSuchConfiguration, call.bucket()?));

@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::settings::{SettingsChange, Tags};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::tagging::{self, BUCKET_TAGS_MAX, DOCUMENT_BYTES_MAX};
@@ -19,7 +19,7 @@ impl GetBucketTagging {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         match bucket.settings.tags.is_empty() {
             true => Err(S3Error::of_bucket(Code::NoSuchTagSet, bucket)),
@@ -37,7 +37,7 @@ impl PutBucketTagging {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let tags = tagging::of_document(&document, BUCKET_TAGS_MAX)?;
         call.directory().change_settings(call.bucket()?, SettingsChange::Tags(tags)).await?;
@@ -54,7 +54,7 @@ impl DeleteBucketTagging {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let none = SettingsChange::Tags(Tags::default());
         call.directory().change_settings(call.bucket()?, none).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))

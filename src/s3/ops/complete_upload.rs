@@ -4,7 +4,7 @@ use crate::catalog::{
     CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, Completion, ListParts, NamedPart,
     WholeChecksum, WriteCondition,
 };
-use crate::s3::body::{Unread, element_name, header_name, read_document};
+use crate::s3::body::{UnreadBody, element_name, header_name, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -66,7 +66,7 @@ impl CompleteMultipartUpload {
         Ok(Self { key, upload, checksum: demanded(request)?, size: size.transpose()?, condition })
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;

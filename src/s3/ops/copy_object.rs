@@ -7,7 +7,7 @@ use crate::catalog::{
 use crate::directory::settings::StorageClass;
 use crate::replication::Served;
 use crate::s3::access::permission::Action;
-use crate::s3::body::{self, BODY_BYTES_MAX, Unread};
+use crate::s3::body::{self, BODY_BYTES_MAX, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
@@ -109,7 +109,7 @@ impl CopyObject {
         self.tags == TagsFrom::Request
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let onto_itself = call.access.is_onto_itself();
         let restores = self.source.version.is_some();
         // A storage class in the request counts as a change, because it asks for the object to be

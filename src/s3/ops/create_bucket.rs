@@ -10,7 +10,7 @@ use crate::directory::{
     BucketName, CreateBucket as Wanted, Directory, DirectoryError, ObjectLocking, OwnerId,
 };
 use crate::replication::Level;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl::{self, Wish};
@@ -84,7 +84,7 @@ impl CreateBucket {
         Ok(BucketSettings { acl, ownership: self.ownership, ..BucketSettings::default() })
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let here = &call.shared.region;
         let signed = auth::signed_region(&call.request).filter(|_| call.shared.takes_any_region);

@@ -2,7 +2,7 @@
 
 use crate::catalog::{ChecksumAlgorithm, ChecksumKind, NewObject};
 use crate::s3::access::upload_creation;
-use crate::s3::body::{self, Unread};
+use crate::s3::body::{self, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -30,7 +30,7 @@ impl CreateMultipartUpload {
         Ok(Self { key: request.key()?, object })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { key, object } = self;
         locks::check(&call, &object)?;
         let settings = call.access.new_object.clone();

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -17,7 +17,7 @@ impl DeleteBucket {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.directory().delete_bucket(call.bucket()?).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }

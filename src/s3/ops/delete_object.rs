@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::catalog::Deletion;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -31,7 +31,7 @@ impl DeleteObject {
         Ok(Self { key: request.key()?, deletion })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { key, deletion } = self;
         let (condition, version) = (&deletion.condition, deletion.version);
         call.access.check_condition(call.catalog(), &key, condition, version).await?;

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream};
 
 use crate::catalog::{Deletion, Removal, VersionId, WriteCondition};
 use crate::replication::Served;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -65,7 +65,7 @@ impl DeleteObjects {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         if !body.promise.has_checksum() {
             let message = "Missing required header for this request: Content-MD5";
             return Err(S3Error::with(Code::InvalidRequest, message));

@@ -4,7 +4,7 @@
 use http::StatusCode;
 
 use crate::s3::access::permission::Action;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -31,7 +31,7 @@ impl DeleteBucketSetting {
         }
     }
 
-    pub(crate) async fn run(self, _call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, _call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 }

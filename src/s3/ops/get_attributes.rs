@@ -2,7 +2,7 @@
 
 use crate::catalog::{Checksum, ObjectHead};
 use crate::s3::access::permission::Action;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::features::encryption;
@@ -51,7 +51,7 @@ impl GetObjectAttributes {
         Ok(Self { key: request.key()?, wanted, max, after })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let (mut head, served) = permit.head(call.catalog(), &self.key).await?;
         permit.also(Action::GetObject, &head.settings)?;

@@ -10,7 +10,7 @@ use crate::catalog::{Checksum, ObjectHead, ObjectReader};
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::caller::Caller;
 use crate::s3::access::permission::Action;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -88,7 +88,7 @@ impl GetObject {
         Ok(Self { key: request.key()?, part, overrides, checksum_mode })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -17,7 +17,7 @@ impl HeadBucket {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let mut reply = reply::empty(StatusCode::OK);
         reply::set(&mut reply, "x-amz-bucket-region", &call.shared.region);
         // Report the bucket's default consistency level.

@@ -1,6 +1,6 @@
 //! The HeadObject operation, which returns the headers of GetObject without the body.
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::features::encryption;
@@ -18,7 +18,7 @@ impl HeadObject {
         GetObject::parse(request).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let (mut head, served) = permit.head(call.catalog(), &self.0.key).await?;
         let found = (permit, &self.0.key);

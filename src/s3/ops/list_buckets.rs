@@ -1,7 +1,7 @@
 //! The ListBuckets operation. It lists the buckets that the caller owns, so the list is empty for
 //! an anonymous caller.
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
@@ -47,7 +47,7 @@ impl ListBuckets {
         })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let here = self.region.as_ref().is_none_or(|region| *region == call.shared.region);
         let mut buckets = call.directory().buckets();
         buckets.retain(|bucket| {

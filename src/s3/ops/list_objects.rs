@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -23,7 +23,7 @@ impl ListObjects {
         Ok(Self { listing: Listing::parse(request, "max-keys")?, marker })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { listing, marker } = self;
         let page = listing.page(&call, Bytes::from(marker.clone())).await?;
         let bucket = call.bucket()?;

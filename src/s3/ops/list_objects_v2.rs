@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -49,7 +49,7 @@ impl ListObjectsV2 {
         })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { listing, token, start_after, owners, with_metadata } = self;
         let after = match (&token, &start_after) {
             (Some((token, position)), _) if !token.is_empty() => position.clone(),

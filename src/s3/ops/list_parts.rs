@@ -1,7 +1,7 @@
 //! The ListParts operation.
 
 use crate::catalog::{ListParts as Page, PartsPage};
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
@@ -41,7 +41,7 @@ impl ListParts {
         })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let Self { key, upload, after, max, encoding } = self;
         let (call, _) = call.authorize_upload(&key, upload).await?;
         let bucket = call.bucket()?;

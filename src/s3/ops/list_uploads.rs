@@ -37,7 +37,7 @@ impl ListMultipartUploads {
         Ok(Self { listing: Listing::parse(request, "max-uploads")?, key_marker, upload_marker })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: body::Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: body::UnreadBody) -> Result<Reply, S3Error> {
         let page = self.page(&call).await?;
         let Self { listing, key_marker, upload_marker } = self;
         let bucket = call.bucket()?;

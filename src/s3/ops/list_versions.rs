@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::catalog::{ListVersions, ListedVersion, VersionEntry, VersionId, VersionsPage};
 use crate::replication::Served;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
@@ -38,7 +38,7 @@ impl ListObjectVersions {
         Ok(Self { listing: Listing::parse(request, "max-keys")?, key_marker, version_marker })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let page = self.page(&call).await?;
         let Self { listing, key_marker, version_marker } = self;
         let bucket = call.bucket()?;

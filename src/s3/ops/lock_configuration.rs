@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::{LockRule, RetentionPeriod};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -45,7 +45,7 @@ impl GetObjectLockConfiguration {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let absent =
             || S3Error::new(Code::ObjectLockNotFound).detail("BucketName", bucket.name.as_str());
@@ -76,7 +76,7 @@ impl PutObjectLockConfiguration {
         }
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let rule = parse(&document)?;
         call.directory().set_lock(call.bucket()?, rule).await?;

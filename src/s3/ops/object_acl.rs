@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::catalog::ObjectSettings;
-use crate::s3::body::Unread;
+use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::acl::{self, Wish};
@@ -24,7 +24,7 @@ impl GetObjectAcl {
         request.key().map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let (head, served) = permit.head(call.catalog(), &self.0).await?;
         let owner = permit.owner_of(&head.settings);
@@ -49,7 +49,7 @@ impl PutObjectAcl {
         Ok(Self { key: request.key()?, wish: Wish::of_headers(&request.headers)? })
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let bucket = permit.bucket_to_search();
         check_heeded(bucket)?;

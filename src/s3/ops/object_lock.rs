@@ -6,7 +6,7 @@ use http::StatusCode;
 use crate::catalog::{LegalHold, ObjectLock, PutReceipt};
 use crate::directory::Retention;
 use crate::replication::Served;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
@@ -59,7 +59,7 @@ impl GetObjectRetention {
         key_of(request).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (lock, served) = read(&call, &self.0).await?;
         let retention = lock.retention.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("Retention");
@@ -80,7 +80,7 @@ impl PutObjectRetention {
         key_of(request).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         locks::check_bucket(call.access.target()?.bucket_to_search())?;
         let retention = parse_retention(&document)?;
@@ -109,7 +109,7 @@ impl GetObjectLegalHold {
         key_of(request).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (lock, served) = read(&call, &self.0).await?;
         let hold = lock.hold.ok_or(Code::NoSuchObjectLock)?;
         let mut xml = Xml::document("LegalHold");
@@ -129,7 +129,7 @@ impl PutObjectLegalHold {
         key_of(request).map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         locks::check_bucket(call.access.target()?.bucket_to_search())?;
         let hold = Some(parse_hold(&document)?);

@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::settings::Tags;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::features::tagging::{self, DOCUMENT_BYTES_MAX, OBJECT_TAGS_MAX};
@@ -24,7 +24,7 @@ impl GetObjectTagging {
         request.key().map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (head, served) = call.access.target()?.head(call.catalog(), &self.0).await?;
         let mut reply = reply::xml(tagging::document(&head.settings.tags));
         version::tell(&mut reply, &head);
@@ -43,7 +43,7 @@ impl PutObjectTagging {
         request.key().map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let tags = tagging::of_document(&document, OBJECT_TAGS_MAX)?;
         let permit = call.access.target()?.with_tags(tags.clone());
@@ -65,7 +65,7 @@ impl DeleteObjectTagging {
         request.key().map(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         let receipt = permit.tag(call.catalog(), &self.0, Tags::default()).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);

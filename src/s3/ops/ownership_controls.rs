@@ -5,7 +5,7 @@ use http::StatusCode;
 
 use crate::directory::settings::{Acl, Ownership, SettingsChange};
 use crate::directory::{BucketRecord, OwnerId};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -26,7 +26,7 @@ impl GetBucketOwnershipControls {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let absent = || S3Error::of_bucket(Code::OwnershipControlsNotFound, bucket);
         let ownership = bucket.settings.ownership.ok_or_else(absent)?;
@@ -46,7 +46,7 @@ impl PutBucketOwnershipControls {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let ownership = parse(&document)?;
         let bucket: &BucketRecord = call.bucket()?;
@@ -66,7 +66,7 @@ impl DeleteBucketOwnershipControls {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.directory().change_settings(call.bucket()?, SettingsChange::Ownership(None)).await?;
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }

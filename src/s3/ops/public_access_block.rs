@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::settings::{PublicAccessBlock, SettingsChange};
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -32,7 +32,7 @@ impl GetPublicAccessBlock {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let bucket = call.bucket()?;
         let block = bucket.settings.public_access;
         let block =
@@ -55,7 +55,7 @@ impl PutPublicAccessBlock {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let block = SettingsChange::PublicAccess(Some(parse(&document)?));
         call.directory().change_settings(call.bucket()?, block).await?;
@@ -72,7 +72,7 @@ impl DeletePublicAccessBlock {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         call.directory()
             .change_settings(call.bucket()?, SettingsChange::PublicAccess(None))
             .await?;

@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::catalog::{NewObject, WriteCondition};
-use crate::s3::body::{BODY_BYTES_MAX, Unread};
+use crate::s3::body::{BODY_BYTES_MAX, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -33,7 +33,7 @@ impl PutObject {
         Ok(Self { key: request.key()?, object, condition: conditions::of_write(&request.headers)? })
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         check_size(&body)?;
         locks::check(&call, &self.object)?;
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
@@ -64,7 +64,7 @@ impl PutObject {
 ///
 /// # Errors
 /// Returns `EntityTooLarge` if the length exceeds it.
-pub(super) fn check_size(body: &Unread) -> Result<(), S3Error> {
+pub(super) fn check_size(body: &UnreadBody) -> Result<(), S3Error> {
     let size = body.promise.length.unwrap_or_default();
     if size <= BODY_BYTES_MAX {
         return Ok(());

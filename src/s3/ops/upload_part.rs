@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::catalog::{ChecksumAlgorithm, NewPart};
-use crate::s3::body::{self, Unread};
+use crate::s3::body::{self, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
@@ -27,7 +27,7 @@ impl UploadPart {
         Ok(Self { key: request.key()?, upload, part })
     }
 
-    pub(crate) async fn run(self, call: Call, mut body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, mut body: UnreadBody) -> Result<Reply, S3Error> {
         check_size(&body)?;
         let Self { key, upload, part } = self;
         // Authorize the part and read the upload's checksum algorithm before polling the body.

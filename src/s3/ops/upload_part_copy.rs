@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::catalog::NewPart;
-use crate::s3::body::{BODY_BYTES_MAX, Unread};
+use crate::s3::body::{BODY_BYTES_MAX, UnreadBody};
 use crate::s3::call::Call;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
@@ -39,7 +39,7 @@ impl UploadPartCopy {
         Ok(Self { source, key: request.key()?, upload, part, range })
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let (call, started) = call.authorize_upload(&self.key, self.upload).await?;
         encryption::check_not_blocked(&call, started.object.encryption.as_deref())?;
         let announced = encryption::headers(started.object.encryption.as_deref(), &call.request);

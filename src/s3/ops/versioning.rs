@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::directory::Versioning;
-use crate::s3::body::{Unread, read_document};
+use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
@@ -27,7 +27,7 @@ impl GetBucketVersioning {
         Ok(Self)
     }
 
-    pub(crate) async fn run(self, call: Call, _body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let mut xml = Xml::document("VersioningConfiguration");
         match call.bucket()?.versioning {
             Versioning::Never => {}
@@ -50,7 +50,7 @@ impl PutBucketVersioning {
         }
     }
 
-    pub(crate) async fn run(self, call: Call, body: Unread) -> Result<Reply, S3Error> {
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let versioning = parse(&document)?;
         call.directory().set_versioning(call.bucket()?, versioning).await?;

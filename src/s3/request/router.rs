@@ -67,7 +67,7 @@ pub(crate) enum Route {
     ListParts,
     CompleteMultipartUpload,
     AbortMultipartUpload,
-    Unserved,
+    Unsupported,
     NotAllowed,
 }
 
@@ -181,7 +181,7 @@ const HARMLESS: [&str; 17] = [
 
 /// Returns the route of `request`.
 pub(crate) fn route(request: &Request) -> Route {
-    let Ok(sub) = sub_resource(request) else { return Route::Unserved };
+    let Ok(sub) = sub_resource(request) else { return Route::Unsupported };
     let method = request.method.as_str();
     match (&request.bucket, &request.key) {
         (None, None) if method == "GET" && sub.is_none() => Route::ListBuckets,
@@ -204,7 +204,7 @@ fn bucket_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("DELETE", Some(sub)) if DELETABLE.contains(&sub) => Route::DeleteBucketSetting,
         ("POST", Some("delete")) => Route::DeleteObjects,
         (_, Some(sub)) => setting_route(method, sub),
-        ("POST", None) => Route::Unserved,
+        ("POST", None) => Route::Unsupported,
         _ => Route::NotAllowed,
     }
 }
@@ -240,7 +240,7 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "ownershipControls") => Route::GetBucketOwnershipControls,
         ("PUT", "ownershipControls") => Route::PutBucketOwnershipControls,
         ("DELETE", "ownershipControls") => Route::DeleteBucketOwnershipControls,
-        ("GET" | "HEAD" | "PUT" | "DELETE" | "POST", _) => Route::Unserved,
+        ("GET" | "HEAD" | "PUT" | "DELETE" | "POST", _) => Route::Unsupported,
         _ => Route::NotAllowed,
     }
 }
@@ -250,7 +250,7 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
     match (method, sub) {
         ("GET", None) => Route::GetObject,
         // This is GetPart, which reads the data of a part and is not supported.
-        ("GET", Some("uploadId")) if request.query.has("part") => Route::Unserved,
+        ("GET", Some("uploadId")) if request.query.has("part") => Route::Unsupported,
         ("GET", Some("uploadId")) => Route::ListParts,
         ("GET", Some("attributes")) => Route::GetObjectAttributes,
         ("GET", Some("acl")) => Route::GetObjectAcl,
@@ -258,7 +258,7 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("GET", Some("retention")) => Route::GetObjectRetention,
         ("GET", Some("legal-hold")) => Route::GetObjectLegalHold,
         ("HEAD", None) => Route::HeadObject,
-        ("PUT", None) if request.query.has("partNumber") => Route::Unserved,
+        ("PUT", None) if request.query.has("partNumber") => Route::Unsupported,
         ("PUT", None) if copies => Route::CopyObject,
         ("PUT", None) => Route::PutObject,
         ("PUT", Some("uploadId")) if copies => Route::UploadPartCopy,
@@ -273,14 +273,14 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         ("POST", Some("uploads")) => Route::CreateMultipartUpload,
         ("POST", Some("uploadId")) => Route::CompleteMultipartUpload,
         ("POST", None) => Route::NotAllowed,
-        ("GET" | "HEAD" | "PUT" | "DELETE" | "POST", _) => Route::Unserved,
+        ("GET" | "HEAD" | "PUT" | "DELETE" | "POST", _) => Route::Unsupported,
         _ => Route::NotAllowed,
     }
 }
 
 /// Returns the 501 error for an unsupported sub-resource. The message lists the query parameter
 /// names.
-pub(crate) fn not_served(request: &Request) -> S3Error {
+pub(crate) fn unsupported_error(request: &Request) -> S3Error {
     let names: Vec<&str> = request.query.pairs.iter().map(|(name, _)| name.as_str()).collect();
     let names = names.join("&");
     let message = format!(
@@ -322,20 +322,20 @@ mod tests {
             ("PUT", "/b?versioning", Route::PutBucketVersioning),
             ("PUT", "/b/k?tagging", Route::PutObjectTagging),
             ("PUT", "/b?tagging", Route::PutBucketTagging),
-            ("POST", "/b?tagging", Route::Unserved),
-            ("DELETE", "/b?acl", Route::Unserved),
-            ("PUT", "/b/k?brand-new-thing", Route::Unserved),
-            ("PUT", "/b/k?brand-new-thing=", Route::Unserved),
-            ("DELETE", "/b?id=1&minio-inventory=", Route::Unserved),
-            ("GET", "/b?default-storage-class=", Route::Unserved),
-            ("GET", "/b/k?part=&partNumber=1&uploadId=u", Route::Unserved),
+            ("POST", "/b?tagging", Route::Unsupported),
+            ("DELETE", "/b?acl", Route::Unsupported),
+            ("PUT", "/b/k?brand-new-thing", Route::Unsupported),
+            ("PUT", "/b/k?brand-new-thing=", Route::Unsupported),
+            ("DELETE", "/b?id=1&minio-inventory=", Route::Unsupported),
+            ("GET", "/b?default-storage-class=", Route::Unsupported),
+            ("GET", "/b/k?part=&partNumber=1&uploadId=u", Route::Unsupported),
             ("GET", "/b?list-type=2&prefix=&continuation-token=", Route::ListObjectsV2),
             ("PUT", "/b/k?x-amz-meta-a=", Route::PutObject),
             ("GET", "/b/k?85641326", Route::GetObject),
-            ("GET", "/b/k?torrent", Route::Unserved),
-            ("GET", "/b?85641326", Route::Unserved),
-            ("GET", "/b?acl&policy", Route::Unserved),
-            ("POST", "/b", Route::Unserved),
+            ("GET", "/b/k?torrent", Route::Unsupported),
+            ("GET", "/b?85641326", Route::Unsupported),
+            ("GET", "/b?acl&policy", Route::Unsupported),
+            ("POST", "/b", Route::Unsupported),
             ("POST", "/b/k", Route::NotAllowed),
             ("PATCH", "/b/k", Route::NotAllowed),
             ("DELETE", "/", Route::NotAllowed),
