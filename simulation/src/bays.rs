@@ -1,4 +1,5 @@
-//! The twin of a machine's mount points: bays for disks besides that of the data folder.
+//! Simulated mount points for the additional disks of a machine. The disk of the data directory is
+//! managed separately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,25 +10,26 @@ use quorate::store::{Disk, Mounts, StoreError};
 use crate::disk::SimDisk;
 use crate::power::Power;
 
-/// Disks by the names of their folders. Clones are one machine, for one boot.
+/// The additional disks of one machine during one boot, by mount path. Clones share the same disks.
 #[derive(Clone, Default)]
 pub struct Bays(Arc<Mutex<BTreeMap<String, SimDisk>>>);
 
 impl Bays {
-    /// The folder of the bay with that number.
+    /// Returns the path of the mount point with this number.
     #[must_use]
     pub fn name(number: u8) -> String {
         format!("/bay/{number}")
     }
 
-    /// So many bays, numbered from 0, with empty disks.
+    /// Creates `count` mount points, numbered from 0, each with an empty disk.
     #[must_use]
     pub fn filled(count: u8, power: &Power) -> Self {
         let disks = (0..count).map(|number| (Self::name(number), SimDisk::new(power.clone())));
         Self(Arc::new(Mutex::new(disks.collect())))
     }
 
-    /// The bays of the next boot, with what `survive` leaves of each disk.
+    /// Returns the mount points for the next boot. `survive` computes the state of each disk after
+    /// the restart.
     #[must_use]
     pub fn after(&self, survive: impl Fn(&str, &SimDisk) -> SimDisk) -> Self {
         let disks = self.0.lock();
@@ -35,18 +37,19 @@ impl Bays {
         Self(Arc::new(Mutex::new(left.collect())))
     }
 
-    /// The disk in a folder.
+    /// Returns the disk that is mounted at `name`.
     #[must_use]
     pub fn disk(&self, name: &str) -> Option<SimDisk> {
         self.0.lock().get(name).cloned()
     }
 
-    /// Puts a disk into a folder.
+    /// Mounts `disk` at `name`.
     pub fn mount(&self, name: &str, disk: SimDisk) {
         self.0.lock().insert(name.to_owned(), disk);
     }
 
-    /// Pulls a disk out: its open files fail, and an empty folder is left. Gives the disk, for another boot.
+    /// Detaches a disk, so that its open files fail and an empty directory remains. Returns the
+    /// disk for use in a later boot.
     pub fn pull(&self, name: &str, power: &Power) -> Option<SimDisk> {
         let pulled = self.disk(name)?.kill(power.clone());
         self.mount(name, SimDisk::new(power.clone()));

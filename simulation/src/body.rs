@@ -1,14 +1,14 @@
-//! Bodies of objects, for tests that care for what becomes of them and not for how they come.
+//! In-memory request bodies for tests that do not depend on how a body is streamed.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use quorate::catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
 
-/// A body that is there at once. Whatever its bytes, its MD5 is the same.
+/// A body that is available immediately. It reports a constant MD5, regardless of its content.
 pub struct ReadyBody(Option<Bytes>);
 
 impl ReadyBody {
-    /// A body of these bytes.
+    /// Creates a body that contains `bytes`.
     #[must_use]
     pub fn new(bytes: impl Into<Bytes>) -> Self {
         Self(Some(bytes.into()))

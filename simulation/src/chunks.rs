@@ -1,14 +1,15 @@
-//! Single chunks of a segment log, as its tests look at them.
+//! Test helper that reads single chunks from a segment log.
 
 use quorate::store::{CheckedChunk, SegmentLog, StoreError};
 use quorate::types::ExtentId;
 
-/// Reads one chunk of a log; the product reads ranges of them.
+/// Extension trait for reading one chunk. Production code only reads chunk ranges.
 pub trait ReadChunk {
-    /// One chunk that matched its checksum; `None` only if it is certainly not here.
+    /// Reads one chunk and verifies its checksum. Returns `None` only if the log definitely does
+    /// not store the chunk.
     ///
     /// # Errors
-    /// Those of [`SegmentLog::read_many`], of the extent and of the chunk.
+    /// Returns the errors of [`SegmentLog::read_many`], for both the extent and the chunk.
     fn read(
         &self,
         extent: ExtentId,

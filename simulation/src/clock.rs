@@ -1,5 +1,6 @@
-//! The twin of a node's clocks: paused monotonic time, and a wall clock that can be wrong.
-#![expect(clippy::disallowed_methods, reason = "this file is a clock: others are sent to it")]
+//! Simulated clocks: Tokio's paused clock provides monotonic time, and each machine has a wall
+//! clock that can be skewed.
+#![expect(clippy::disallowed_methods, reason = "this file implements the clock that other code must use")]
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -9,24 +10,24 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate::env::{Clock, Monotonic, UnixMillis};
 
-/// Far enough for "never", near enough for tokio's arithmetic.
+/// An effectively infinite duration that does not overflow Tokio's time arithmetic.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// When the simulated world began: 2026-01-01 00:00:00 UTC.
+/// The wall-clock time at which every simulation starts: 2026-01-01 00:00:00 UTC.
 const BASE: UnixMillis = UnixMillis(1_767_225_600_000);
 
 std::thread_local! {
     static LATEST: Cell<Option<WorldTime>> = const { Cell::new(None) };
 }
 
-/// The time that every part of one simulated world shares.
+/// The true simulated time, shared by all components of one world.
 #[derive(Clone, Copy, Debug)]
 pub struct WorldTime {
     began: tokio::time::Instant,
 }
 
 impl WorldTime {
-    /// A time that begins now, on the paused clock of the runtime that the caller runs on.
+    /// Starts a new timeline on the paused clock of the current runtime.
     #[must_use]
     pub fn begin() -> Self {
         let time = Self { began: tokio::time::Instant::now() };
@@ -34,19 +35,20 @@ impl WorldTime {
         time
     }
 
-    /// The time of the world that this thread began last: for lines of the log, which belong to no world.
+    /// Returns the timeline that this thread started most recently. The log formatter uses it
+    /// because it has no reference to a world.
     #[must_use]
     pub fn of_this_thread() -> Option<Self> {
         LATEST.get()
     }
 
-    /// How long the world has been running.
+    /// Returns the simulated time since the world started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// Resolves after `duration`, rounded up to a millisecond (the timer's resolution).
+    /// Sleeps for `duration`, rounded up to the timer resolution of one millisecond.
     pub async fn sleep(&self, duration: Duration) {
         tokio::time::sleep(duration.min(NEVER)).await;
     }
@@ -54,11 +56,11 @@ impl WorldTime {
 
 #[derive(Debug)]
 struct Skew {
-    /// Difference to true time when `since` was current.
+    /// The offset from true time at `since`.
     offset_millis: i64,
-    /// Milliseconds gained per million.
+    /// The drift rate in parts per million.
     drift: i32,
-    /// When offset and drift were set.
+    /// The time at which the offset and drift were set.
     since: Duration,
 }
 
@@ -70,7 +72,7 @@ impl Skew {
     }
 }
 
-/// A machine's time of day: true time, an offset and a drift. It outlives the node's restarts.
+/// A machine's wall clock: true time plus an offset and a drift. It persists across node restarts.
 #[derive(Debug)]
 pub struct WallClock {
     time: WorldTime,
@@ -78,14 +80,14 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// A wall clock that shows true time.
+    /// Creates a wall clock without skew.
     #[must_use]
     pub fn new(time: WorldTime) -> Self {
         let skew = Skew { offset_millis: 0, drift: 0, since: Duration::ZERO };
         Self { time, skew: Mutex::new(skew) }
     }
 
-    /// Time of day as this machine believes it to be.
+    /// Returns the current time, including this machine's skew.
     #[must_use]
     pub fn now(&self) -> UnixMillis {
         let elapsed = self.time.elapsed();
@@ -94,7 +96,7 @@ impl WallClock {
         UnixMillis(truth.saturating_add_signed(self.skew.lock().at(elapsed)))
     }
 
-    /// Moves the clock by `millis` at once, forward or back.
+    /// Steps the clock by `millis`. A negative value moves it backward.
     pub fn jump(&self, millis: i64) {
         let now = self.time.elapsed();
         let mut skew = self.skew.lock();
@@ -102,7 +104,7 @@ impl WallClock {
         skew.since = now;
     }
 
-    /// Lets the clock gain `drift` milliseconds per million from now on (negative: lose).
+    /// Sets the drift rate in parts per million. A negative value makes the clock run slow.
     pub fn set_drift(&self, drift: i32) {
         let now = self.time.elapsed();
         let mut skew = self.skew.lock();
@@ -111,13 +113,13 @@ impl WallClock {
         skew.drift = drift;
     }
 
-    /// Sets the clock right, as a time server does.
+    /// Removes the offset and drift, as an NTP synchronization would.
     pub fn set_right(&self) {
         *self.skew.lock() = Skew { offset_millis: 0, drift: 0, since: self.time.elapsed() };
     }
 }
 
-/// One running node's clocks. Monotonic time starts at zero with each boot.
+/// The clocks of one running node. Monotonic time restarts at zero on each boot.
 #[derive(Clone, Debug)]
 pub struct SimClock {
     started: tokio::time::Instant,
@@ -125,7 +127,7 @@ pub struct SimClock {
 }
 
 impl SimClock {
-    /// The clocks of a node that boots now on a machine with this wall clock.
+    /// Creates the clocks for a node that boots now on a machine with the given wall clock.
     #[must_use]
     pub fn boot(wall: Arc<WallClock>) -> Self {
         Self { started: tokio::time::Instant::now(), wall }

@@ -1,4 +1,5 @@
-//! What runs have passed: coverage marks, and crash points with the machines that died there.
+//! Coverage tracking: counts the coverage probes and crash points that a run reaches, and the
+//! crashes injected at each crash point.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use quorate::types::NodeId;
 
-/// Every crash point in the product: a test compares this list with the sources.
+/// All crash points in production code. A test checks this list against the sources.
 pub const POINTS: &[&str] = &[
     "a round decided, not answered",
     "body re-encoded, record not changed",
@@ -39,7 +40,7 @@ pub const POINTS: &[&str] = &[
     "write at its quorum, not answered",
 ];
 
-/// Every coverage mark in the product: a test compares this list with the sources.
+/// All coverage probes in production code. A test checks this list against the sources.
 pub const MARKS: &[&str] = &[
     "a body is re-encoded",
     "a change in place is overtaken",
@@ -104,12 +105,12 @@ pub const MARKS: &[&str] = &[
     "tombstones are purged",
 ];
 
-/// A machine that is to die at a crash point.
+/// A pending crash: the node is killed when it next reaches the crash point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Armed {
-    /// The node.
+    /// The node to kill.
     pub node: NodeId,
-    /// The point.
+    /// The name of the crash point.
     pub point: &'static str,
 }
 
@@ -123,29 +124,29 @@ struct State {
     armed: Vec<Armed>,
 }
 
-/// What one run has passed. Clones are one.
+/// The coverage counters of one run. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Coverage {
     state: Arc<Mutex<State>>,
 }
 
 impl Coverage {
-    /// Lets a machine die when it passes a point next.
+    /// Schedules a crash for the next time that the node reaches the crash point.
     pub fn arm(&self, armed: Armed) {
         self.state.lock().armed.push(armed);
     }
 
-    /// A machine need not die any more.
+    /// Cancels all pending crashes of `node`.
     pub fn disarm(&self, node: NodeId) {
         self.state.lock().armed.retain(|armed| armed.node != node);
     }
 
-    /// Counts a mark or a point.
+    /// Records a hit of a coverage probe or crash point.
     pub fn pass(&self, name: &'static str) {
         *self.state.lock().passed.entry(name).or_default() += 1;
     }
 
-    /// Whether the machine is to die now, which it does once.
+    /// Returns whether `node` must crash at `point`. Each armed crash fires only once.
     #[must_use]
     pub fn dies(&self, node: NodeId, point: &'static str) -> bool {
         let mut state = self.state.lock();
@@ -156,13 +157,13 @@ impl Coverage {
         true
     }
 
-    /// How often each mark and point was passed.
+    /// Returns the hit count of each coverage probe and crash point.
     #[must_use]
     pub fn passed(&self) -> Counts {
         self.state.lock().passed.clone()
     }
 
-    /// How many machines died at each point.
+    /// Returns the number of crashes injected at each crash point.
     #[must_use]
     pub fn died(&self) -> Counts {
         self.state.lock().died.clone()

@@ -1,10 +1,12 @@
-//! The twin of a data folder: files in memory that a crash, a full disk and rot can hit.
+//! Simulated disk: an in-memory directory that supports crashes, running out of space, and bit
+//! corruption.
 //!
-//! A crash keeps synced bytes. Of each file's unsynced writes it keeps none, all, a torn prefix or
-//! any subset, in pieces of 512 bytes; of unsynced creations, removals and renames, a prefix.
+//! A crash preserves all synced bytes. Of each file's unsynced writes, it preserves none, all, a
+//! torn prefix, or a random subset of 512-byte sectors. Of the unsynced file creations, removals
+//! and renames, it preserves a prefix.
 //!
-//! What a failed sync was to write can still be read, as from the page cache of a kernel that takes
-//! it for written: later syncs leave it out, and a crash loses it.
+//! After a failed sync, the affected writes remain readable, as they do when a kernel marks the
+//! pages as clean. Later syncs do not persist those writes, and a crash loses them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,11 +21,12 @@ use rand::{Rng, SeedableRng};
 
 use crate::power::{Power, Step};
 
-/// What a disk writes at once, even when power is cut.
+/// The size of a write that is atomic even during a power failure.
 const PIECE_BYTES: usize = 512;
 const UNLIMITED: u64 = 1 << 50;
 
-/// A folder in memory. Clones are one disk; [`SimDisk::crash`] makes the next.
+/// An in-memory directory. Clones share the same disk, and [`SimDisk::crash`] creates the disk for
+/// the next boot.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
@@ -42,21 +45,22 @@ struct State {
     capacity: u64,
     sync_failures: u64,
     folder_sync_failures: u64,
-    /// Whether there are file descriptors for what is to be opened.
+    /// Whether file descriptors are available for opening files.
     opens: bool,
     dead: bool,
 }
 
 #[derive(Clone, Default)]
 struct FileState {
-    /// What can be read.
+    /// The content that reads return.
     bytes: Vec<u8>,
-    /// What a crash leaves.
+    /// The content that is guaranteed to survive a crash.
     durable: Vec<u8>,
     /// Writes that the next sync makes durable, oldest first.
     unsynced: Vec<Change>,
     unreadable: Vec<Range<u64>>,
-    /// What the machine found at its start is not in its page cache, and what it wrote since is.
+    /// The offset at which the page cache starts. Data that existed at boot is not cached, but data
+    /// written since then is.
     cached_from: u64,
 }
 
@@ -74,7 +78,7 @@ enum NameChange {
 }
 
 impl SimDisk {
-    /// An empty folder without limits.
+    /// Creates an empty disk with unlimited capacity.
     #[must_use]
     pub fn new(power: Power) -> Self {
         let state = State {
@@ -92,7 +96,8 @@ impl SimDisk {
         Self { state: Arc::new(Mutex::new(state)), power }
     }
 
-    /// What a restart finds. This disk, its clones and open files are of no more use.
+    /// Simulates a power failure and returns the disk as the next boot sees it. This disk, its
+    /// clones and its open files become unusable.
     #[must_use]
     pub fn crash(&self, seed: u64, power: Power) -> Self {
         let mut dice = StdRng::seed_from_u64(seed);
@@ -115,8 +120,8 @@ impl SimDisk {
         next
     }
 
-    /// What a restart finds when the process was killed and power stayed: all that was written,
-    /// synced or not. This disk, its clones and open files are of no more use.
+    /// Simulates a process kill and returns a disk with all written data, whether synced or not.
+    /// This disk, its clones and its open files become unusable.
     #[must_use]
     pub fn kill(&self, power: Power) -> Self {
         let mut old = self.state.lock();
@@ -125,44 +130,44 @@ impl SimDisk {
         Self { state: Arc::new(Mutex::new(state)), power }
     }
 
-    /// From now on all files together may have `bytes`.
+    /// Limits the total size of all files to `bytes`.
     pub fn set_capacity(&self, bytes: u64) {
         self.state.lock().capacity = bytes;
     }
 
-    /// The next `count` syncs of files or folder fail. What a file's was to write can be read until
-    /// power goes out, and is not written by later ones.
+    /// Makes the next `count` file or directory syncs fail. The writes of a failed file sync remain
+    /// readable until a power failure, but later syncs do not persist them.
     pub fn fail_syncs(&self, count: u64) {
         self.state.lock().sync_failures = count;
     }
 
-    /// The next `count` syncs of the folder fail, those of files do not.
+    /// Makes the next `count` directory syncs fail. File syncs are not affected.
     pub fn fail_folder_syncs(&self, count: u64) {
         self.state.lock().folder_sync_failures = count;
     }
 
-    /// From now on no more files can be opened.
+    /// Makes every attempt to open a file fail because no file descriptors are left.
     pub fn use_up_descriptors(&self) {
         self.state.lock().opens = false;
     }
 
-    /// Files can be opened again.
+    /// Allows files to be opened again.
     pub fn free_descriptors(&self) {
         self.state.lock().opens = true;
     }
 
-    /// From now on there is room for a few bytes more and no others.
+    /// Reduces the capacity so that only 1,000 bytes remain free.
     pub fn fill_up(&self) {
         let mut state = self.state.lock();
         state.capacity = state.used() + 1_000;
     }
 
-    /// There is room again.
+    /// Restores unlimited capacity.
     pub fn make_room(&self) {
         self.state.lock().capacity = UNLIMITED;
     }
 
-    /// Flips a bit of some file. Whether there was one.
+    /// Flips one bit in a file selected by `draw`. Returns `false` if all files are empty.
     #[must_use]
     pub fn rot(&self, draw: u64) -> bool {
         let Some((name, position)) = self.some_place(draw) else { return false };
@@ -170,7 +175,7 @@ impl SimDisk {
         true
     }
 
-    /// Lets a sector of some file be unreadable from now on. Whether there was one.
+    /// Makes a sector selected by `draw` unreadable. Returns `false` if all files are empty.
     #[must_use]
     pub fn lose_sector(&self, draw: u64) -> bool {
         let Some((name, position)) = self.some_place(draw) else { return false };
@@ -179,7 +184,7 @@ impl SimDisk {
         true
     }
 
-    /// A file that is not empty, and a place in it.
+    /// Selects a non-empty file and an offset in that file.
     fn some_place(&self, draw: u64) -> Option<(String, usize)> {
         let mut state = self.state.lock();
         let names: Vec<String> = state.names.keys().cloned().collect();
@@ -193,7 +198,7 @@ impl SimDisk {
         Some((name.clone(), draw / files.len() % length))
     }
 
-    /// Flips one bit of a byte, as rot does: nothing notices but a checksum.
+    /// Flips one bit silently, so that only a checksum can detect the corruption.
     pub fn flip_bit(&self, name: &str, position: usize, bit: u8) {
         if let Some(FileState { bytes, durable, .. }) = self.state.lock().file(name) {
             for byte in [bytes.get_mut(position), durable.get_mut(position)].into_iter().flatten() {
@@ -202,21 +207,21 @@ impl SimDisk {
         }
     }
 
-    /// Reads of these bytes fail from now on.
+    /// Makes reads of this byte range fail.
     pub fn make_unreadable(&self, name: &str, range: Range<u64>) {
         if let Some(file) = self.state.lock().file(name) {
             file.unreadable.push(range);
         }
     }
 
-    /// All bytes can be read again.
+    /// Makes the entire file readable again.
     pub fn make_readable(&self, name: &str) {
         if let Some(file) = self.state.lock().file(name) {
             file.unreadable.clear();
         }
     }
 
-    /// Loses all bytes from `length` on, synced or not.
+    /// Discards all bytes from offset `length` onward, including synced bytes.
     pub fn cut(&self, name: &str, length: usize) {
         if let Some(file) = self.state.lock().file(name) {
             file.bytes.truncate(length);
@@ -224,13 +229,13 @@ impl SimDisk {
         }
     }
 
-    /// The bytes of a file now.
+    /// Returns the current content of a file.
     #[must_use]
     pub fn bytes(&self, name: &str) -> Vec<u8> {
         self.state.lock().file(name).map(|file| file.bytes.clone()).unwrap_or_default()
     }
 
-    /// Puts a file there, synced.
+    /// Creates or replaces a file and makes it durable.
     pub fn restore(&self, name: &str, bytes: Vec<u8>) {
         let mut state = self.state.lock();
         let number = state.create(name);
@@ -435,7 +440,7 @@ impl DiskFile for SimFile {
 }
 
 impl FileState {
-    /// A file of which everything is durable.
+    /// Creates a file whose entire content is durable.
     fn holding(bytes: Vec<u8>, unreadable: &[Range<u64>]) -> Self {
         let unreadable = unreadable.to_vec();
         let cached_from = widened(bytes.len());
@@ -480,7 +485,7 @@ impl FileState {
 }
 
 impl Change {
-    /// Changes `file` as far as power lasts: `keeps` tells of each piece whether it gets there.
+    /// Applies the change to `file`. `keeps` decides for each sector whether it reaches the disk.
     fn apply(&self, file: &mut Vec<u8>, mut keeps: impl FnMut(usize) -> bool) {
         match self {
             Self::Write { position, bytes } => {
@@ -514,7 +519,7 @@ impl NameChange {
     }
 }
 
-/// Writes `bytes` at `position`, with zeros in between if the file ends before.
+/// Writes `bytes` at `position`, and pads the file with zeros if it is shorter than `position`.
 fn place(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
@@ -526,7 +531,7 @@ fn place(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
     file[position..end].copy_from_slice(bytes);
 }
 
-/// Fails as often as `failures` says.
+/// Fails and decrements `failures` if it is greater than zero.
 fn counted_down(failures: &mut u64) -> Result<(), StoreError> {
     if *failures == 0 {
         return Ok(());

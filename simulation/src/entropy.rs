@@ -1,4 +1,4 @@
-//! The twin of entropy: streams of bits that follow from a seed and from names.
+//! Deterministic randomness: random streams derived from a seed and from labels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,38 +8,40 @@ use quorate::env::Entropy;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
-/// Where every draw of a run comes from.
+/// The seed from which all random choices of a run are derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// The seed of the part that `label` names: FNV-1a of the label, mixed in by SplitMix64.
+    /// Derives a child seed from `label`, by mixing in the label's FNV-1a hash with SplitMix64.
     #[must_use]
     pub fn of(self, label: &str) -> Self {
         self.with(fnv1a(label.as_bytes()))
     }
 
-    /// The seed of the part that `number` names.
+    /// Derives a child seed from `number`.
     #[must_use]
     pub const fn with(self, number: u64) -> Self {
         Self(mix(self.0 ^ mix(number)))
     }
 
-    /// A number from `low` to `high`, both included, for a seed that is drawn from once.
+    /// Returns a number in `low..=high`. The same seed always returns the same number.
     #[must_use]
     pub const fn between(self, low: u64, high: u64) -> u64 {
         let width = high.saturating_sub(low).saturating_add(1);
         low + mix(self.0) % width
     }
 
-    /// Whether an event of this probability happens, for a seed that is drawn from once.
+    /// Returns `true` with a probability of `permille` in 1,000. The same seed always returns the
+    /// same result.
     #[must_use]
     pub const fn happens(self, permille: u16) -> bool {
         mix(self.0) % 1_000 < permille as u64
     }
 }
 
-/// SplitMix64's finalizer: every bit of the result depends on every bit of `number`.
+/// Applies the SplitMix64 finalizer, so that every bit of the result depends on every bit of
+/// `number`.
 #[must_use]
 pub const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -48,7 +50,8 @@ pub const fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The 64-bit FNV-1a hash: the same in every process, unlike the standard library's hasher.
+/// Returns the 64-bit FNV-1a hash. Unlike the standard library's hasher, it is the same in every
+/// process.
 #[must_use]
 pub fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
@@ -58,18 +61,20 @@ pub fn fnv1a(bytes: &[u8]) -> u64 {
 
 struct Stream {
     generator: StdRng,
-    /// How often each label was forked: two parts with one name must not draw equal ids.
+    /// The number of forks per label, so that two components with the same label generate different
+    /// IDs.
     forks: BTreeMap<String, u64>,
 }
 
-/// A seeded stream. Equal seeds, labels and order of forks of one label give equal bits.
+/// A seeded random stream. Its output depends only on the seed, the labels, and the order of forks
+/// that share a label.
 pub struct SimEntropy {
     seed: Seed,
     stream: Mutex<Stream>,
 }
 
 impl SimEntropy {
-    /// The stream of `seed`.
+    /// Creates the stream for `seed`.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
         let generator = StdRng::seed_from_u64(seed.0);

@@ -1,7 +1,8 @@
-//! Faults as data: a plan drawn from a seed, and the hand that carries it out.
+//! Fault injection: generates a fault schedule from a seed and executes it.
 //!
-//! What destroys bytes (wiping, rot, bad sectors) strikes one machine of a run only, the unlucky
-//! one: a second could take the last copy of what was acknowledged, which no store survives.
+//! Destructive faults (disk wipes, bit corruption and bad sectors) affect only one machine per run.
+//! On a second machine they could destroy the last replica of an acknowledged write, which no store
+//! can survive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,92 +16,103 @@ use crate::entropy::Seed;
 use crate::trace::Event;
 use crate::world::World;
 
-/// A kind of fault: what `other` and `amount` of a [`Fault`] mean is said with each.
+/// A kind of fault. Each variant documents how it uses the `other` and `amount` fields of
+/// [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// `node` and `other` cannot talk, either way.
+    /// A network partition between `node` and `other`, in both directions.
     Split,
-    /// Nothing passes from `node` to `other`; the way back is free.
+    /// A one-way partition that drops traffic from `node` to `other`.
     OneWay,
-    /// `node` cannot talk to any other.
+    /// A partition between `node` and all other nodes.
     Isolate,
-    /// Everything between `node` and `other` takes at least `amount` milliseconds each way.
+    /// A latency of at least `amount` milliseconds in each direction between `node` and `other`.
     Slow,
-    /// Of what goes from `node` to `other`, `amount` of a thousand are lost and sent again.
+    /// Packet loss from `node` to `other`: `amount` in 1,000 packets are lost and retransmitted.
     Lossy,
-    /// The connections between `node` and `other` break, once.
+    /// A single reset of the connections between `node` and `other`.
     Reset,
-    /// Of what peers ask of the copies of `node`, `amount` of a thousand never arrive: a quorum
-    /// forms without it, and it is behind.
+    /// Loss of `amount` in 1,000 replica requests to `node`. Quorums form without the node, so it
+    /// falls behind.
     Deaf,
-    /// `node` is killed, and started again when the fault ends.
+    /// A crash of `node`, which restarts when the fault ends.
     Crash,
-    /// Every machine loses power at once, and starts again when the fault ends.
+    /// A simultaneous power failure of all machines, which restart when the fault ends.
     CrashAll,
-    /// `node` dies the first time that it passes the crash point numbered `amount`.
+    /// A crash of `node` when it first reaches the crash point with index `amount`.
     CrashPoint,
-    /// `node` takes no step, as after SIGSTOP, until the fault ends.
+    /// A suspension of `node` until the fault ends, as with SIGSTOP.
     Pause,
-    /// `node` is emptied, and starts again when the fault ends.
+    /// Loss of all data on `node`, which restarts when the fault ends.
     Wipe,
-    /// The disk of `node` takes no more bytes.
+    /// A full disk on `node`.
     DiskFull,
-    /// Each access to the disk of `node` takes `amount` milliseconds more.
+    /// An extra latency of `amount` milliseconds for each disk access on `node`.
     SlowDisk,
-    /// The next sync of the disk of `node` fails; the node is restarted when the fault ends.
+    /// A failure of the next disk sync on `node`, which restarts when the fault ends.
     SyncError,
-    /// A bit on the disk of `node` flips.
+    /// A flipped bit on the disk of `node`.
     Rot,
-    /// A sector of the disk of `node` can be read no more.
+    /// An unreadable sector on the disk of `node`.
     BadSector,
-    /// The wall clock of `node` jumps by `amount` milliseconds; it is set right at the end.
+    /// A step of `amount` milliseconds in the wall clock of `node`. The clock is corrected when the
+    /// fault ends.
     ClockJump,
-    /// The wall clock of `node` gains `amount` per million; it is set right at the end.
+    /// A drift of `amount` parts per million in the wall clock of `node`. The clock is corrected
+    /// when the fault ends.
     ClockDrift,
-    /// An operator adds a machine that is no member: `node`, or the next one that is none.
+    /// An operator adds `node` to the cluster, or the next non-member if `node` is already a
+    /// member.
     Join,
-    /// An operator removes a member, `node` or the next one, whether it is up or not.
+    /// An operator removes `node`, or the next member if `node` is not a member. The member may be
+    /// up or down.
     Leave,
-    /// An operator puts a machine that is no member, `other` or the next one, in the place of such a member.
+    /// An operator replaces a member, selected as for `Leave`, with `other` or the next non-member.
     Replace,
-    /// An operator gives such a member a capacity of `amount` GiB: with none it owns nothing.
+    /// An operator sets the capacity of a member, selected as for `Leave`, to `amount` GiB. With
+    /// zero capacity it stores no partitions.
     Resize,
-    /// An operator takes back the change of members that is being carried out.
+    /// An operator cancels the membership change in progress.
     Cancel,
-    /// The next sync of the disk in bay `amount` of `node` fails; the node goes on.
+    /// A failure of the next sync on the disk at mount point `amount` of `node`. The node keeps
+    /// running.
     BayFails,
-    /// That disk is lost, and an empty one stands in its place; at the end an operator says so.
+    /// Replacement of the disk at mount point `amount` with an empty disk. An operator confirms the
+    /// replacement when the fault ends.
     BayLost,
-    /// An operator retires that disk, and at the end puts it to use again if it is retired by then.
+    /// An operator retires the disk at mount point `amount`. If retirement has finished when the
+    /// fault ends, the operator returns the disk to service.
     BayRetires,
 }
 
-/// Kinds that concern the network alone.
+/// Faults that affect only the network.
 pub const NETWORK: &[Kind] =
     &[Kind::Split, Kind::OneWay, Kind::Isolate, Kind::Slow, Kind::Lossy, Kind::Reset];
 
-/// Kinds that stop a machine, and lose nothing that was synced.
+/// Faults that stop a machine without losing synced data.
 pub const MACHINES: &[Kind] =
     &[Kind::Deaf, Kind::Crash, Kind::CrashAll, Kind::CrashPoint, Kind::Pause];
 
-/// Kinds that concern a disk, and lose nothing that was synced.
+/// Faults that affect a disk without losing synced data.
 pub const DISKS: &[Kind] = &[Kind::DiskFull, Kind::SlowDisk, Kind::SyncError];
 
-/// Kinds that destroy bytes: they strike one machine of a run.
+/// Faults that destroy data. They affect only one machine per run.
 pub const RUIN: &[Kind] = &[Kind::Wipe, Kind::Rot, Kind::BadSector];
 
-/// Kinds that concern one of several disks. The loss of one strikes the machine that [`RUIN`] strikes.
+/// Faults that affect one disk of a multi-disk machine. Disk loss affects the same machine as
+/// [`RUIN`].
 pub const BAYS: &[Kind] = &[Kind::BayFails, Kind::BayLost, Kind::BayRetires];
 
-/// Kinds that concern clocks.
+/// Faults that affect clocks.
 pub const CLOCKS: &[Kind] = &[Kind::ClockJump, Kind::ClockDrift];
 
-/// Kinds that are no faults, but come between clients and what they wrote as these do: members change.
+/// Membership changes. They are not failures, but they are scheduled like faults because they also
+/// put stored data at risk.
 pub const MEMBERS: &[Kind] = &[Kind::Join, Kind::Leave, Kind::Replace, Kind::Resize, Kind::Cancel];
 
 impl Kind {
-    /// Its name, for counters.
+    /// Returns the name used in counters and traces.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -134,7 +146,7 @@ impl Kind {
         }
     }
 
-    /// The least and the greatest `amount`.
+    /// Returns the minimum and maximum of `amount`.
     const fn amounts(self) -> (u64, u64) {
         match self {
             Self::Slow => (50, 800),
@@ -151,7 +163,8 @@ impl Kind {
         }
     }
 
-    /// What is taken from a drawn amount, so that clocks go wrong both ways.
+    /// Returns the value that is subtracted from a generated amount, so that clock errors can be
+    /// negative.
     const fn centre(self) -> i64 {
         match self {
             Self::ClockJump => 10_000,
@@ -161,51 +174,51 @@ impl Kind {
     }
 }
 
-/// One thing that goes wrong, and later right again.
+/// A fault that is injected and later healed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// What happens.
+    /// The kind of fault.
     pub kind: Kind,
-    /// The node that it hits.
+    /// The affected node.
     pub node: NodeId,
-    /// The other node, where there are two.
+    /// The second node, for faults that involve two nodes.
     pub other: NodeId,
-    /// How much, where that matters.
+    /// The magnitude of the fault. Its unit depends on `kind`.
     pub amount: i64,
 }
 
 impl Fault {
-    /// A fault of one node that has no amount.
+    /// Creates a fault on one node, with an amount of zero.
     #[must_use]
     pub const fn at(kind: Kind, node: NodeId) -> Self {
         Self { kind, node, other: node, amount: 0 }
     }
 
-    /// A fault between two nodes that has no amount.
+    /// Creates a fault between two nodes, with an amount of zero.
     #[must_use]
     pub const fn between(kind: Kind, node: NodeId, other: NodeId) -> Self {
         Self { kind, node, other, amount: 0 }
     }
 
-    /// The name of the crash point that is meant.
+    /// Returns the name of the crash point that `amount` selects.
     #[must_use]
     pub fn point(&self) -> Option<&'static str> {
         usize::try_from(self.amount).ok().and_then(|number| POINTS.get(number)).copied()
     }
 }
 
-/// A fault and its time.
+/// A fault with its start time and duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedFault {
-    /// When it begins, in milliseconds since the plan began.
+    /// The start time, in milliseconds since the start of the plan.
     pub at_millis: u64,
-    /// How long it lasts, in milliseconds.
+    /// The duration in milliseconds.
     pub lasts_millis: u64,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// Which kinds of faults strike in a run, how often and for how long.
+/// The kinds, frequency and duration of the faults in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     kinds: Vec<Kind>,
@@ -214,7 +227,7 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// Some of the `allowed` kinds, at some rate: each seed leaves others out.
+    /// Selects a random subset of the `allowed` kinds and a random fault rate (swarm testing).
     #[must_use]
     pub fn swarm(seed: Seed, allowed: &[&[Kind]]) -> Self {
         let allowed = allowed.concat();
@@ -228,37 +241,39 @@ impl Mix {
         Self { kinds, pause_millis_max, lasts_millis_max }
     }
 
-    /// All of these kinds; a fault lasts at most that long, and so does the pause between two.
+    /// Creates a mix of all `kinds`. `longest` limits both the duration of a fault and the interval
+    /// between two faults.
     #[must_use]
     pub fn of(kinds: &[Kind], longest: Duration) -> Self {
         let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX).max(100);
         Self { kinds: kinds.to_vec(), pause_millis_max: longest, lasts_millis_max: longest }
     }
 
-    /// Whether faults of that kind may strike.
+    /// Returns whether the mix includes `kind`.
     #[must_use]
     pub fn has(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
 }
 
-/// One of several, for a seed that is drawn from once.
+/// Selects one element of `from`. The same seed always selects the same element.
 ///
 /// # Panics
-/// If there are none.
+/// Panics if `from` is empty.
 #[must_use]
 pub fn pick<T: Copy>(seed: Seed, from: &[T]) -> T {
     let last = from.len() as u64 - 1;
     from[usize::try_from(seed.between(0, last)).unwrap_or_default()]
 }
 
-/// Draws the faults of a run over `span`; those that destroy bytes strike the first node.
+/// Generates the fault schedule for a run of length `span`. Destructive faults affect only the
+/// first node.
 ///
 /// # Panics
-/// If `nodes` is empty.
+/// Panics if `nodes` is empty.
 #[must_use]
 pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<PlannedFault> {
-    assert!(!nodes.is_empty(), "faults need somebody to hit");
+    assert!(!nodes.is_empty(), "a fault schedule needs at least one node");
     let span = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let mut plan = Vec::new();
     let mut at_millis = 0;
@@ -269,7 +284,8 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<Plan
             break;
         }
         let kind = pick(draw.of("kind"), &mix.kinds);
-        // Nothing outlasts the span, so that what is healed at its end is all that is left.
+        // Every fault ends at about the end of the span, so that no fault is still active after
+        // healing.
         let lasts_millis =
             draw.of("lasts").between(100, mix.lasts_millis_max).min(span - at_millis + 100);
         let place = draw.of("first").between(0, nodes.len() as u64 - 1);
@@ -285,20 +301,20 @@ pub fn plan(seed: Seed, nodes: &[NodeId], span: Duration, mix: &Mix) -> Vec<Plan
     plan
 }
 
-/// What faults do to machines beyond the network and the clocks.
+/// The target of faults that affect neither the network nor the clocks.
 pub trait Machines: Send + Sync {
-    /// Starts a node on what its machine's disks hold.
+    /// Starts a node from the data on its machine's disks.
     fn restart(&self, node: NodeId);
 
-    /// Lets a fault of a machine or its disk begin.
+    /// Injects a machine or disk fault.
     fn strike(&self, fault: Fault);
 
-    /// Ends such a fault.
+    /// Ends a machine or disk fault.
     fn relieve(&self, fault: Fault);
 }
 
-/// Carries the plan out. Returns when every fault has ended; links that two faults had cut may
-/// still be cut.
+/// Executes a fault schedule and returns when every fault has ended. A link that two faults
+/// partitioned may remain partitioned.
 pub async fn carry_out(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn Machines) {
     let began = world.time().elapsed();
     let mut steps: Vec<(u64, bool, usize)> = Vec::new();
@@ -307,7 +323,8 @@ pub async fn carry_out(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn
         steps.push((planned.at_millis + planned.lasts_millis, false, place));
     }
     steps.sort_unstable();
-    // Machines are stopped by one fault at a time: the end of another must not start them.
+    // Counts the faults that keep each machine down. A machine restarts only when the last of them
+    // ends.
     let mut held: BTreeMap<NodeId, u32> = BTreeMap::new();
     for (millis, begins, place) in steps {
         let due = began + Duration::from_millis(millis);
@@ -329,7 +346,7 @@ pub async fn carry_out(world: &Arc<World>, plan: &[PlannedFault], machines: &dyn
     }
 }
 
-/// The nodes that a fault stops until it ends.
+/// Returns the nodes that stay down until `fault` ends.
 fn down_after(world: &World, fault: Fault) -> Vec<NodeId> {
     match fault.kind {
         Kind::CrashAll => world.nodes(),
@@ -405,8 +422,8 @@ fn end(world: &World, fault: Fault, machines: &dyn Machines) {
     }
 }
 
-/// Heals what concerns these nodes: links between them, clocks, disks; starts those that are
-/// down. The others stay cut off.
+/// Heals the links between `nodes`, their clocks and their disks, and restarts those that are down.
+/// Other nodes remain partitioned.
 pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn Machines) {
     let network = world.network();
     for one in nodes {
@@ -427,7 +444,7 @@ pub fn heal(world: &World, nodes: &[NodeId], machines: &dyn Machines) {
     }
 }
 
-/// Cuts these nodes off from all others, for good or until [`heal`].
+/// Partitions `nodes` from all other nodes until [`heal`] is called.
 pub fn cut_off(world: &World, nodes: &[NodeId]) {
     nodes.iter().for_each(|node| isolate(world, *node));
 }

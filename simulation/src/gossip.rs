@@ -1,7 +1,7 @@
-//! The twin of gossip: heartbeats and facts that spread from node to node, seeded.
+//! Simulated gossip: spreads heartbeats and key-value facts between nodes in a seeded order.
 //!
-//! What reaches a node indirectly counts: while a third node can talk to both ends of a cut,
-//! the ends hold one another for alive, as they do with scuttlebutt.
+//! State also spreads indirectly. As with Scuttlebutt, two partitioned nodes consider each other
+//! alive while a third node can reach both.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,27 +19,28 @@ use crate::network::SimNetwork;
 use crate::tasks::SimTasks;
 use crate::trace::{Digest, Event};
 
-/// A node tells others what it knows this often (plus up to a quarter).
+/// The interval between gossip rounds. Each round adds up to 25% of jitter.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// How many others it tells each time.
+/// The number of peers that a node contacts in each round.
 const FANOUT: usize = 3;
 
-/// A node whose heartbeat stood still for this long is held for down.
+/// The time without a new heartbeat after which a node is considered down.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Each datagram of such a number arrives a second time, so much later.
+/// Every datagram whose heartbeat is a multiple of this number is delivered again after
+/// `TWICE_AFTER`.
 const TWICE_EVERY: u64 = 7;
 const TWICE_AFTER: Duration = Duration::from_millis(900);
 
-/// What travels: what one node said of itself.
+/// The state that one node publishes about itself.
 #[derive(Clone, Debug)]
 struct Rumour {
     boot: u32,
     heartbeat: u64,
     revision: u64,
     address: SocketAddr,
-    /// Shared by all copies: an idle cluster does little else than pass rumours on.
+    /// Shared between clones, because forwarding gossip is most of the work in an idle cluster.
     facts: Arc<BTreeMap<String, String>>,
 }
 
@@ -63,20 +64,20 @@ impl View {
     }
 }
 
-/// All gossiping nodes of a world, latest boots only.
+/// The gossip instances of all nodes in a world. Only the latest boot of each node is included.
 pub struct GossipField {
     network: Arc<SimNetwork>,
     members: Mutex<BTreeMap<NodeId, Arc<SimGossip>>>,
 }
 
 impl GossipField {
-    /// A field without nodes.
+    /// Creates a gossip network without nodes.
     #[must_use]
     pub fn new(network: Arc<SimNetwork>) -> Arc<Self> {
         Arc::new(Self { network, members: Mutex::default() })
     }
 
-    /// Lets every node go.
+    /// Removes all nodes.
     pub(crate) fn clear(&self) {
         let members = std::mem::take(&mut *self.members.lock());
         drop(members);
@@ -87,18 +88,18 @@ impl GossipField {
     }
 }
 
-/// Who joins the field.
+/// The identity of a gossip participant.
 #[derive(Clone, Copy, Debug)]
 pub struct Member {
-    /// The node.
+    /// The node ID.
     pub node: NodeId,
-    /// Which boot of it.
+    /// The boot number of the node.
     pub boot: u32,
-    /// Where it listens.
+    /// The peer address of the node.
     pub address: SocketAddr,
 }
 
-/// One boot's gossip.
+/// The gossip instance of one boot of a node.
 pub struct SimGossip {
     member: Member,
     clock: SimClock,
@@ -106,7 +107,7 @@ pub struct SimGossip {
 }
 
 impl SimGossip {
-    /// Joins the field and gossips among `tasks` until they are stopped.
+    /// Joins the gossip network and spawns a gossip loop, which runs until `tasks` is stopped.
     #[must_use]
     pub fn join(
         field: &Arc<GossipField>,
@@ -149,7 +150,8 @@ impl SimGossip {
         }
     }
 
-    /// Counts this node's heartbeat up, looks who fell silent, and says what is known.
+    /// Increments this node's heartbeat, marks silent peers as down, and returns the state of all
+    /// known nodes.
     fn beat(&self, field: &GossipField) -> BTreeMap<NodeId, Rumour> {
         let now = self.clock.monotonic();
         let mut view = self.view.lock();
@@ -216,11 +218,11 @@ impl SimGossip {
 
 enum News {
     None,
-    /// New facts of a node that was held for up.
+    /// A node that was considered up has published new facts.
     Revision,
-    /// A node, or a boot of it, that was not known.
+    /// The node, or this boot of the node, was previously unknown.
     Arrival,
-    /// A node that was held for down.
+    /// A node that was considered down is up again.
     Return,
 }
 
@@ -259,7 +261,7 @@ async fn deliver(
         let kind = "gossip";
         let event = Event { from, to, kind, number, digest: Digest::NONE, outcome: "arrived" };
         field.network.trace().record(event);
-        // A datagram may come twice, and the second time long after others.
+        // A datagram may be duplicated, and the duplicate arrives long after newer datagrams.
         let twice = number.is_multiple_of(TWICE_EVERY).then(|| rumours.clone());
         member.merge(&field, rumours);
         if let Some(rumours) = twice {
@@ -277,7 +279,8 @@ impl Gossip for SimGossip {
         if let Some(own) = view.entries.get_mut(&self.member.node) {
             Arc::make_mut(&mut own.rumour.facts).insert(fact.to_owned(), value);
             own.rumour.revision += 1;
-            // A rumour is told by its heartbeat, so that a revision is never overlooked.
+            // Peers compare states by heartbeat, so the heartbeat must increase with every
+            // revision.
             own.rumour.heartbeat += 1;
         }
         view.changed();
@@ -296,7 +299,8 @@ impl Gossip for SimGossip {
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
-        // A channel for each caller: tokio wakes the waiters of one watch in random order.
+        // Each caller gets its own channel because Tokio wakes the receivers of one watch channel
+        // in random order.
         let mut view = self.view.lock();
         let (sender, receiver) = watch::channel(view.changes);
         view.watchers.push(sender);

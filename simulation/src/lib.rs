@@ -1,14 +1,15 @@
-//! Deterministic simulation: the real node on simulated seams.
+//! Deterministic simulation testing: runs production nodes on simulated clocks, disks, networks and
+//! task schedulers.
 //!
 //! # Invariants
-//! 1. A run is a function of its seed: equal seeds give equal [`trace::Trace`] hashes, in one
-//!    process and in another (`tests/determinism.rs`).
-//! 2. Time is tokio's paused clock: it moves only when every task waits, so an hour of a quiet
-//!    cluster costs milliseconds.
-//! 3. Nothing here uses an unbiased `select!`, the order of a hash map, or a thread: each of
-//!    them was measured to break invariant 1.
-//! 4. What a twin refuses or loses, the real seam may refuse or lose: errors are those that
-//!    `quorate::net::PeerError` documents, no more.
+//! 1. A run is a function of its seed. The same seed produces the same [`trace::Trace`] hash, even
+//!    in another process (`tests/determinism.rs`).
+//! 2. Time comes from Tokio's paused clock, which advances only when every task is waiting. An hour
+//!    of an idle cluster therefore takes milliseconds.
+//! 3. This crate does not use unbiased `select!`, hash map iteration order, or threads. Each of
+//!    them has been observed to break invariant 1.
+//! 4. A simulated component only rejects or loses what its production counterpart may reject or
+//!    lose. It returns only the errors that `quorate::net::PeerError` documents.
 
 pub mod bays;
 pub mod body;
@@ -32,6 +33,6 @@ pub mod trace;
 pub mod work;
 pub mod world;
 
-/// The nodes' own, which is quicker than the system's.
+/// The allocator that production nodes use. It is faster than the system allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

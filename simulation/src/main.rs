@@ -1,4 +1,5 @@
-//! Runs scenarios over many seeds, shows one seed in full, and plants bugs to see them found.
+//! The simulator binary: runs scenarios over many seeds, traces a single seed, and checks that
+//! planted bugs are detected.
 
 mod commands;
 

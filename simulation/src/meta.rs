@@ -1,7 +1,8 @@
-//! The twin of RocksDB: sorted maps, and a write-ahead log that a crash cuts short.
+//! Simulated metadata store: replaces RocksDB with sorted maps and a write-ahead log that a crash
+//! truncates.
 //!
-//! A crash keeps every write up to the last synced one, and a prefix of those behind it, as
-//! RocksDB's single log does for all column families together.
+//! A crash preserves every write up to the last synced write, and a prefix of the later writes.
+//! This matches RocksDB, where all column families share one log.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,9 +23,10 @@ use crate::work;
 
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
-/// Rows in memory. Clones are one store; [`MemMeta::crash`] makes the next.
+/// An in-memory metadata store. Clones share the same rows, and [`MemMeta::crash`] creates the
+/// store for the next boot.
 ///
-/// A visitor of a scan may read, and must not write.
+/// A scan visitor may read from the store but must not write to it.
 #[derive(Clone)]
 pub struct MemMeta {
     state: Arc<RwLock<State>>,
@@ -34,7 +36,7 @@ pub struct MemMeta {
 #[derive(Clone, Default)]
 struct State {
     rows: Rows,
-    /// Writes that a crash may lose, oldest first: each row with the value it had before.
+    /// The undo log of unsynced writes, oldest first. Each entry holds the previous value of a row.
     unsynced: Vec<Vec<(Family, Bytes, Option<Bytes>)>>,
     failing: Option<StoreError>,
     working_room: u64,
@@ -42,21 +44,21 @@ struct State {
 }
 
 impl MemMeta {
-    /// No rows.
+    /// Creates an empty store.
     #[must_use]
     pub fn new(power: Power) -> Self {
         Self { state: Arc::default(), power }
     }
 
-    /// Rows that another store held, as a backup that is put back.
+    /// Creates a store that contains `rows`, as if restored from a backup.
     #[must_use]
     pub fn holding(rows: BTreeMap<(Family, Bytes), Bytes>, power: Power) -> Self {
         let state = State { rows, ..State::default() };
         Self { state: Arc::new(RwLock::new(state)), power }
     }
 
-    /// What a restart finds: all up to the last synced write, and some of what came after. This
-    /// store and its clones are of no more use.
+    /// Simulates a power failure and returns the store as the next boot sees it: all synced writes
+    /// and a prefix of the later writes. This store and its clones become unusable.
     #[must_use]
     pub fn crash(&self, seed: u64, power: Power) -> Self {
         let mut state = std::mem::take(&mut *self.state.write());
@@ -74,7 +76,7 @@ impl MemMeta {
         Self { state: Arc::new(RwLock::new(survived)), power }
     }
 
-    /// What a restart finds when the process was killed and power stayed: all that was written.
+    /// Simulates a process kill and returns a store with all writes, whether synced or not.
     #[must_use]
     pub fn kill(&self, power: Power) -> Self {
         let mut old = self.state.write();
@@ -83,18 +85,19 @@ impl MemMeta {
         Self { state: Arc::new(RwLock::new(state)), power }
     }
 
-    /// Every later write fails with `error`; `None` ends that.
+    /// Makes all later writes fail with `error`. `None` lets writes succeed again.
     pub fn fail_writes(&self, error: Option<StoreError>) {
         self.state.write().failing = error;
     }
 
-    /// From now on it says that it needs so many bytes of room on its disk; it takes none.
+    /// Sets the working space, in bytes, that the store reports it needs. The store does not use
+    /// any disk space.
     pub fn set_working_room(&self, bytes: u64) {
         self.state.write().working_room = bytes;
     }
 
-    /// Flips one bit of some row of `family`, as rot does: nothing notices but a checksum. Whether
-    /// there was one to flip.
+    /// Silently flips one bit in a row of `family`, so that only a checksum can detect it. Returns
+    /// `false` if there is no non-empty row.
     #[must_use]
     pub fn flip_bit(&self, family: Family, draw: u64) -> bool {
         let mut state = self.state.write();
@@ -118,7 +121,7 @@ impl MemMeta {
         true
     }
 
-    /// All rows, for comparing.
+    /// Returns a snapshot of all rows.
     #[must_use]
     pub fn rows(&self) -> BTreeMap<(Family, Bytes), Bytes> {
         self.state.read().rows.clone()

@@ -1,10 +1,10 @@
-//! The power of one simulated machine: it can be cut at any step that its storage takes.
+//! Simulated power supply of one machine. Power can fail during any storage operation.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// A machine's power. Clones are one machine.
+/// The power supply of a machine. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Power {
     state: Arc<Mutex<State>>,
@@ -14,30 +14,30 @@ pub struct Power {
 struct State {
     steps_left: Option<u64>,
     cut_at: Option<&'static str>,
-    /// The process died, and power stayed.
+    /// Whether the process was killed without a power failure.
     killed: bool,
     steps: u64,
 }
 
-/// What a step finds.
+/// The outcome of one storage operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is done.
+    /// The operation completed.
     Done,
-    /// Power goes out in the middle of it: what it does may or may not survive.
+    /// Power failed during the operation, so its effect may or may not be durable.
     Interrupted,
-    /// Power is out: it does nothing.
+    /// Power had already failed, so the operation had no effect.
     Off,
 }
 
 impl Power {
-    /// Power that stays.
+    /// Creates a power supply with no scheduled failure.
     #[must_use]
     pub fn steady() -> Self {
         Self::default()
     }
 
-    /// Power that goes out in the middle of step `steps` (from 0).
+    /// Creates a power supply that fails during operation number `steps`, counted from 0.
     #[must_use]
     pub fn cut_after(steps: u64) -> Self {
         let power = Self::default();
@@ -45,12 +45,12 @@ impl Power {
         power
     }
 
-    /// If it is on, it stays on from now.
+    /// Cancels the scheduled failure. Power that has already failed stays off.
     pub fn hold(&self) {
         self.state.lock().steps_left = None;
     }
 
-    /// The machine takes the step `name`.
+    /// Records the storage operation `name` and returns its outcome.
     #[must_use]
     pub fn step(&self, name: &'static str) -> Step {
         let mut state = self.state.lock();
@@ -71,12 +71,12 @@ impl Power {
         }
     }
 
-    /// Power goes out now.
+    /// Cuts the power immediately.
     pub fn cut(&self, at: &'static str) {
         self.state.lock().cut_at.get_or_insert(at);
     }
 
-    /// The process dies now: nothing that it does from here on reaches the disk.
+    /// Kills the process immediately. No later operation reaches the disk.
     pub fn kill(&self, at: &'static str) {
         let mut state = self.state.lock();
         if state.cut_at.is_none() {
@@ -85,20 +85,20 @@ impl Power {
         }
     }
 
-    /// Whether power went out by itself, so that what was not synced is lost.
+    /// Returns whether power failed, which loses unsynced writes. A process kill does not count.
     #[must_use]
     pub fn was_cut(&self) -> bool {
         let state = self.state.lock();
         state.cut_at.is_some() && !state.killed
     }
 
-    /// Whether it is out.
+    /// Returns whether power failed or the process was killed.
     #[must_use]
     pub fn is_off(&self) -> bool {
         self.state.lock().cut_at.is_some()
     }
 
-    /// The step at which it went out.
+    /// Returns the name of the operation during which the machine stopped.
     #[must_use]
     pub fn cut_at(&self) -> Option<&'static str> {
         self.state.lock().cut_at

@@ -1,4 +1,4 @@
-//! A run in a file: what a failed seed leaves, and what a regression test runs again.
+//! Replay files. A failed seed writes one, and regression tests replay them.
 
 use std::time::Duration;
 
@@ -10,23 +10,23 @@ use crate::mutations;
 use crate::scenario::{Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
 
-/// Everything that makes a run.
+/// All inputs that are needed to reproduce a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recording {
     /// The scenario's name.
     pub scenario: String,
-    /// What all is drawn from that the plan does not say.
+    /// The seed for all random choices that the plan does not specify.
     pub seed: u64,
-    /// How long faults and clients are at work, in simulated seconds.
+    /// The duration of the fault and workload phase, in simulated seconds.
     pub seconds: u64,
-    /// The bug that is planted.
+    /// The name of the planted bug, if any.
     pub mutation: Option<String>,
-    /// What happens.
+    /// The cluster configuration, workload size and fault schedule.
     pub plan: Plan,
 }
 
 impl Recording {
-    /// A run that can be written down.
+    /// Creates a recording from the inputs of a run.
     #[must_use]
     pub fn of(
         scenario: Scenario,
@@ -44,10 +44,10 @@ impl Recording {
         }
     }
 
-    /// Runs it.
+    /// Replays the run.
     ///
     /// # Errors
-    /// If there is no such scenario or bug, or the run cannot be made.
+    /// Returns an error if the scenario or planted bug does not exist, or the run cannot complete.
     pub fn run(&self, text: TextLog) -> anyhow::Result<Report> {
         let scenario = mutations::scenario_of(&self.scenario)?;
         let mutation = self.mutation.as_deref().map(mutations::find).transpose()?;

@@ -1,14 +1,15 @@
-//! Makes a failing plan small: fewer faults, clients, keys and nodes that still fail.
+//! Test case shrinking: reduces a failing plan to a smaller plan that still fails.
 
 use std::ops::Range;
 
 use crate::faults::PlannedFault;
 use crate::scenario::Plan;
 
-/// Looks for a smaller plan that `fails`, running at most `budget` plans.
+/// Searches for a smaller plan for which `fails` returns `true`, and runs at most `budget` plans.
 ///
-/// Faults first, by delta debugging (Zeller and Hildebrandt, 2002): halves, then ever smaller
-/// pieces are left out; then clients, keys and power failures.
+/// Faults are removed first, by delta debugging (Zeller and Hildebrandt, 2002): halves of the
+/// schedule, then smaller and smaller ranges. Clients, keys and power failures are reduced
+/// afterwards.
 pub fn shrink(plan: &Plan, budget: usize, fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut trials = Trials { left: budget, fails };
     let mut best = plan.clone();

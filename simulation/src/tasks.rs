@@ -1,5 +1,6 @@
-//! The twin of task starting: one thread, seeded start order, all of a node's tasks stoppable.
-#![expect(clippy::disallowed_methods, reason = "this file starts tasks: others are sent to it")]
+//! Simulated task scheduler: runs tasks on one thread in a seeded start order, and can stop all
+//! tasks of a node.
+#![expect(clippy::disallowed_methods, reason = "this file implements the task spawner that other code must use")]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -19,14 +20,14 @@ use tokio::task::AbortHandle;
 
 use crate::entropy::Seed;
 
-/// A started task may let up to this many others run before its first step.
+/// The maximum number of times that a new task yields before its first poll.
 const YIELDS_MAX: u64 = 3;
 
 std::thread_local! {
     static RUNNING: Cell<Option<NodeId>> = const { Cell::new(None) };
 }
 
-/// Whose code ran before, to go back to.
+/// A guard that restores the previously running node when it is dropped.
 struct Outer(Option<NodeId>);
 
 impl Drop for Outer {
@@ -35,7 +36,7 @@ impl Drop for Outer {
     }
 }
 
-/// The node whose code this thread runs now; `None` between nodes.
+/// Returns the node whose task this thread is polling, or `None` outside of node tasks.
 #[must_use]
 pub fn running_node() -> Option<NodeId> {
     RUNNING.get()
@@ -43,30 +44,30 @@ pub fn running_node() -> Option<NodeId> {
 
 #[derive(Default)]
 struct Register {
-    /// No task starts any more: the node has crashed or the world has ended.
+    /// Whether new tasks are rejected because the node crashed or the simulation ended.
     stopped: bool,
     started: u64,
     running: BTreeMap<u64, AbortHandle>,
-    /// Tasks that wait for the pause to end, if there is one.
+    /// The wakers of suspended tasks, or `None` if the node is not paused.
     paused: Option<Vec<Waker>>,
     panics: Vec<String>,
 }
 
-/// Where the tasks of one boot of one node run. Clones share the register.
+/// The scheduler for one boot of one node. Clones share the same set of tasks.
 #[derive(Clone)]
 pub struct SimTasks {
     seed: Seed,
-    /// Whose tasks these are; `None` for what is on the wire.
+    /// The node that runs these tasks, or `None` for network delivery tasks.
     node: Option<NodeId>,
     blocking_max: Duration,
-    /// Milliseconds that each piece of blocking work takes besides.
+    /// The extra latency of each blocking operation, in milliseconds.
     slow_millis: Arc<AtomicU64>,
     register: Arc<Mutex<Register>>,
 }
 
 impl SimTasks {
-    /// An empty register. Blocking work takes a seeded time of up to `blocking_max`; if that is
-    /// zero it runs in place.
+    /// Creates a scheduler without tasks. A blocking operation takes a seeded time of up to
+    /// `blocking_max`, or runs inline if `blocking_max` is zero.
     #[must_use]
     pub fn new(seed: Seed, blocking_max: Duration) -> Self {
         Self {
@@ -78,26 +79,26 @@ impl SimTasks {
         }
     }
 
-    /// The same, as the tasks of a node.
+    /// Attributes the tasks of this scheduler to `node`.
     #[must_use]
     pub fn of(mut self, node: NodeId) -> Self {
         self.node = Some(node);
         self
     }
 
-    /// Takes no further step until [`SimTasks::resume`], as after SIGSTOP: time goes on, and what
-    /// is due is late.
+    /// Suspends all tasks until [`SimTasks::resume`], as with SIGSTOP. Time keeps advancing, so
+    /// timers fire late.
     pub fn pause(&self) {
         self.register.lock().paused.get_or_insert_default();
     }
 
-    /// Ends a pause.
+    /// Resumes the suspended tasks.
     pub fn resume(&self) {
         let waiting = self.register.lock().paused.take();
         waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// One step of a task, in the node's name, unless it is paused.
+    /// Polls a task on behalf of the node, unless the node is paused.
     fn step(&self, task: &mut BoxFuture<'static, ()>, context: &mut Context<'_>) -> Poll<()> {
         if let Some(waiting) = &mut self.register.lock().paused {
             waiting.push(context.waker().clone());
@@ -107,14 +108,14 @@ impl SimTasks {
         task.poll_unpin(context)
     }
 
-    /// Lets each piece of blocking work take so much longer from now on, as on a failing disk.
+    /// Adds `by` to the duration of each later blocking operation, to simulate a failing disk.
     pub fn slow_down(&self, by: Duration) {
         let millis = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
         self.slow_millis.store(millis, Ordering::Relaxed);
     }
 
-    /// Stops every task before its next step, and starts none any more. A task that calls this
-    /// itself runs on to its next await.
+    /// Aborts all tasks before their next poll and rejects new tasks. A task that calls this method
+    /// keeps running until its next await.
     pub fn stop_all(&self) {
         let running = {
             let mut register = self.register.lock();
@@ -126,13 +127,13 @@ impl SimTasks {
         }
     }
 
-    /// Whether [`SimTasks::stop_all`] was called.
+    /// Returns whether [`SimTasks::stop_all`] was called.
     #[must_use]
     pub fn stopped(&self) -> bool {
         self.register.lock().stopped
     }
 
-    /// The tasks that panicked, as `name: message`. A simulated node must never panic.
+    /// Returns the task panics, formatted as `name: message`. A simulated node must never panic.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         self.register.lock().panics.clone()
@@ -174,7 +175,7 @@ fn message(panic: &(dyn std::any::Any + Send)) -> String {
     } else if let Some(text) = panic.downcast_ref::<String>() {
         text.clone()
     } else {
-        "a panic without a message".to_owned()
+        "panic without a message".to_owned()
     }
 }
 
@@ -243,7 +244,7 @@ mod tests {
         time.sleep(Duration::from_millis(100)).await;
 
         assert_eq!(steps.load(Ordering::Relaxed), 3);
-        tasks.spawn("late", Box::pin(async { panic!("started after the stop") })).detach();
+        tasks.spawn("late", Box::pin(async { panic!("a task started after stop_all") })).detach();
         time.sleep(Duration::from_millis(10)).await;
         assert!(tasks.panics().is_empty());
     }

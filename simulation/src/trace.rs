@@ -1,4 +1,5 @@
-//! What happened in a run, folded into one number that two runs can compare.
+//! Event trace: hashes all events of a run into one number, so that two runs can be compared for
+//! determinism.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,52 +15,54 @@ use quorate::types::NodeId;
 use crate::clock::WorldTime;
 use crate::entropy::{fnv1a, mix};
 
-/// A checkpoint of the hash is kept each so many events, to find where two runs part.
+/// The number of events between hash checkpoints. Checkpoints locate the point at which two runs
+/// diverge.
 const CHECKPOINT_EVENTS: u64 = 1_000;
 
-/// The text log keeps this many lines; later ones are counted and not kept.
+/// The maximum number of lines in the text log. Later events are only hashed and counted.
 const LINES_MAX: usize = 200_000;
 
-/// A digest of bytes: equal bytes have equal digests.
+/// A digest of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest(pub u64);
 
 impl Digest {
-    /// No bytes.
+    /// The digest of an event without a payload.
     pub const NONE: Self = Self(0);
 
-    /// The digest of `bytes`: length and CRC-32C.
+    /// Computes a digest from the length and CRC-32C of `bytes`.
     #[must_use]
     pub fn of(bytes: &Bytes) -> Self {
         Self(mix(bytes.len() as u64) ^ u64::from(Crc32c::of(bytes).0))
     }
 
-    /// The digest of a message's body and attachment.
+    /// Computes the digest of a message's body and attachment.
     #[must_use]
     pub fn of_message(message: &Message) -> Self {
         Self(mix(Self::of(&message.body).0) ^ Self::of(&message.attachment).0)
     }
 }
 
-/// One thing that happened between two nodes (or to one: then both are the same).
+/// An event between two nodes. For an event on a single node, `from` equals `to`.
 #[derive(Clone, Copy, Debug)]
 pub struct Event {
-    /// Who caused it.
+    /// The source node.
     pub from: NodeId,
-    /// Whom it reached.
+    /// The destination node.
     pub to: NodeId,
-    /// What kind of thing: `call`, `answer`, `piece`, `gossip`, `fault`, or a scenario's word.
+    /// The kind of event: `call`, `answer`, `piece`, `gossip`, `fault`, or a kind defined by a
+    /// scenario.
     pub kind: &'static str,
-    /// The service asked, or another number that tells events of a kind apart.
+    /// The requested service, or another number that distinguishes events of the same kind.
     pub number: u64,
-    /// The bytes that it carried.
+    /// The digest of the payload.
     pub digest: Digest,
-    /// How it ended.
+    /// The outcome of the event.
     pub outcome: &'static str,
 }
 
 impl Event {
-    /// Something that happened to `node` alone.
+    /// Creates an event that involves only `node`.
     #[must_use]
     pub const fn at(node: NodeId, kind: &'static str, number: u64, outcome: &'static str) -> Self {
         Self { from: node, to: node, kind, number, digest: Digest::NONE, outcome }
@@ -74,12 +77,12 @@ impl fmt::Display for Event {
     }
 }
 
-/// Whether the trace keeps a line of text per event.
+/// Whether the trace stores a line of text for each event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextLog {
-    /// Only the hash and the counters.
+    /// Only the hash and the counters are stored.
     Off,
-    /// A line per event, up to 200,000.
+    /// One line is stored per event, up to 200,000 lines.
     On,
 }
 
@@ -103,18 +106,18 @@ pub struct Trace {
 pub struct TraceSummary {
     /// The hash over all events.
     pub hash: u64,
-    /// How many events there were.
+    /// The number of events.
     pub events: u64,
-    /// The hash after each 1,000 events.
+    /// The hash after every 1,000 events.
     pub checkpoints: Vec<u64>,
-    /// How many events of each (kind, outcome).
+    /// The number of events for each pair of kind and outcome.
     pub counts: BTreeMap<(&'static str, &'static str), u64>,
-    /// When it was taken.
+    /// The simulated time at which the summary was taken.
     pub simulated: Duration,
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Creates an empty trace.
     #[must_use]
     pub fn new(time: WorldTime, text: TextLog) -> Arc<Self> {
         let state = State {
@@ -127,7 +130,7 @@ impl Trace {
         Arc::new(Self { time, text, state: Mutex::new(state) })
     }
 
-    /// Folds one event in, at the current simulated time.
+    /// Records an event at the current simulated time.
     pub fn record(&self, event: Event) {
         let now = self.time.elapsed();
         let mut state = self.state.lock();
@@ -153,7 +156,7 @@ impl Trace {
         }
     }
 
-    /// The summary up to now.
+    /// Returns a summary of the events so far.
     #[must_use]
     pub fn summary(&self) -> TraceSummary {
         let state = self.state.lock();
@@ -166,7 +169,7 @@ impl Trace {
         }
     }
 
-    /// The text log, if it is on.
+    /// Returns the text log, which is empty if text logging is off.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         self.state.lock().lines.clone()

@@ -1,20 +1,20 @@
-//! Counts what the nodes of this thread's world ask of their disks and of the network. The same seed gives the same
-//! counts on every machine, so a test can hold them, which it could not do with times.
+//! Counters for the disk and network operations of the simulation on this thread. A seed produces
+//! the same counts on every machine, so tests can assert on them, unlike on timings.
 
 use std::cell::Cell;
 
-/// What was done, by all nodes together.
+/// Operation counts, summed over all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Work {
-    /// Rows that were looked up, or passed by a scan.
+    /// The number of rows read by lookups and scans.
     pub rows_read: u64,
-    /// Rows that were put, deleted or added to.
+    /// The number of rows put, deleted or incremented.
     pub rows_written: u64,
-    /// Of the tables' log, and of segments.
+    /// The number of syncs of the metadata log and of files.
     pub syncs: u64,
-    /// Requests, answers and pieces of streams between nodes; not gossip.
+    /// The number of requests, responses and stream frames between nodes, excluding gossip.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of those messages, in bytes.
     pub bytes_sent: u64,
 }
 
@@ -22,14 +22,14 @@ std::thread_local! {
     static DONE: Cell<Work> = Cell::default();
 }
 
-/// Notes that something was done.
+/// Updates the counters.
 pub(crate) fn count(add: impl FnOnce(&mut Work)) {
     let mut done = DONE.get();
     add(&mut done);
     DONE.set(done);
 }
 
-/// What was done since the last call.
+/// Returns the counters and resets them to zero.
 #[must_use]
 pub fn take() -> Work {
     DONE.take()

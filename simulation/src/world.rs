@@ -1,4 +1,4 @@
-//! One simulated world: machines, the network between them, and what they share.
+//! The simulated world: a set of machines with their shared network, time and trace.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,17 +17,17 @@ use crate::network::{NetworkOptions, SimNetwork, SimTransport};
 use crate::tasks::SimTasks;
 use crate::trace::{Event, TextLog, Trace};
 
-/// The port that every machine listens on.
+/// The peer port of every machine.
 const PEER_PORT: u16 = 9002;
 
-/// How a world is made.
+/// The configuration of a world.
 #[derive(Clone, Copy, Debug)]
 pub struct WorldOptions {
-    /// How connections behave.
+    /// The network configuration.
     pub network: NetworkOptions,
-    /// How long blocking work takes at most; zero runs it in place.
+    /// The maximum duration of a blocking operation. Zero runs blocking operations inline.
     pub blocking_max: Duration,
-    /// Whether the trace keeps text.
+    /// Whether the trace stores a text log.
     pub text: TextLog,
 }
 
@@ -41,24 +41,24 @@ impl Default for WorldOptions {
     }
 }
 
-/// The simulated seams of one boot of one node.
+/// The simulated dependencies for one boot of one node.
 #[derive(Clone)]
 pub struct SimNode {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// Which boot of it, from 1.
+    /// The boot number, starting at 1.
     pub boot: u32,
-    /// Where peers reach it.
+    /// The peer address.
     pub address: SocketAddr,
-    /// Its clocks.
+    /// The monotonic and wall clocks.
     pub clock: Arc<SimClock>,
-    /// Its randomness; each boot draws other bits.
+    /// The random stream, which differs for each boot.
     pub entropy: Arc<SimEntropy>,
-    /// Its tasks.
+    /// The task scheduler.
     pub tasks: Arc<SimTasks>,
-    /// Its way to peers.
+    /// The transport for peer requests.
     pub transport: Arc<SimTransport>,
-    /// Its gossip, already joined.
+    /// The gossip instance, which has already joined the gossip network.
     pub gossip: Arc<SimGossip>,
 }
 
@@ -67,11 +67,12 @@ struct Machine {
     wall: Arc<WallClock>,
     boots: u32,
     up: bool,
-    /// The tasks of every boot, for their panics.
+    /// The schedulers of all boots, retained to collect their panics.
     tasks: Vec<Arc<SimTasks>>,
 }
 
-/// Machines, network, gossip and trace of one run. Lives on the runtime of [`simulate`].
+/// The machines, network, gossip and trace of one run. It must be used on the runtime of
+/// [`simulate`].
 pub struct World {
     seed: Seed,
     options: WorldOptions,
@@ -83,7 +84,7 @@ pub struct World {
 }
 
 impl World {
-    /// A world without machines, beginning now.
+    /// Creates a world without machines and starts its clock.
     #[must_use]
     pub fn new(seed: Seed, options: WorldOptions) -> Arc<Self> {
         let time = WorldTime::begin();
@@ -95,7 +96,7 @@ impl World {
         Arc::new(Self { seed, options, time, trace, network, gossip, machines })
     }
 
-    /// The id of the `number`th machine (from 1); the same in every world.
+    /// Returns the ID of machine `number`, counted from 1. IDs are the same in every world.
     #[must_use]
     pub fn node_id(number: u8) -> NodeId {
         let mut bytes = [0; 16];
@@ -104,7 +105,8 @@ impl World {
         NodeId::from_bytes(bytes)
     }
 
-    /// Adds `count` machines, switched off, at 10.0.0.1 and up. Their ids, in order.
+    /// Adds `count` powered-off machines with addresses from 10.0.0.1 upward, and returns their IDs
+    /// in order.
     pub fn add_machines(&self, count: u8) -> Vec<NodeId> {
         let mut machines = self.machines.lock();
         let first = u8::try_from(machines.len()).unwrap_or(u8::MAX).saturating_add(1);
@@ -119,8 +121,8 @@ impl World {
         added
     }
 
-    /// Starts a node on its machine; `None` if there is no such machine. If it is running, it
-    /// crashes first.
+    /// Boots a node, and crashes it first if it is running. Returns `None` if the machine does not
+    /// exist.
     pub fn boot(&self, node: NodeId) -> Option<SimNode> {
         self.crash(node);
         let (boot, address, wall) = {
@@ -147,7 +149,7 @@ impl World {
         Some(SimNode { node, boot, address, clock, entropy, tasks, transport, gossip })
     }
 
-    /// Ends a node as by `kill -9`; nothing happens if it is not running.
+    /// Kills a node, as with `kill -9`. Does nothing if the node is not running.
     pub fn crash(&self, node: NodeId) {
         if self.mark_down(node) {
             self.trace.record(Event::at(node, "machine", 0, "crash"));
@@ -155,7 +157,7 @@ impl World {
         }
     }
 
-    /// Ends a node in good order: its peers learn that its connections are closed.
+    /// Stops a node gracefully, so that its peers see its connections close.
     pub fn stop(&self, node: NodeId) {
         if self.mark_down(node) {
             self.trace.record(Event::at(node, "machine", 0, "stop"));
@@ -168,47 +170,47 @@ impl World {
         machines.get_mut(&node).is_some_and(|machine| std::mem::replace(&mut machine.up, false))
     }
 
-    /// Whether a node is running.
+    /// Returns whether a node is running.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.machines.lock().get(&node).is_some_and(|machine| machine.up)
     }
 
-    /// All machines, in id order.
+    /// Returns the IDs of all machines in ascending order.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.machines.lock().keys().copied().collect()
     }
 
-    /// A machine's wall clock, to set it wrong.
+    /// Returns a machine's wall clock, so that the caller can skew it.
     #[must_use]
     pub fn wall(&self, node: NodeId) -> Option<Arc<WallClock>> {
         self.machines.lock().get(&node).map(|machine| Arc::clone(&machine.wall))
     }
 
-    /// Changes a machine's wall clock, if there is such a machine.
+    /// Applies `change` to a machine's wall clock, if the machine exists.
     pub fn with_wall(&self, node: NodeId, change: impl FnOnce(&WallClock)) {
         if let Some(wall) = self.wall(node) {
             change(&wall);
         }
     }
 
-    /// Lets a running node take no step until [`World::resume`].
+    /// Suspends a running node until [`World::resume`].
     pub fn pause(&self, node: NodeId) {
         self.with_tasks(node, SimTasks::pause);
     }
 
-    /// Ends a pause.
+    /// Resumes a suspended node.
     pub fn resume(&self, node: NodeId) {
         self.with_tasks(node, SimTasks::resume);
     }
 
-    /// Lets each access to a running node's disk take so much longer.
+    /// Adds `by` to the latency of each disk access of a running node.
     pub fn slow_disk(&self, node: NodeId, by: Duration) {
         self.with_tasks(node, |tasks| tasks.slow_down(by));
     }
 
-    /// Does something with the tasks of a node's present boot.
+    /// Calls `work` with the scheduler of the node's current boot.
     fn with_tasks(&self, node: NodeId, work: impl FnOnce(&SimTasks)) {
         let machines = self.machines.lock();
         let tasks = machines.get(&node).and_then(|machine| machine.tasks.last()).map(Arc::clone);
@@ -218,7 +220,7 @@ impl World {
         }
     }
 
-    /// Ends the world: every node stops, and what they hold is let go.
+    /// Stops all nodes and releases their resources.
     pub fn shut_down(&self) {
         for node in self.nodes() {
             self.stop(node);
@@ -227,7 +229,7 @@ impl World {
         self.gossip.clear();
     }
 
-    /// Every panic of every node so far. There must be none.
+    /// Returns all task panics so far. A correct run has none.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         let machines = self.machines.lock();
@@ -236,35 +238,35 @@ impl World {
         panics
     }
 
-    /// The network.
+    /// Returns the network.
     #[must_use]
     pub fn network(&self) -> &Arc<SimNetwork> {
         &self.network
     }
 
-    /// The trace.
+    /// Returns the trace.
     #[must_use]
     pub fn trace(&self) -> &Arc<Trace> {
         &self.trace
     }
 
-    /// The time that all share.
+    /// Returns the shared simulated time.
     #[must_use]
     pub fn time(&self) -> WorldTime {
         self.time
     }
 
-    /// The seed that everything follows from.
+    /// Returns the root seed of the run.
     #[must_use]
     pub fn seed(&self) -> Seed {
         self.seed
     }
 }
 
-/// Runs `run` to its end on a runtime of one thread and paused time.
+/// Runs `run` to completion on a single-threaded runtime with paused time.
 ///
 /// # Errors
-/// If the runtime cannot be made.
+/// Returns an error if the runtime cannot be created.
 pub fn simulate<T>(run: impl Future<Output = T>) -> std::io::Result<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;

@@ -1,4 +1,4 @@
-//! Machines with several disks: what goes wrong with one of them, and what operators do then.
+//! Faults and operator actions on machines with multiple disks.
 
 use std::time::Duration;
 
@@ -11,10 +11,11 @@ use super::{Cluster, LOOK_AGAIN};
 use crate::bays::Bays;
 use crate::faults::{Fault, Kind};
 
-/// The name of every machine's data folder.
+/// The path of the data directory on every machine.
 const HOME: &str = "/data";
 
-/// Faults strike the first two bays. With no more than these the data folder takes bytes too, so that one disk is left.
+/// The number of additional disks that faults can affect. A machine with at most this many also
+/// stores blobs in its data directory, so that one disk always remains.
 const BAYS_STRUCK: u8 = 2;
 
 fn folder_of(fault: Fault) -> String {
@@ -22,7 +23,7 @@ fn folder_of(fault: Fault) -> String {
 }
 
 impl Cluster {
-    /// What the nodes are told of their disks.
+    /// Returns the disk configuration for the nodes.
     pub(super) fn folders(&self) -> DiskFolders {
         let mut named: Vec<String> = (0..self.options.bays).map(Bays::name).collect();
         named.extend((1..=BAYS_STRUCK).contains(&self.options.bays).then(|| HOME.to_owned()));
@@ -44,7 +45,8 @@ impl Cluster {
         }
     }
 
-    /// An operator tries to put the bay to use again. It is refused unless its disk is lost or retired.
+    /// Tries to return the disk to service, as an operator would. The node rejects this unless the
+    /// disk is lost or retired.
     pub(super) fn relieve_bay(&self, fault: Fault) {
         self.as_operator(fault.node, folder_of(fault), Order::Replace);
     }
@@ -61,17 +63,17 @@ impl Cluster {
         node.seams.tasks.spawn("operator", Box::pin(work)).detach();
     }
 
-    /// Waits until nothing is left on disks that are out or retire, of what can be had.
+    /// Waits until all recoverable data has been moved off failed and retiring disks.
     ///
     /// # Errors
-    /// If something is after `patience`.
+    /// Returns an error if data remains on such a disk after `patience`.
     pub async fn until_disks_are_emptied(&self, patience: Duration) -> anyhow::Result<()> {
         let until = self.world.time().elapsed() + patience;
         for node in self.all_up(patience).await? {
             let disks = node.blobs.segments();
             while !disks.to_empty().is_empty() {
                 let is_late = self.world.time().elapsed() >= until;
-                // Bytes that no head names are freed after the purge lag only.
+                // Extents that no object record references are freed only after the purge lag.
                 let may_keep_orphans = is_late && self.options.repair.purge_lag > patience;
                 if may_keep_orphans && self.lacks_only_what_nobody_has(&node).await? {
                     break;
@@ -79,7 +81,7 @@ impl Cluster {
                 if is_late {
                     let mut left = disks.facts();
                     left.retain(|disk| disk.condition > DiskCondition::Retired);
-                    bail!("after {patience:?} {} has not emptied {left:?}", node.settings.name);
+                    bail!("after {patience:?}, {} has not drained these disks: {left:?}", node.settings.name);
                 }
                 self.world.time().sleep(LOOK_AGAIN * 10).await;
             }
@@ -87,8 +89,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether all that is left on a node's disks was asked of everybody in vain: the one copy of a put that failed may
-    /// have been there. If a head names it, the reads of the audit fail.
+    /// Returns whether all extents left on a node's failed disks were requested from every peer
+    /// without success. Such a disk may have held the only replica of a failed PUT. If an object
+    /// record references the extent, the reads of the audit fail.
     async fn lacks_only_what_nobody_has(&self, node: &Node) -> anyhow::Result<bool> {
         for partition in node.coordinator.layout()?.partitions().iter() {
             if node.blobs.lacks_to_be_had(partition).await? {

@@ -1,4 +1,4 @@
-//! What goes wrong with machines and their disks, and who dies where.
+//! Injection of machine faults, disk faults and crash points into a cluster.
 
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -29,7 +29,8 @@ impl Machines for Arc<Cluster> {
                 }
             }
             Kind::Wipe => {
-                // A node that was never a member has nothing to lose.
+                // The wipe fails for a node that never joined the cluster, which has no data to
+                // lose.
                 let _emptied = self.wipe(node);
             }
             kind if BAYS.contains(&kind) => self.strike_bay(fault),
@@ -46,7 +47,7 @@ impl Machines for Arc<Cluster> {
                 machine.segments.make_room();
                 machine.meta.fail_writes(None);
             }),
-            // What the failed sync has not brought to the disk may be lost by now.
+            // The restart may lose the writes that the failed sync did not persist.
             Kind::SyncError => self.crash(node),
             kind if BAYS.contains(&kind) => self.relieve_bay(fault),
             _ => {}
@@ -72,7 +73,7 @@ impl Machine {
                 };
                 self.meta.fail_writes(Some(stopped));
             }
-            // Half of the time among the rows, else in the segments.
+            // Half of the bit flips affect inline rows, and the other half affect segments.
             Kind::Rot if draw.is_multiple_of(2) => {
                 let _there_may_be_none = self.meta.flip_bit(Family::Inline, draw >> 1);
             }
@@ -88,12 +89,13 @@ impl Machine {
 }
 
 impl Cluster {
-    /// Leaves so little room on a machine's disk that its node takes in no new bodies. Its rows find some.
+    /// Fills a machine's disk so that its node rejects new object data. Metadata writes still
+    /// succeed.
     pub fn leave_reserve(&self, node: NodeId) {
         self.with_machine(node, |machine| machine.segments.fill_up());
     }
 
-    /// Every machine loses power at the same moment.
+    /// Cuts the power of all machines simultaneously.
     fn cut_power(&self) {
         for node in self.world.nodes() {
             self.with_machine(node, |machine| machine.power.cut("a power cut of all"));
@@ -107,13 +109,13 @@ impl Cluster {
         }
     }
 
-    /// Hears of every probe that the nodes pass, until the thread listens to another cluster.
+    /// Registers this cluster as the thread's probe listener, replacing any previous listener.
     pub(super) fn listen(self: &Arc<Self>) {
         let ears = Ears { coverage: self.coverage.clone(), cluster: Arc::downgrade(self) };
         probe::listen(Some(Rc::new(ears)));
     }
 
-    /// Lets the running node die in the middle of its step.
+    /// Kills the running node at a crash point.
     fn die(&self, node: NodeId, point: &'static str) {
         self.world.trace().record(Event::at(node, "crash point", 0, point));
         let mut fallen = None;
@@ -122,12 +124,13 @@ impl Cluster {
             fallen = machine.node.take();
         });
         self.world.crash(node);
-        // Its own code is still on the stack, and may hold what its end would want.
+        // The node is dropped later, because its code is still on the stack and may hold locks that
+        // its destructors need.
         self.fallen.lock().extend(fallen);
     }
 }
 
-/// Who listens to a cluster's probes.
+/// The probe listener of a cluster.
 struct Ears {
     coverage: Coverage,
     cluster: Weak<Cluster>,

@@ -1,4 +1,5 @@
-//! A cluster of real nodes over simulated seams. Each machine's disks outlive its node.
+//! Simulated cluster: production nodes that run on simulated dependencies. The disks of a machine
+//! persist across node restarts.
 
 mod disks;
 mod hazards;
@@ -35,46 +36,48 @@ use crate::world::{SimNode, World};
 
 use members::Census;
 
-/// How often something that takes its time is looked at.
+/// The interval at which wait loops check their condition.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Of a thousand ends of a node, so many are power cuts; the others are kills of its process.
+/// The share of node crashes, per 1,000, that are power failures. The others are process kills.
 const POWER_CUTS: u16 = 700;
 
-/// Of a thousand boots, so many end by themselves in the middle of some step of the storage.
+/// The share of boots, per 1,000, that lose power during a storage operation when power is
+/// unreliable.
 const SHORT_LIVES: u16 = 500;
 
-/// How many steps of the storage a short life has at most.
+/// The maximum number of storage operations before such a boot loses power.
 const SHORT_LIFE_STEPS: u64 = 400;
 
-/// How the nodes of a cluster are set up.
+/// The configuration of a simulated cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterOptions {
-    /// How many nodes there are.
+    /// The number of initial members.
     pub nodes: u8,
-    /// How many of them, the last ones, are gateways: they own nothing.
+    /// The number of members that are gateways and store no partitions. The gateways are the last
+    /// members.
     pub gateways: u8,
-    /// Machines besides: they are no members until somebody adds them.
+    /// The number of spare machines, which are not members until an operator adds them.
     pub spares: u8,
-    /// Disks of each machine besides that of its data folder.
+    /// The number of disks per machine in addition to the disk of the data directory.
     pub bays: u8,
-    /// Partitions of the ring, a power of two.
+    /// The number of partitions in the ring, a power of two.
     pub partitions: u32,
-    /// Sizes and bounds of the catalogue.
+    /// The size thresholds and limits of the catalog.
     pub limits: CatalogLimits,
-    /// The erasure code of objects that name no storage class.
+    /// The erasure code for objects that specify no storage class.
     pub code: Option<Code>,
-    /// How long coordinators wait.
+    /// The timeouts of coordinators.
     pub patience: Patience,
-    /// The size of a segment file: small, so that segments are rolled over.
+    /// The size of a segment file. It is small so that runs exercise segment rollover.
     pub segment_size: ByteCount,
-    /// How copies are compared.
+    /// The anti-entropy settings.
     pub repair: RepairSettings,
-    /// How much is kept for owners that are away.
+    /// The limits on hints stored for unreachable replicas.
     pub hints: HintLimits,
-    /// How bytes are looked after.
+    /// The settings for background blob maintenance.
     pub upkeep: UpkeepSettings,
-    /// When bytes that nothing names are freed.
+    /// The garbage collection settings.
     pub collection: CollectionSettings,
 }
 
@@ -108,17 +111,17 @@ impl Default for ClusterOptions {
     }
 }
 
-/// Whether a power may go out by itself.
+/// Whether machines lose power spontaneously.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mains {
-    /// It stays until a node is crashed.
+    /// Power stays on until a node is crashed explicitly.
     Steady,
-    /// Some boots lose it in the middle of a step of their storage.
+    /// Some boots lose power during a storage operation.
     Unsteady,
 }
 
-/// What one machine keeps, whoever runs on it.
+/// The state of a machine, which persists across node restarts.
 struct Machine {
     disk: SimDisk,
     segments: SimDisk,
@@ -126,12 +129,12 @@ struct Machine {
     meta: MemMeta,
     power: Power,
     boots: u64,
-    /// Whether its disk was made to fail or to be full in this boot.
+    /// Whether a sync failure or a full disk was injected during this boot.
     failing: bool,
     node: Option<Arc<Node>>,
 }
 
-/// What one boot of a machine stores in.
+/// The storage for one boot of a machine.
 struct Storage {
     disk: SimDisk,
     segments: SimDisk,
@@ -139,10 +142,10 @@ struct Storage {
     meta: MemMeta,
 }
 
-/// Called with each node that has started, and with its seams.
+/// A callback that receives each started node and its simulated dependencies.
 pub type Started = Box<dyn Fn(&Arc<Node>, &SimNode) + Send + Sync>;
 
-/// Real nodes on the machines of a world.
+/// Production nodes running on the machines of a world.
 pub struct Cluster {
     world: Arc<World>,
     options: ClusterOptions,
@@ -150,19 +153,20 @@ pub struct Cluster {
     mains: Mutex<Mains>,
     machines: Mutex<BTreeMap<NodeId, Machine>>,
     failures: Mutex<Vec<String>>,
-    /// What its nodes have passed.
+    /// The probes and crash points that the nodes have reached.
     coverage: Coverage,
-    /// Nodes that died in the middle of a step, to be let go between two steps.
+    /// Nodes that were killed at a crash point. They are dropped later, when their code is no
+    /// longer on the stack.
     fallen: Mutex<Vec<Arc<Node>>>,
     started: Started,
     census: Census,
 }
 
 impl Cluster {
-    /// Machines with empty disks, switched off. `started` is called after each start of a node.
+    /// Creates powered-off machines with empty disks. `started` is called each time a node starts.
     ///
     /// # Errors
-    /// If an identity cannot be written.
+    /// Returns an error if a node identity cannot be written.
     pub fn new(
         world: &Arc<World>,
         options: ClusterOptions,
@@ -189,8 +193,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// From their next boot on, machines have such a power; one that is on becomes steady at
-    /// once.
+    /// Sets the power reliability for later boots. Switching to steady power also cancels the
+    /// scheduled failures of running machines.
     pub fn set_mains(&self, mains: Mains) {
         *self.mains.lock() = mains;
         if mains == Mains::Steady {
@@ -198,8 +202,8 @@ impl Cluster {
         }
     }
 
-    /// Starts a node on what its machine's disks hold after a power cut or a kill. If it runs,
-    /// it ends so first. It is there once [`Cluster::node`] shows it.
+    /// Starts a node from the data that survived its last power failure or kill. A running node is
+    /// crashed first. Startup is complete when [`Cluster::node`] returns the node.
     pub fn start(self: &Arc<Self>, node: NodeId) {
         self.crash(node);
         let (Some(seams), Some(sim)) = (self.disks(node), self.world.boot(node)) else {
@@ -216,34 +220,35 @@ impl Cluster {
         tasks.spawn("start of a node", Box::pin(start)).detach();
     }
 
-    /// Ends a node in the middle of whatever it does; nothing happens if it does not run.
+    /// Crashes a node immediately. Does nothing if the node is not running.
     pub fn crash(&self, node: NodeId) {
         self.world.crash(node);
         let fallen = std::mem::take(&mut *self.fallen.lock());
         drop(fallen);
         let ended = self.machines.lock().get_mut(&node).and_then(|machine| machine.node.take());
-        // Dropped outside the lock.
+        // The node is dropped outside the lock.
         drop(ended);
     }
 
-    /// Ends a node and empties its machine's disks: its next start re-enters the cluster under
-    /// the same id, as `quorate server` does after asking its peers, and is to be rebuilt.
+    /// Crashes a node and erases its disks. On its next start, the node rejoins the cluster under
+    /// the same ID and must be rebuilt, as `quorate server` does after querying its peers.
     ///
     /// # Errors
-    /// If its identity cannot be read or written.
+    /// Returns an error if the node identity cannot be read or written.
     pub fn wipe(&self, node: NodeId) -> anyhow::Result<()> {
         self.crash(node);
         let mut machines = self.machines.lock();
-        let machine = machines.get_mut(&node).context("there is no such machine")?;
+        let machine = machines.get_mut(&node).context("the machine does not exist")?;
         let life = self.seed.of("wiped").of(&node.to_string()).with(machine.boots);
-        // What a dead power hides is what its peers remember all the same.
+        // Power is restored to read the identity, which peers would remember even if this machine
+        // lost power.
         machine.survive(life, Power::steady());
         let folder: Arc<dyn Disk> = Arc::new(machine.disk.clone());
         let known = Identity::peek(&folder)?.context("the machine was never started")?;
         let mut disk = *node.as_bytes();
         disk[8..].copy_from_slice(&life.0.to_le_bytes());
-        let cluster = known.cluster.context("the node was no member yet")?;
-        // No peer remembers a later sign of life than its own disk.
+        let cluster = known.cluster.context("the node has not joined a cluster yet")?;
+        // No peer can know a later liveness timestamp than the one on the node's own disk.
         let alive = OwnSigns::open(Arc::new(machine.meta.clone()))?.last();
         let member =
             FormerMember { cluster, node, boot: known.boot, alive, liveness: Liveness::Down };
@@ -256,7 +261,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The storage of the next boot: what survived the last one.
+    /// Returns the storage for the next boot, with the data that survived the previous boot.
     fn disks(&self, node: NodeId) -> Option<Storage> {
         let mut machines = self.machines.lock();
         let machine = machines.get_mut(&node)?;
@@ -307,7 +312,7 @@ impl Cluster {
             disks: self.folders(),
             secret: [7; 32],
             limits: self.options.limits,
-            // So little that some downloads have to do without.
+            // The budget is small enough that some downloads run without read-ahead.
             read_ahead: ByteCount::mib(1),
             auth_stale_max: Duration::from_secs(24 * 3_600),
             patience: self.options.patience,
@@ -329,7 +334,7 @@ impl Cluster {
 
     fn is_up(&self, node: &Arc<Node>, sim: &SimNode) {
         if !self.world.is_up(sim.node) {
-            // It died in its last step.
+            // The node crashed during the last step of its startup.
             return;
         }
         self.world.trace().record(Event::at(sim.node, "node", u64::from(sim.boot), "started"));
@@ -340,23 +345,24 @@ impl Cluster {
     }
 
     fn did_not_start(&self, node: NodeId, error: &StartError) {
-        // A start that loses power or its disk fails as it should: the next finds what it left.
+        // Startup is expected to fail after a power or disk failure. The next boot recovers from
+        // the remaining data.
         let (mut dark, mut failing) = (false, false);
         self.with_machine(node, |machine| {
             (dark, failing) = (machine.power.is_off(), machine.failing);
         });
         if !dark {
-            // The process has ended.
+            // A failed startup ends the process.
             self.world.crash(node);
         }
         if !dark && !failing {
-            let what = format!("node {} did not start from its disks: {error}", node.short());
+            let what = format!("node {} failed to start from its disks: {error}", node.short());
             self.failures.lock().push(what);
         }
     }
 
-    /// Watches the machines: whose power went out ends, and starts again after a while. Runs
-    /// until it is dropped.
+    /// Supervises the machines: crashes each node that lost power and restarts it after a random
+    /// delay. Runs until it is dropped.
     pub async fn tend(self: &Arc<Self>) {
         for round in 0_u64.. {
             self.world.time().sleep(LOOK_AGAIN).await;
@@ -373,7 +379,7 @@ impl Cluster {
         }
     }
 
-    /// The running machines whose power is out.
+    /// Returns the running machines that have lost power.
     #[must_use]
     pub fn dark(&self) -> Vec<NodeId> {
         let machines = self.machines.lock();
@@ -381,15 +387,16 @@ impl Cluster {
         dark.map(|(node, _)| *node).filter(|node| self.world.is_up(*node)).collect()
     }
 
-    /// All rows of a machine's tables, for comparing.
+    /// Returns a snapshot of all rows in a machine's metadata store.
     #[must_use]
     pub fn rows(&self, node: NodeId) -> BTreeMap<(Family, Bytes), Bytes> {
         let meta = self.machines.lock().get(&node).map(|machine| machine.meta.clone());
         meta.map(|meta| meta.rows()).unwrap_or_default()
     }
 
-    /// Ends a node and puts these rows in the place of its own. Its other files stay; only that its
-    /// peers found it outdated before is not known to an old disk.
+    /// Crashes a node and replaces its rows with `rows`, as if restoring an old disk. Other files
+    /// are unchanged, except that the `outdated` flag of the identity is cleared because an old
+    /// disk would not have it.
     pub fn put_back(&self, node: NodeId, rows: BTreeMap<(Family, Bytes), Bytes>) {
         self.crash(node);
         if let Some(machine) = self.machines.lock().get_mut(&node) {
@@ -403,7 +410,7 @@ impl Cluster {
         }
     }
 
-    /// The running node of a machine, once it has started.
+    /// Returns the node that runs on a machine, or `None` until it has started.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<Arc<Node>> {
         self.machines.lock().get(&node).and_then(|machine| machine.node.clone())
@@ -412,15 +419,15 @@ impl Cluster {
     /// Waits until every member has started.
     ///
     /// # Errors
-    /// If one has not within `patience`.
+    /// Returns an error if a member does not start within `patience`.
     pub async fn all_up(&self, patience: Duration) -> anyhow::Result<Vec<Arc<Node>>> {
         self.these_up(&self.members(), patience).await
     }
 
-    /// Waits until these nodes have started.
+    /// Waits until all of `nodes` have started.
     ///
     /// # Errors
-    /// If one has not within `patience`.
+    /// Returns an error if a node does not start within `patience`.
     pub async fn these_up(
         &self,
         nodes: &[NodeId],
@@ -439,31 +446,32 @@ impl Cluster {
         }
     }
 
-    /// Does what `quorate cluster init` does, on the first machine. Spare machines are to be off until then.
+    /// Runs the equivalent of `quorate cluster init` on the first machine. Spare machines must be
+    /// off until it returns.
     ///
     /// # Errors
-    /// If a node does not start, or the layout does not reach all of them.
+    /// Returns an error if a node does not start or the layout does not reach all nodes.
     pub async fn init(&self) -> anyhow::Result<()> {
         let nodes = self.all_up(Duration::from_secs(30)).await?;
         let partitions = PartitionCount::new(self.options.partitions)?;
-        let first = nodes.first().context("a cluster needs a node")?;
+        let first = nodes.first().context("a cluster needs at least one node")?;
         first.membership.init(nodes.len(), partitions, Duration::from_secs(30)).await?;
         Ok(())
     }
 
-    /// What nodes did that no simulated fault excuses.
+    /// Returns the node failures that no injected fault explains.
     #[must_use]
     pub fn failures(&self) -> Vec<String> {
         self.failures.lock().clone()
     }
 
-    /// What its nodes have passed so far.
+    /// Returns the coverage counters of the run.
     #[must_use]
     pub fn coverage(&self) -> &Coverage {
         &self.coverage
     }
 
-    /// Lets every node go, after the world's end.
+    /// Drops all nodes. Call this after the world has shut down.
     pub fn clear(&self) {
         quorate::env::probe::listen(None);
         let fallen = std::mem::take(&mut *self.fallen.lock());
@@ -472,7 +480,7 @@ impl Cluster {
         drop(machines);
     }
 
-    /// The world that it runs in.
+    /// Returns the world that the cluster runs in.
     #[must_use]
     pub fn world(&self) -> &Arc<World> {
         &self.world
@@ -493,7 +501,7 @@ impl Machine {
         Self::with(identity, bays)
     }
 
-    /// A machine with empty disks but for this identity.
+    /// Creates a machine whose disks contain only `identity`.
     fn with(identity: Identity, bays: u8) -> anyhow::Result<Self> {
         let power = Power::steady();
         let disk = SimDisk::new(power.clone());
@@ -505,7 +513,7 @@ impl Machine {
         Ok(Self { disk, segments, bays, meta, power, boots: 0, failing: false, node: None })
     }
 
-    /// Replaces the storage by what the end of this life left of it.
+    /// Replaces the storage with the state that survives the end of the current boot.
     fn survive(&mut self, life: Seed, power: Power) {
         let (disk, segments, meta) = (&self.disk, &self.segments, &self.meta);
         let cut = self.power.was_cut() || life.of("end").happens(POWER_CUTS);
