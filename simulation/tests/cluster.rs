@@ -1,6 +1,6 @@
-//! Real nodes on simulated seams keep what they promise, over a bounded number of seeds.
+//! Runs the `objects` scenario over a fixed range of seeds and checks its invariants.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use quorate_simulation::trace::TextLog;
 
 const SEEDS: u64 = 24;
 const SECONDS: u64 = 40;
-/// Enough for a world of seven nodes in which everything is polled in everything.
+/// The thread stack size, which is enough for the deeply nested futures of a seven-node cluster.
 const STACK_BYTES: usize = 16 << 20;
 
-/// One run of each seed, on all cores. All tests here look at the same ones.
+/// The report of each seed, computed once on all cores and shared by all tests in this file.
 static REPORTS: LazyLock<Vec<Report>> = LazyLock::new(|| {
     let next = AtomicU64::new(1);
     let run_some = || {
@@ -38,7 +38,7 @@ static REPORTS: LazyLock<Vec<Report>> = LazyLock::new(|| {
 fn nothing_acknowledged_is_lost_while_links_machines_and_clocks_fail() {
     let again = |report: &Report| {
         format!(
-            "again: quorate-simulation --scenario objects --seed {} --seconds {SECONDS}\n{}",
+            "to reproduce: quorate-simulation --scenario objects --seed {} --seconds {SECONDS}\n{}",
             report.seed.0,
             report.violations.join("\n")
         )
@@ -49,7 +49,7 @@ fn nothing_acknowledged_is_lost_while_links_machines_and_clocks_fail() {
     assert!(broke.is_empty(), "{}", broke.join("\n"));
 }
 
-/// A run that does nothing proves nothing.
+/// Guards against seeds that pass only because they exercise nothing.
 #[test]
 fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
     for word in [
@@ -62,7 +62,7 @@ fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
         "write unknown",
     ] {
         let count: u64 = REPORTS.iter().filter_map(|report| report.operations.get(word)).sum();
-        assert!(count > 0, "no operation ended as '{word}'");
+        assert!(count > 0, "no operation had the outcome '{word}'");
     }
     for fault in [
         "clock drift",
@@ -76,6 +76,6 @@ fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
         "slow link",
         "split",
     ] {
-        assert!(REPORTS.iter().any(|report| report.faults().contains_key(fault)), "no {fault}");
+        assert!(REPORTS.iter().any(|report| report.faults().contains_key(fault)), "no seed injected the fault '{fault}'");
     }
 }

@@ -1,7 +1,7 @@
-//! What the simulation counts is what the product marks: a mark that nobody counts, or that is
-//! counted and not there, proves nothing.
+//! Checks that the simulator's lists of probes, crash points and planted bugs match the production
+//! sources. Coverage reports are meaningless if the lists are out of date.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +11,7 @@ use quorate::env::mutation::Mutation;
 use quorate_simulation::coverage::{MARKS, POINTS};
 use quorate_simulation::mutations::{Finder, TABLE, TestName};
 
-/// The literals that `call("…")` has in the product's sources.
+/// Returns the string arguments of all `probe::<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
     let mut found = Vec::new();
     read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src"), &mut |text| {
@@ -37,7 +37,7 @@ fn assert_lists(call: &str, listed: &[&str]) {
     let found = literals(call);
     let distinct: BTreeSet<&str> = found.iter().map(String::as_str).collect();
 
-    assert_eq!(found.len(), distinct.len(), "a name stands for one place: {found:?}");
+    assert_eq!(found.len(), distinct.len(), "each name must be used at only one call site: {found:?}");
     assert_eq!(distinct, listed.iter().copied().collect::<BTreeSet<_>>(), "{call}");
     assert!(listed.is_sorted(), "{call}");
 }
@@ -57,7 +57,7 @@ fn every_bug_that_can_be_planted_is_in_the_table_once() {
     let mut in_table: Vec<Mutation> = TABLE.iter().map(|entry| entry.mutation).collect();
     in_table.sort_unstable();
 
-    assert_eq!(in_table, Mutation::ALL, "each once");
+    assert_eq!(in_table, Mutation::ALL, "each planted bug must be listed exactly once");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Which of a cluster's machines are its members, and operators who change that.
+//! Membership tracking for a simulated cluster, and simulated operators that change the membership.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,27 +15,29 @@ use super::{Cluster, LOOK_AGAIN};
 use crate::faults::{Fault, Kind};
 use crate::trace::Event;
 
-/// In this time a member finds a plan that was decided before its maker died.
+/// The time within which a member discovers a plan that was committed just before its proposer
+/// crashed.
 const CALM: Duration = Duration::from_secs(12);
 
-/// What was seen of the members so far. It outlives every node.
+/// The membership observed so far. It persists across node restarts.
 #[derive(Default)]
 pub(super) struct Census {
     latest: Mutex<Option<Arc<Layout>>>,
-    /// Nodes that were removed while they seemed to be down: nothing was awaited of them.
+    /// Nodes that were removed while they appeared to be down, so the rebalance did not wait for
+    /// them.
     given_up: Mutex<BTreeSet<NodeId>>,
-    /// Counts operators.
+    /// The number of operator actions so far.
     operators: Mutex<u64>,
 }
 
 impl Cluster {
-    /// The machines that the cluster begins with.
+    /// Returns the initial members of the cluster.
     #[must_use]
     pub fn founders(&self) -> Vec<NodeId> {
         self.world.nodes().into_iter().take(usize::from(self.options.nodes)).collect()
     }
 
-    /// The members, as of the latest layout that any node was seen to have.
+    /// Returns the members in the latest layout observed on any node.
     #[must_use]
     pub fn members(&self) -> Vec<NodeId> {
         self.count_members();
@@ -44,7 +46,8 @@ impl Cluster {
         latest.map_or_else(|| self.founders(), named)
     }
 
-    /// How many of the members own anything: gateways are in no quorum of a partition.
+    /// Returns the number of members that store partitions. Gateways are excluded because they are
+    /// in no partition's quorum.
     #[must_use]
     pub fn storage_nodes(&self) -> usize {
         self.count_members();
@@ -52,13 +55,15 @@ impl Cluster {
         self.census.latest.lock().as_ref().map_or(founding, |layout| layout.storage_nodes())
     }
 
-    /// Nodes that were removed while they seemed to be down. What they hold is nobody's concern.
+    /// Returns the nodes that were removed while they appeared to be down. Their data is not
+    /// checked.
     #[must_use]
     pub fn given_up(&self) -> BTreeSet<NodeId> {
         self.census.given_up.lock().clone()
     }
 
-    /// All machines whose disks are to hold what they should: members, and those that nobody gave up.
+    /// Returns the machines whose data is checked: all machines except those that were removed
+    /// while down.
     #[must_use]
     pub fn remaining(&self) -> Vec<NodeId> {
         let (members, given_up) = (self.members(), self.given_up());
@@ -66,7 +71,7 @@ impl Cluster {
         self.world.nodes().into_iter().filter(remains).collect()
     }
 
-    /// Looks which layouts are in force.
+    /// Updates the tracked membership from the layouts of the running nodes.
     pub(super) fn count_members(&self) {
         if self.options.spares == 0 {
             return;
@@ -80,14 +85,15 @@ impl Cluster {
         }
     }
 
-    /// The layout of each running node that has one.
+    /// Returns the current layout of each running node that has one.
     fn layouts(&self) -> Vec<Arc<Layout>> {
         let machines = self.machines.lock();
         let nodes = machines.values().filter_map(|machine| machine.node.as_ref());
         nodes.filter_map(|node| node.membership.holder().current()).collect()
     }
 
-    /// Lets an operator do what the fault says, at some member that runs. Whether it succeeds is in the trace.
+    /// Runs the membership change in `fault` on a random running member, and records the outcome in
+    /// the trace.
     pub(super) fn change_members(&self, fault: Fault) {
         let number = {
             let mut operators = self.census.operators.lock();
@@ -115,7 +121,7 @@ impl Cluster {
         tasks.spawn("operator", Box::pin(operator)).detach();
     }
 
-    /// The fault with nodes of which it can be true now, if there are any.
+    /// Retargets `fault` at nodes to which it currently applies, if there are any.
     fn applied(&self, fault: Fault) -> Fault {
         let (members, given_up) = (self.members(), self.given_up());
         let all = self.world.nodes();
@@ -135,10 +141,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until the last plan is carried out, and no other one comes to light.
+    /// Waits until the last rebalance has finished and no other rebalance appears.
     ///
     /// # Errors
-    /// If it takes longer than `patience`: with what is awaited.
+    /// Returns an error that lists the pending transfers if this takes longer than `patience`.
     pub async fn settle(&self, patience: Duration) -> anyhow::Result<()> {
         let time = self.world.time();
         let (until, mut calm_since) = (time.elapsed() + patience, None);
@@ -150,16 +156,16 @@ impl Cluster {
             }
             if now >= until {
                 let mut members = self.members().into_iter();
-                let node = members.find_map(|member| self.node(member)).context("nobody runs")?;
+                let node = members.find_map(|member| self.node(member)).context("no member is running")?;
                 let transfers = node.topology.transfers(&*node.coordinator.layout()?).await;
                 let told = serde_json::to_string(&transfers)?;
-                bail!("{patience:?} after all was healed members still change: {told}");
+                bail!("the rebalance is still running {patience:?} after healing: {told}");
             }
             time.sleep(LOOK_AGAIN * 4).await;
         }
     }
 
-    /// Whether all nodes have one layout, and nothing is under way in it.
+    /// Returns whether all nodes have the same layout and no rebalance is in progress.
     fn is_calm(&self) -> bool {
         let layouts = self.layouts();
         let mut members = self.members().into_iter();
@@ -172,7 +178,7 @@ impl Cluster {
     }
 }
 
-/// Stages and commits what the fault says, or takes back what is under way.
+/// Stages and commits the change in `fault`, or cancels the rebalance in progress.
 async fn operate(node: &Node, fault: Fault) -> Result<(), TopologyError> {
     let (topology, name) = (&node.topology, fault.node.to_string());
     let gib = |amount: i64| ByteCount::gib(amount.unsigned_abs());

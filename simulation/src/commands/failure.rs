@@ -1,4 +1,4 @@
-//! A seed that failed: what is needed of it, and how to see it again.
+//! Handling of failed seeds: shrinks the plan, writes a replay file, and replays such files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,20 @@ use quorate_simulation::scenario::{RunOptions, Scenario};
 use quorate_simulation::shrink::shrink;
 use quorate_simulation::trace::TextLog;
 
-/// Runs that the search for a smaller plan may take.
+/// The maximum number of runs spent on shrinking a plan.
 const TRIALS: usize = 80;
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// A file that a failed run left.
+    /// The replay file that a failed run wrote.
     file: PathBuf,
     /// Print every event.
     #[arg(long)]
     verbose: bool,
 }
 
-/// Shrinks the plan of a seed that failed, keeps it in a file and says how to run it.
+/// Shrinks the plan of a failed seed, writes it to a replay file, and prints the commands that
+/// reproduce the failure.
 pub(super) fn tell(
     scenario: Scenario,
     seed: Seed,
@@ -34,15 +35,15 @@ pub(super) fn tell(
 ) -> anyhow::Result<()> {
     let seconds = options.span.as_secs();
     let (name, number) = (scenario.name, seed.0);
-    println!("again: quorate-simulation --scenario {name} --seed {number} --seconds {seconds}");
-    println!("looking for a smaller plan that fails, in at most {TRIALS} runs");
+    println!("to reproduce: quorate-simulation --scenario {name} --seed {number} --seconds {seconds}");
+    println!("shrinking the failing plan in at most {TRIALS} runs");
     let plan = (scenario.draw)(seed, options.span);
     let quiet = RunOptions { text: TextLog::Off, ..options };
     let small = shrink(&plan, TRIALS, |plan| {
         let ran = mutations::run_plan(mutation, scenario, (seed, plan), quiet);
         ran.map_or(true, |report| !report.violations.is_empty())
     });
-    println!("{} of {} faults are left:", small.faults.len(), plan.faults.len());
+    println!("faults remaining after shrinking: {} of {}", small.faults.len(), plan.faults.len());
     for planned in &small.faults {
         let end = planned.at_millis + planned.lasts_millis;
         let fault = planned.fault;
@@ -58,11 +59,11 @@ pub(super) fn tell(
     let file = format!("simulation-{name}-{number}.json");
     let recording = Recording::of(scenario, seed, options.span, mutation, small);
     fs::write(&file, serde_json::to_vec_pretty(&recording)?)?;
-    println!("again: quorate-simulation replay {file} --verbose");
+    println!("to replay: quorate-simulation replay {file} --verbose");
     Ok(())
 }
 
-/// Runs what a file says; whether all that should hold did.
+/// Replays a file and returns whether the run had no violations.
 pub(super) fn replay(arguments: &Arguments) -> anyhow::Result<bool> {
     let text = if arguments.verbose { TextLog::On } else { TextLog::Off };
     let report = read(&arguments.file)?.run(text)?;
@@ -72,5 +73,5 @@ pub(super) fn replay(arguments: &Arguments) -> anyhow::Result<bool> {
 
 fn read(file: &Path) -> anyhow::Result<Recording> {
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is no recording", file.display()))
+    serde_json::from_slice(&text).with_context(|| format!("{} is not a valid replay file", file.display()))
 }

@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line interface of the simulator.
 
 mod failure;
 mod mutations;
@@ -17,7 +17,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
-/// Deterministic simulation of a cluster: the same seed is the same run, everywhere.
+/// Run deterministic simulations of a cluster. The same seed always produces the same run.
 #[derive(Parser)]
 #[command(name = "quorate-simulation", version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
@@ -25,21 +25,21 @@ pub(crate) struct Arguments {
     command: Option<Command>,
     #[command(flatten)]
     seeds: seeds::Arguments,
-    /// What the nodes log goes to standard error, as far as this filter lets it, such as
-    /// quorate=debug.
+    /// Write node logs that match this filter to standard error, for example quorate=debug.
     #[arg(long, global = true)]
     log: Option<EnvFilter>,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run what a failed seed left in a file.
+    /// Replay the file that a failed seed wrote.
     Replay(failure::Arguments),
-    /// Plant each bug and see that it is found.
+    /// Plant each bug and check that it is detected.
     Mutations(mutations::Arguments),
 }
 
-/// Begins a line of the log as a line of the trace begins: with simulated seconds, and the node.
+/// A log prefix with the simulated time in seconds and the running node, in the same format as
+/// trace lines.
 struct WhenAndWhere;
 
 impl FormatTime for WhenAndWhere {
@@ -50,7 +50,7 @@ impl FormatTime for WhenAndWhere {
     }
 }
 
-/// Does what it was told.
+/// Runs the selected command.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     if let Some(filter) = arguments.log {
         let format =
@@ -65,9 +65,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The scenario of that name, or all of them.
+/// Returns the named scenario, or all scenarios if `name` is `None`.
 fn scenarios(name: Option<&str>) -> anyhow::Result<Vec<Scenario>> {
     let Some(name) = name else { return Ok(scenario::ALL.to_vec()) };
     let found = scenario::find(name);
-    Ok(vec![found.with_context(|| format!("no scenario '{name}'; try --list"))?])
+    Ok(vec![found.with_context(|| format!("unknown scenario '{name}'; use --list to list the scenarios"))?])
 }

@@ -1,5 +1,5 @@
-//! `mutations`: plants each bug and sees that it is found.
-#![expect(clippy::disallowed_methods, reason = "it tells people how long they waited")]
+//! The `mutations` subcommand, which plants each bug and checks that it is detected.
+#![expect(clippy::disallowed_methods, reason = "progress output reports real elapsed time")]
 
 use std::process::Command;
 use std::sync::Mutex;
@@ -16,46 +16,47 @@ use super::sweep::STACK_BYTES;
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// Only this bug.
+    /// Check only the bug with this name.
     #[arg(long)]
     only: Option<String>,
-    /// Bugs to look for at once; 0 for as many as there are cores.
+    /// Number of bugs to check in parallel; 0 uses one job per CPU core.
     #[arg(long, default_value_t = 0)]
     jobs: usize,
-    /// Begin nothing more after so many seconds; what is found soonest is run first.
+    /// Start no more checks after this many seconds. The fastest checks run first.
     #[arg(long)]
     within: Option<u64>,
-    /// Leave the bugs out that tests find (they are run by cargo).
+    /// Skip the bugs that are detected by tests, which need cargo.
     #[arg(long)]
     no_tests: bool,
-    /// Look among so many seeds for one that finds each bug, instead of running the table.
+    /// Search this many seeds for one that detects each bug, instead of running the predefined
+    /// checks.
     #[arg(long)]
     search: Option<u64>,
-    /// Where to look: the first of these seeds.
+    /// First seed to try with --search.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Where to look: simulated seconds of faults.
+    /// Duration of the fault phase with --search, in simulated seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// Where to look: one scenario instead of all.
+    /// Scenario to use with --search; the default is all scenarios.
     #[arg(long)]
     scenario: Option<String>,
-    /// List the bugs, who finds each and what is reported then, and stop.
+    /// List each bug with its check and the expected violation, then exit.
     #[arg(long)]
     list: bool,
 }
 
-/// What became of one bug.
+/// The result of checking one bug.
 enum Found {
-    /// It was found.
+    /// The bug was detected.
     Yes,
-    /// It was not found where the table says, or something fails without it.
+    /// The check did not detect the bug, or it also fails without the bug.
     No,
-    /// There was no time.
+    /// The time limit expired before the check started.
     NotRun,
 }
 
-/// Whether every bug was found.
+/// Runs the subcommand and returns whether every bug was detected.
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if arguments.list {
         print!("{}", mutations::list());
@@ -70,7 +71,7 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     Ok(all)
 }
 
-/// Runs the table, several bugs at once, those that are found soonest first.
+/// Runs the checks in `TABLE` in parallel, fastest first.
 fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<bool> {
     let mut entries: Vec<&Entry> = TABLE
         .iter()
@@ -101,19 +102,19 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
     })?;
     let (mut found, mut missed, mut not_run) = (0, Vec::new(), Vec::new());
     for (name, result) in results.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
-        match result.with_context(|| format!("with {name} planted"))? {
+        match result.with_context(|| format!("cannot check planted bug {name}"))? {
             Found::Yes => found += 1,
             Found::No => missed.push(name),
             Found::NotRun => not_run.push(name),
         }
     }
     let took = began.elapsed().as_secs();
-    println!("\n{found} of {} planted bugs were found in {took} s", Mutation::ALL.len());
+    println!("\n{found} of {} planted bugs detected in {took} s", Mutation::ALL.len());
     if !not_run.is_empty() {
-        println!("no time for {}", not_run.join(", "));
+        println!("skipped because of the time limit: {}", not_run.join(", "));
     }
     if !missed.is_empty() {
-        println!("NOT FOUND {}", missed.join(", "));
+        println!("NOT DETECTED {}", missed.join(", "));
     }
     Ok(missed.is_empty() && found > 0)
 }
@@ -125,7 +126,7 @@ fn verify(entry: &Entry) -> anyhow::Result<Found> {
     }
 }
 
-/// Runs seeds until one finds the bug.
+/// Runs seeds until one detects the bug.
 fn verify_seeds(mutation: Mutation, search: Search) -> anyhow::Result<Found> {
     let Search { scenario, first, last, seconds } = search;
     let (name, began) = (mutation.name(), Instant::now());
@@ -140,7 +141,7 @@ fn verify_seeds(mutation: Mutation, search: Search) -> anyhow::Result<Found> {
             }
             Verdict::Survived => {}
             Verdict::Unclean(what) => {
-                println!("{name:<22} {place} FAILS WITHOUT THE BUG TOO  {what}");
+                println!("{name:<22} {place} ALSO FAILS WITHOUT THE BUG  {what}");
                 return Ok(Found::No);
             }
         }
@@ -149,7 +150,7 @@ fn verify_seeds(mutation: Mutation, search: Search) -> anyhow::Result<Found> {
     Ok(Found::No)
 }
 
-/// Runs a test with the bug, which must fail, and without it, which must pass.
+/// Checks that a test fails with the bug and passes without it.
 fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Found> {
     let (bug, began) = (mutation.name(), Instant::now());
     let failed = run_test(test, Some(bug))?.contains(&format!("test {} ... FAILED", test.name));
@@ -164,9 +165,10 @@ fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Found> {
     Ok(if failed && passes { Found::Yes } else { Found::No })
 }
 
-/// What the test binary says.
+/// Runs one test and returns its standard output.
 fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
-    // As make has it, with options behind the program: with others all would be compiled once more.
+    // Uses the same cargo options as the Makefile, which may append them to `CARGO`. Different
+    // options would trigger a full rebuild.
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut cargo = cargo.split_whitespace();
     let mut command = Command::new(cargo.next().unwrap_or("cargo"));
@@ -178,21 +180,21 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
     if let Some(bug) = bug {
         command.env("QUORATE_PLANT", bug);
     }
-    let ran = command.output().context("cargo cannot be run")?;
+    let ran = command.output().context("cannot run cargo")?;
     let told = String::from_utf8_lossy(&ran.stdout).into_owned();
     if !told.contains(&format!("test {} ... ", test.name)) {
         let why = String::from_utf8_lossy(&ran.stderr);
-        bail!("test {} of {} was not run: {why}", test.name, test.target);
+        bail!("test {} in target {} did not run: {why}", test.name, test.target);
     }
     Ok(told)
 }
 
-/// Looks for the first seed that finds a bug.
+/// Searches for the first seed that detects a bug.
 fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Result<bool> {
     let (name, seconds) = (mutation.name(), arguments.seconds);
     for scenario in super::scenarios(arguments.scenario.as_deref())? {
         if scenario.name == "register" {
-            // It runs no code of the product.
+            // This scenario runs no production code.
             continue;
         }
         let began = Instant::now();
@@ -206,13 +208,13 @@ fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Resu
                     return Ok(true);
                 }
                 Verdict::Unclean(what) => {
-                    println!("{name:<22} {place:<8} seed {seed:>4} UNCLEAN  {what}");
+                    println!("{name:<22} {place:<8} seed {seed:>4} ALSO FAILS WITHOUT THE BUG  {what}");
                 }
                 Verdict::Survived => {}
             }
         }
         let took = began.elapsed().as_secs_f64();
-        println!("{name:<22} {place:<8} survives {seeds} {took:>6.1} s");
+        println!("{name:<22} {place:<8} not detected; seeds tried: {seeds} {took:>6.1} s");
     }
     Ok(false)
 }

@@ -1,4 +1,4 @@
-//! Without a subcommand: runs scenarios over seeds.
+//! The default command, which runs scenarios over a range of seeds.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use super::sweep::{self, Totals};
 
 #[derive(Args)]
 pub(super) struct Arguments {
-    /// How many seeds to run.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 20)]
     seeds: u64,
-    /// The first of them.
+    /// First seed to run.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run this seed alone.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
     /// Print every event.
@@ -30,27 +30,27 @@ pub(super) struct Arguments {
     /// Run each seed twice, and fail if the two traces differ.
     #[arg(long)]
     twice: bool,
-    /// What to run: one of the names that --list prints; all of them if not given.
+    /// Scenario to run (see --list); the default is all scenarios.
     #[arg(long)]
     scenario: Option<String>,
-    /// How long faults and clients are at work, in simulated seconds.
+    /// Duration of the fault and workload phase, in simulated seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Worlds to run at once; 0 for as many as there are cores.
+    /// Number of seeds to run in parallel; 0 uses one job per CPU core.
     #[arg(long, default_value_t = 0)]
     jobs: usize,
     /// Plant this bug (see `mutations --list`).
     #[arg(long)]
     mutation: Option<String>,
-    /// Do not look for a smaller plan that fails too.
+    /// Do not shrink the plan of a failed seed.
     #[arg(long)]
     no_shrink: bool,
-    /// List the scenarios and stop.
+    /// List the scenarios, then exit.
     #[arg(long)]
     list: bool,
 }
 
-/// Whether all that should hold did.
+/// Runs the command and returns whether all seeds passed.
 pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     if arguments.list {
         for scenario in scenario::ALL {
@@ -103,12 +103,12 @@ fn again_alike(
     if second.trace != first.trace {
         let parted = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
         let place = parted.take_while(|(one, other)| one == other).count();
-        bail!("seed {} is not deterministic: the runs part after event {place}000", first.seed.0);
+        bail!("seed {} is not deterministic: the runs diverge after event {place}000", first.seed.0);
     }
     Ok(())
 }
 
-/// Shows one run.
+/// Prints the report of one run.
 pub(super) fn print(report: &Report) {
     for line in &report.lines {
         println!("{line}");

@@ -1,5 +1,6 @@
-//! Runs seeds on several threads, tells how it goes, and adds up what they met.
-#![expect(clippy::disallowed_methods, reason = "it tells people how fast it is")]
+//! Parallel seed runner: runs seeds on several threads, prints progress, and aggregates the
+//! results.
+#![expect(clippy::disallowed_methods, reason = "progress output reports real throughput")]
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,13 +13,13 @@ use quorate_simulation::coverage::{Counts, MARKS, POINTS};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::scenario::Report;
 
-/// How often it is told how it goes.
+/// The interval between progress lines.
 const TOLD_EVERY: Duration = Duration::from_secs(15);
 
-/// Enough for a world of seven nodes in which everything is polled in everything.
+/// The thread stack size, which is enough for the deeply nested futures of a seven-node cluster.
 pub(super) const STACK_BYTES: usize = 16 << 20;
 
-/// What many runs met.
+/// Aggregated results of many runs.
 #[derive(Default)]
 pub(super) struct Totals {
     seeds: u64,
@@ -47,7 +48,7 @@ impl Totals {
         }
     }
 
-    /// Adds what other runs met.
+    /// Adds the results of other runs.
     pub(super) fn add(&mut self, other: Self) {
         self.seeds += other.seeds;
         self.events += other.events;
@@ -64,7 +65,7 @@ impl Totals {
         let hours = self.simulated.as_secs_f64() / 3_600.0;
         let minutes = self.took.as_secs_f64().max(0.001) / 60.0;
         format!(
-            "{} seeds, {} events, {hours:.2} simulated hours, {:.2} of them per minute, {} failed",
+            "seeds: {}, events: {}, simulated hours: {hours:.2} ({:.2} per minute), failed: {}",
             self.seeds,
             self.events,
             hours / minutes,
@@ -72,12 +73,12 @@ impl Totals {
         )
     }
 
-    /// Tells everything.
+    /// Prints the totals and the coverage report.
     pub(super) fn print(&self) {
-        println!("\nall: {}", self.pace());
+        println!("\ntotal: {}", self.pace());
         println!("operations  {}", words(&self.operations));
         println!("faults      {}", words(&self.faults));
-        println!("died at     {}", words(&self.died));
+        println!("crashed at  {}", words(&self.died));
         let reached: Counts = self
             .passed
             .iter()
@@ -89,7 +90,7 @@ impl Totals {
             all.iter().copied().filter(|name| !seen.contains_key(name)).collect()
         };
         println!("NOT REACHED {}", list(&missed(MARKS, &self.passed)));
-        println!("NEVER DIED  {}", list(&missed(POINTS, &self.died)));
+        println!("NO CRASH AT {}", list(&missed(POINTS, &self.died)));
         for (scenario, seed) in &self.failed {
             println!("FAILED      --scenario {scenario} --seed {seed}");
         }
@@ -106,16 +107,16 @@ fn add(sums: &mut Counts, counts: &Counts) {
     }
 }
 
-/// Counters as words.
+/// Formats counters as a comma-separated list.
 pub(super) fn words(counts: &Counts) -> String {
     let words: Vec<String> = counts.iter().map(|(word, count)| format!("{word} {count}")).collect();
     words.join(", ")
 }
 
-/// Runs `one` for each seed and shows the reports in the order of the seeds.
+/// Runs `one` for each seed and passes the reports to `show` in seed order.
 ///
 /// # Errors
-/// The first error of a run, after all runs that had begun.
+/// Returns the first error of any run, after all started runs have finished.
 pub(super) fn run(
     scenario: &'static str,
     seeds: Range<u64>,
@@ -162,7 +163,7 @@ pub(super) fn run(
             totals.took = began.elapsed();
             if told.elapsed() >= TOLD_EVERY {
                 told = Instant::now();
-                println!("{scenario}: of {count}: {}", totals.pace());
+                println!("{scenario}: progress (target {count}): {}", totals.pace());
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Bulk transfers: two pipes of pieces that arrive whole, in order, at most once.
+//! Simulated bulk transfers. Each direction delivers pieces intact, in order, and at most once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,32 +17,33 @@ use super::SimNetwork;
 use super::connection::{Connection, End, Way};
 use crate::trace::Digest;
 
-/// Pieces that wait on each side of a pipe before the sender has to.
+/// The number of pieces buffered at each end of a channel before the sender blocks.
 const WINDOW_PIECES: usize = 4;
 
-/// The greatest piece that the seam allows.
+/// The largest piece that the transport interface allows.
 const PIECE_BYTES_MAX: usize = 1 << 20;
 
 enum Frame {
     Piece(Bytes),
     Finish,
-    /// The other side broke off: for its handler's error, or for none.
+    /// The other side aborted the transfer, with its handler's error if there was one.
     Broken(Option<HandlerError>),
 }
 
-/// What has arrived, and the room that it takes in the connection's window until it is read.
+/// A delivered frame, with the share of the connection's receive window that it occupies until it
+/// is read.
 type Arrival = (Frame, OwnedSemaphorePermit);
 
 type Verdict = oneshot::Receiver<Result<(), HandlerError>>;
 
-/// One direction's two halves, and what its courier works with.
+/// One direction of a transfer, as seen by its delivery task.
 struct Pipe {
     way: Way,
     service: ServiceId,
     connection: Arc<Connection>,
     outbox: mpsc::Receiver<Frame>,
     arrivals: mpsc::Sender<Arrival>,
-    /// How the sending side's handler ended, where a handler sends.
+    /// The result of the handler, if the sending side is a handler.
     verdict: Option<Verdict>,
 }
 
@@ -60,8 +61,8 @@ struct SimBulkReceiver {
 }
 
 impl SimNetwork {
-    /// Starts a transfer over `connection`. The opening side gets its ends at once; the other
-    /// side's handler starts when the header has arrived.
+    /// Starts a transfer over `connection` and immediately returns the opener's stream. The peer's
+    /// handler starts when the header arrives.
     pub(super) fn open_bulk(
         self: &Arc<Self>,
         (connection, way): (&Arc<Connection>, Way),
@@ -117,7 +118,8 @@ impl SimNetwork {
         true
     }
 
-    /// Carries frames one way until the end, a break, or the loss of the connection.
+    /// Delivers frames in one direction until the transfer finishes, is aborted, or loses its
+    /// connection.
     async fn run_pipe(self: Arc<Self>, mut pipe: Pipe) {
         let (from, _) = pipe.connection.ends(pipe.way);
         loop {
@@ -156,9 +158,9 @@ impl SimNetwork {
 
 enum Next {
     Frame(Frame),
-    /// The sending half was dropped without a finish.
+    /// The sender was dropped without finishing the transfer.
     Dropped,
-    /// The receiving half was dropped.
+    /// The receiver was dropped.
     NoReader,
 }
 
@@ -217,7 +219,7 @@ impl SimBulkSender {
 #[async_trait]
 impl BulkSender for SimBulkSender {
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
-        assert!(piece.len() <= PIECE_BYTES_MAX, "a piece of {} bytes is too large", piece.len());
+        assert!(piece.len() <= PIECE_BYTES_MAX, "a piece of {} bytes exceeds the size limit", piece.len());
         self.put(Frame::Piece(piece)).await
     }
 
@@ -249,7 +251,8 @@ impl BulkReceiver for SimBulkReceiver {
             let ended = std::pin::pin!(connection.closed());
             match select(arrived, ended).await {
                 Either::Left((Some((frame, _read)), _)) => Ok(frame),
-                // The courier is gone, so nothing more arrives; the connection says why.
+                // The delivery task has ended, so no more frames arrive. The connection provides
+                // the reason.
                 Either::Left((None, ended)) => Err(ended.await),
                 Either::Right((reason, _)) => Err(reason),
             }

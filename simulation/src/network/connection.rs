@@ -1,4 +1,5 @@
-//! A connection between two boots of two nodes, and what is carried over it.
+//! A simulated connection between specific boots of two nodes, including its handshake and
+//! retransmissions.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,22 +14,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use super::SimNetwork;
 use super::station::Running;
 
-/// Bytes that a packet without payload takes.
+/// The size of a packet without payload.
 const PACKET_BYTES: usize = 64;
 
-/// Bytes of transfers that may lie unread at each end, all transfers together: as on a real
-/// connection about thirty may stand still before the others feel it.
+/// The receive window at each end, shared by all transfers. As on a real connection, about 30
+/// transfers can stall before they block the others.
 const UNREAD_MAX: usize = 16 << 20;
 
-/// The longest pause between retransmissions.
+/// The maximum delay between retransmissions.
 const RETRANSMIT_MAX: Duration = Duration::from_secs(1);
 
-/// Which way something goes over a connection.
+/// The direction of traffic on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// From who dialled to who listened.
+    /// From the dialer to the listener.
     Out,
-    /// From who listened to who dialled.
+    /// From the listener to the dialer.
     Back,
 }
 
@@ -41,7 +42,7 @@ impl Way {
     }
 }
 
-/// One end of a connection: a node, and which boot of it.
+/// One endpoint of a connection: a node and its boot number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     pub(super) node: NodeId,
@@ -52,10 +53,10 @@ pub(super) struct Connection {
     pub(super) dialer: End,
     pub(super) listener: End,
     pub(super) round_trip: Duration,
-    /// Room for bytes that nobody has read, at the listener and at the dialler.
+    /// The receive windows of the listener and the dialer, in bytes.
     windows: [Arc<Semaphore>; 2],
     close: Mutex<Option<oneshot::Sender<&'static str>>>,
-    // Not a watch channel: tokio wakes the waiters of one watch in random order.
+    // A watch channel is not used because Tokio wakes its receivers in random order.
     closed: Shared<oneshot::Receiver<&'static str>>,
 }
 
@@ -67,16 +68,16 @@ impl Connection {
         Self { dialer, listener, round_trip, windows, close, closed: closed.shared() }
     }
 
-    /// Ends the connection, once.
+    /// Closes the connection. Later calls have no effect.
     pub(super) fn close(&self, reason: &'static str) {
         let close = self.close.lock().take();
         if let Some(close) = close {
-            // The receiver is this connection's own field, so it is there.
+            // The send cannot fail because this connection owns the receiver.
             let _ = close.send(reason);
         }
     }
 
-    /// Resolves with the reason when the connection has ended.
+    /// Waits until the connection closes and returns the reason.
     pub(super) async fn closed(&self) -> &'static str {
         self.closed.clone().await.unwrap_or("the network is gone")
     }
@@ -85,8 +86,9 @@ impl Connection {
         self.close.lock().is_none()
     }
 
-    /// Waits until there is room for `bytes` of a transfer where this way ends. They take it until
-    /// they are read. `None` if the connection ends before.
+    /// Reserves `bytes` in the receive window for this direction, and waits if the window is full.
+    /// The reservation lasts until the bytes are read. Returns `None` if the connection closes
+    /// first.
     pub(super) async fn room(&self, way: Way, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let [there, here] = &self.windows;
         let window = if way == Way::Out { there } else { here };
@@ -99,12 +101,12 @@ impl Connection {
         }
     }
 
-    /// Which way goes what `end` sends.
+    /// Returns the direction of traffic that `end` sends.
     pub(super) fn way_from(&self, end: End) -> Way {
         if self.dialer == end { Way::Out } else { Way::Back }
     }
 
-    /// (sender, receiver) of what goes this way.
+    /// Returns the sender and receiver for a direction.
     pub(super) const fn ends(&self, way: Way) -> (End, End) {
         match way {
             Way::Out => (self.dialer, self.listener),
@@ -113,12 +115,12 @@ impl Connection {
     }
 }
 
-/// What was to be carried did not arrive, and never will.
+/// The error for a message that was not delivered and never will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Gone;
 
 impl SimNetwork {
-    /// Makes a connection from one boot of a node to `to`, which must be who answers.
+    /// Connects to `address` and checks that the node listening there is `to`.
     pub(super) async fn dial(
         &self,
         from: End,
@@ -132,7 +134,8 @@ impl SimNetwork {
         Ok(connection)
     }
 
-    /// An open connection between this boot of a node and `to`, whoever of them dialled.
+    /// Returns an open connection between this boot of a node and `to`, regardless of which side
+    /// dialed.
     pub(super) fn open_connection(&self, from: End, to: NodeId) -> Option<Arc<Connection>> {
         let state = self.state.lock();
         let dialled = state.connections.get(&(from.node, to)).filter(|each| each.dialer == from);
@@ -141,7 +144,8 @@ impl SimNetwork {
         dialled.or(accepted.filter(|each| !each.is_closed())).map(Arc::clone)
     }
 
-    /// Connects to whoever listens at `address`: a round trip in which both ways must be free.
+    /// Connects to the node that listens at `address`. The handshake takes one round trip, so both
+    /// directions must work.
     pub(super) async fn handshake(
         &self,
         from: End,
@@ -178,8 +182,8 @@ impl SimNetwork {
         }
     }
 
-    /// Carries `bytes` one way, sending again what is lost, until they arrive or the connection
-    /// has ended.
+    /// Transmits `bytes` in one direction, and retransmits until they arrive or the connection
+    /// closes.
     pub(super) async fn carry(
         &self,
         connection: &Connection,
@@ -193,7 +197,8 @@ impl SimNetwork {
         let (from, to) = connection.ends(way);
         let mut pause = self.options.retransmit;
         loop {
-            // A dead sender sends nothing again; what it had sent before is under way.
+            // A crashed sender does not retransmit, but packets that it already sent are still
+            // delivered.
             if connection.is_closed() || self.boot_of(from.node) != Some(from.boot) {
                 return Err(Gone);
             }
@@ -211,26 +216,26 @@ impl SimNetwork {
         }
     }
 
-    /// A packet reached a later boot than the one it was meant for: that answers with a reset.
+    /// Resets the connection because a packet reached a later boot of its destination.
     async fn stray(&self, connection: &Connection) -> Result<(), Gone> {
         self.time.sleep(connection.round_trip / 2).await;
         connection.close("the peer was restarted");
         Err(Gone)
     }
 
-    /// The running node at this end, if it is the same boot still.
+    /// Returns the node at this endpoint, if the same boot is still running.
     pub(super) fn running(&self, end: End) -> Option<Running> {
         let state = self.state.lock();
         let running = state.stations.get(&end.node)?.running.as_ref()?;
         (running.boot == end.boot).then(|| running.clone())
     }
 
-    /// What the node at this end puts into the header of a frame.
+    /// Returns the values that the node at this endpoint puts in a frame header.
     pub(super) fn facts_out(&self, end: End) -> Option<(u64, u64)> {
         Some(self.running(end)?.facts?.outgoing())
     }
 
-    /// Hands a frame's header to the node at this end.
+    /// Passes a frame header to the node at this endpoint.
     pub(super) fn facts_in(&self, end: End, peer: NodeId, facts: Option<(u64, u64)>) {
         let reader = self.running(end).and_then(|running| running.facts);
         if let (Some(reader), Some((layout_version, hybrid_time))) = (reader, facts) {

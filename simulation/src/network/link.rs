@@ -1,24 +1,25 @@
-//! One direction between two nodes: how long things take on it and whether they are lost.
+//! A one-way link between two nodes, which models latency, packet loss and throughput.
 
 use std::time::Duration;
 
 use crate::entropy::Seed;
 
-/// How fast and how safely a link carries.
+/// The latency, loss rate and throughput of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkQuality {
-    /// The shortest way there. At least a millisecond: the timer resolves no less.
+    /// The minimum one-way latency. Values below the timer resolution of one millisecond are
+    /// rounded up.
     pub latency_min: Duration,
-    /// The longest way there.
+    /// The maximum one-way latency.
     pub latency_max: Duration,
-    /// Of a thousand transmissions, this many are lost (and sent again later).
+    /// The number of transmissions per 1,000 that are lost and later retransmitted.
     pub loss_permille: u16,
-    /// Throughput; `None` is without bound.
+    /// The throughput limit, or `None` for no limit.
     pub bytes_per_second: Option<u64>,
 }
 
 impl Default for LinkQuality {
-    /// One to five milliseconds, no loss, no bound.
+    /// Returns a latency of 1 to 5 ms, with no loss and no throughput limit.
     fn default() -> Self {
         Self {
             latency_min: Duration::from_millis(1),
@@ -30,20 +31,20 @@ impl Default for LinkQuality {
 }
 
 impl LinkQuality {
-    /// This quality with a latency from `least` to twice that.
+    /// Returns this quality with a latency between `least` and twice `least`.
     #[must_use]
     pub fn slow(self, least: Duration) -> Self {
         Self { latency_min: least, latency_max: least * 2, ..self }
     }
 
-    /// This quality with loss.
+    /// Returns this quality with a loss rate of `permille` in 1,000.
     #[must_use]
     pub const fn lossy(self, permille: u16) -> Self {
         Self { loss_permille: permille, ..self }
     }
 }
 
-/// What one transmission meets.
+/// The sampled delay and loss of one transmission.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Passage {
     pub(super) delay: Duration,
@@ -55,10 +56,11 @@ pub(super) struct Link {
     seed: Seed,
     pub(super) quality: LinkQuality,
     pub(super) cut: bool,
-    /// How often the link was cut, to tell one cut from the next.
+    /// The number of times that the link was partitioned, which distinguishes consecutive
+    /// partitions.
     pub(super) cuts: u64,
     drawn: u64,
-    /// When the last byte that was handed to a link of bounded throughput has left.
+    /// The time at which a throughput-limited link finishes sending its queued bytes.
     free_at: Duration,
 }
 

@@ -1,15 +1,16 @@
-//! The twin of the network: connections between nodes, and everything that goes wrong on them.
+//! Simulated network: connections between nodes, with injected faults.
 //!
-//! What QUIC can do is modelled, and nothing else: delay, loss that shows as delay, cuts that
-//! show as silence and then as a lost connection, resets. It never duplicates, reorders within
-//! a stream, or damages bytes.
+//! The model covers only what an application can observe over QUIC: latency, packet loss that
+//! appears as latency, partitions that appear as silence followed by a lost connection, and resets.
+//! It never duplicates or corrupts data, and never reorders data within a stream.
 //!
 //! # Invariants
-//! 1. A request that arrived was sent once and is handled at most once.
-//! 2. `Unreachable` is answered only while nothing was handed to a connection.
-//! 3. Each draw follows from (seed, from, to, how many were drawn on that link), so taking one
-//!    fault away does not shift the others' times.
-//! 4. Nothing that a crashed node still holds reaches a peer; what was on the wire does.
+//! 1. A request that arrives was sent once and is handled at most once.
+//! 2. `Unreachable` is returned only if nothing was written to a connection.
+//! 3. Each random choice depends only on the seed, the two nodes, and the number of earlier choices
+//!    on that link. Removing one fault therefore does not shift the timing of the others.
+//! 4. Data that a crashed node had not yet sent never reaches a peer. Data that was already in
+//!    flight does.
 
 mod bulk;
 mod connection;
@@ -40,23 +41,25 @@ use station::Station;
 pub use link::LinkQuality;
 pub use transport::SimTransport;
 
-/// How connections behave.
+/// The configuration of the simulated network.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkOptions {
-    /// Every link's quality at first.
+    /// The initial quality of every link.
     pub quality: LinkQuality,
-    /// A connection on which nothing passed for this long is lost.
+    /// The time without traffic after which a connection is lost.
     pub idle_timeout: Duration,
-    /// A peer that did not answer a handshake for this long is unreachable.
+    /// The time without a handshake response after which a peer is unreachable.
     pub dial_timeout: Duration,
-    /// How often a silent connection is tried: so soon a restarted peer resets it.
+    /// The interval between keep-alives on an idle connection. A restarted peer resets the
+    /// connection within this time.
     pub keep_alive: Duration,
-    /// The pause before the first retransmission; later ones double it, up to a second.
+    /// The delay before the first retransmission. It doubles for each later retransmission, up to
+    /// one second.
     pub retransmit: Duration,
 }
 
 impl Default for NetworkOptions {
-    /// As the real transport's limits are by default.
+    /// Returns the default limits of the production transport.
     fn default() -> Self {
         Self {
             quality: LinkQuality::default(),
@@ -73,9 +76,9 @@ struct State {
     stations: BTreeMap<NodeId, Station>,
     addresses: BTreeMap<SocketAddr, NodeId>,
     links: BTreeMap<(NodeId, NodeId), Link>,
-    /// By (dialer, listener); each direction has a connection of its own.
+    /// Connections by (dialer, listener). Each dialing direction has its own connection.
     connections: BTreeMap<(NodeId, NodeId), Arc<Connection>>,
-    /// Of a thousand requests for a node's copies, so many never arrive.
+    /// The number of replica requests per 1,000 that are dropped, by destination node.
     deaf: BTreeMap<NodeId, u16>,
 }
 
@@ -85,13 +88,13 @@ pub struct SimNetwork {
     seed: Seed,
     options: NetworkOptions,
     trace: Arc<Trace>,
-    /// What is on the wire belongs to no node.
+    /// The tasks that deliver in-flight messages. They belong to no node.
     couriers: SimTasks,
     state: Mutex<State>,
 }
 
 impl SimNetwork {
-    /// A network without nodes.
+    /// Creates a network without nodes.
     #[must_use]
     pub fn new(
         time: WorldTime,
@@ -103,21 +106,21 @@ impl SimNetwork {
         Arc::new(Self { time, seed, options, trace, couriers, state: Mutex::default() })
     }
 
-    /// Places a machine at an address; it is off until [`SimNetwork::boot`].
+    /// Assigns an address to a machine. The machine is off until [`SimNetwork::boot`].
     pub fn place(&self, node: NodeId, address: SocketAddr) {
         let mut state = self.state.lock();
         state.addresses.insert(address, node);
         state.stations.insert(node, Station::new(address));
     }
 
-    /// Where every machine is, in node order.
+    /// Returns the address of every machine, in node order.
     #[must_use]
     pub fn addresses(&self) -> Vec<(NodeId, SocketAddr)> {
         let state = self.state.lock();
         state.stations.iter().map(|(node, station)| (*node, station.address)).collect()
     }
 
-    /// Starts a node and gives it its way to peers. A running node is replaced as by a crash.
+    /// Boots a node and returns its transport. A running node is crashed first.
     pub fn boot(
         self: &Arc<Self>,
         node: NodeId,
@@ -133,8 +136,7 @@ impl SimNetwork {
         Arc::new(SimTransport::new(Arc::clone(self), node, boot.unwrap_or_default(), clock.clone()))
     }
 
-    /// Peers that still hold connections with former boots of `node` try them soon, and are told
-    /// that they are void.
+    /// Resets the connections to earlier boots of `node` when its peers send their next keep-alive.
     fn reset_former(self: &Arc<Self>, node: NodeId) {
         let former = self.connections_of(node);
         let network = Arc::clone(self);
@@ -150,8 +152,8 @@ impl SimNetwork {
         self.couriers.spawn("keep alive", Box::pin(tried)).detach();
     }
 
-    /// Ends a node without a word: its tasks stop, its peers hear nothing and lose their
-    /// connections after the idle timeout.
+    /// Crashes a node without notifying its peers. Its tasks stop, and peers lose their connections
+    /// after the idle timeout.
     pub fn crash(self: &Arc<Self>, node: NodeId) {
         if self.take_down(node) {
             let orphans = self.connections_of(node);
@@ -166,7 +168,7 @@ impl SimNetwork {
         }
     }
 
-    /// Ends a node in good order: its peers learn at once that its connections are closed.
+    /// Stops a node gracefully, so that its peers immediately see its connections close.
     pub fn stop(&self, node: NodeId) {
         if self.take_down(node) {
             for connection in self.connections_of(node) {
@@ -178,7 +180,8 @@ impl SimNetwork {
     fn take_down(&self, node: NodeId) -> bool {
         let running =
             self.state.lock().stations.get_mut(&node).and_then(|station| station.running.take());
-        // Dropped outside the lock: what a handler owns may look at the network as it goes.
+        // The node is dropped outside the lock, because destructors of the handler's state may
+        // access the network.
         if let Some(running) = &running {
             running.tasks.stop_all();
         }
@@ -186,21 +189,21 @@ impl SimNetwork {
     }
 
     fn connections_of(&self, node: NodeId) -> Vec<Arc<Connection>> {
-        // They stay where they are: a peer that does not know of the end goes on using its own
-        // until it is closed, and that is where uncertain outcomes come from.
+        // The connections stay registered. A peer that has not noticed the crash keeps using its
+        // connection until it closes, which produces unknown outcomes.
         let state = self.state.lock();
         let mut connections: Vec<_> = state.connections.values().map(Arc::clone).collect();
         connections.retain(|each| each.dialer.node == node || each.listener.node == node);
         connections
     }
 
-    /// Whether what one of two nodes sends now reaches the other, and the answer comes back.
+    /// Returns whether a message from `one` currently reaches `other` and the response can return.
     fn passes_both_ways(&self, one: NodeId, other: NodeId) -> bool {
         self.boot_of(other).is_some() && !self.is_cut(one, other) && !self.is_cut(other, one)
     }
 
-    /// Stops everything that passes from `from` to `to`, until healed. If that outlasts the
-    /// idle timeout, the connections between the two are lost.
+    /// Drops all traffic from `from` to `to` until the link is healed. If the partition outlasts
+    /// the idle timeout, the connections between the two nodes are lost.
     pub fn cut(self: &Arc<Self>, from: NodeId, to: NodeId) {
         let cuts = self.with_link(from, to, |link| {
             link.cut = true;
@@ -218,34 +221,34 @@ impl SimNetwork {
         self.couriers.spawn("idle timeout", Box::pin(watch)).detach();
     }
 
-    /// Lets everything pass from `from` to `to` again.
+    /// Restores traffic from `from` to `to`.
     pub fn heal(&self, from: NodeId, to: NodeId) {
         self.with_link(from, to, |link| link.cut = false);
     }
 
-    /// Sets how fast and how safely things pass from `from` to `to`.
+    /// Sets the latency, loss and throughput of the link from `from` to `to`.
     pub fn set_quality(&self, from: NodeId, to: NodeId, quality: LinkQuality) {
         self.with_link(from, to, |link| link.quality = quality);
     }
 
-    /// The quality that links have at first.
+    /// Returns the initial link quality.
     #[must_use]
     pub fn usual_quality(&self) -> LinkQuality {
         self.options.quality
     }
 
-    /// Of a thousand requests for the copies of `node`, lets so many vanish from now on.
+    /// Drops `permille` in 1,000 of the replica requests sent to `node`.
     pub fn set_deaf(&self, node: NodeId, permille: u16) {
         self.state.lock().deaf.insert(node, permille);
     }
 
-    /// Whether a request vanishes.
+    /// Returns whether a request is dropped.
     fn vanishes(&self, node: NodeId, service: ServiceId, draw: u64) -> bool {
         let permille = self.state.lock().deaf.get(&node).copied().unwrap_or_default();
         service == REPLICA_SERVICE && self.seed.of("deaf").with(draw).happens(permille)
     }
 
-    /// Breaks the connections between two nodes at once; both see them as lost.
+    /// Resets the connections between two nodes immediately. Both nodes see them as lost.
     pub fn reset(&self, one: NodeId, other: NodeId) {
         self.close_between(one, other, "the connection was reset");
     }
@@ -262,8 +265,7 @@ impl SimNetwork {
         }
     }
 
-    /// What a message of `bytes` meets on its way out of `from` towards `to`: how long it takes,
-    /// and whether it is lost.
+    /// Samples the delay and loss for a message of `bytes` bytes from `from` to `to`.
     fn draw(&self, from: NodeId, to: NodeId, bytes: usize) -> link::Passage {
         let now = self.time.elapsed();
         self.with_link(from, to, |link| link.draw(now, bytes))
@@ -278,7 +280,7 @@ impl SimNetwork {
         change(link)
     }
 
-    /// Sends one datagram without a connection; whether it arrived.
+    /// Sends one connectionless datagram and returns whether it arrived.
     pub(crate) async fn datagram(&self, from: NodeId, to: NodeId, bytes: usize) -> bool {
         let passage = self.draw(from, to, bytes);
         self.time.sleep(passage.delay).await;
@@ -289,24 +291,24 @@ impl SimNetwork {
         self.with_link(from, to, |link| link.cut)
     }
 
-    /// Which boot of `node` is running.
+    /// Returns the boot number of `node`, or `None` if it is not running.
     fn boot_of(&self, node: NodeId) -> Option<u64> {
         let state = self.state.lock();
         let station = state.stations.get(&node)?;
         station.running.as_ref().map(|running| running.boot)
     }
 
-    /// The tasks of what is on the wire.
+    /// Returns the scheduler for message delivery tasks.
     pub(crate) fn couriers(&self) -> &SimTasks {
         &self.couriers
     }
 
-    /// The time that the network runs by.
+    /// Returns the shared simulated time.
     pub(crate) fn time(&self) -> WorldTime {
         self.time
     }
 
-    /// The trace that the network records to.
+    /// Returns the trace in which the network records events.
     #[must_use]
     pub fn trace(&self) -> &Arc<Trace> {
         &self.trace

@@ -1,4 +1,4 @@
-//! One machine on the network, running or not.
+//! A machine on the simulated network, whether or not its node is running.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use quorate::net::{Handler, LinkFacts};
 use crate::clock::SimClock;
 use crate::tasks::SimTasks;
 
-/// What the network knows of a running node.
+/// The network's view of a running node.
 #[derive(Clone)]
 pub(super) struct Running {
     pub(super) boot: u64,
@@ -29,7 +29,7 @@ impl Station {
         Self { address, boots: 0, running: None }
     }
 
-    /// Counts and notes a boot; its number.
+    /// Records a new boot and returns its number.
     pub(super) fn boot(&mut self, clock: SimClock, tasks: SimTasks) -> u64 {
         self.boots += 1;
         let boot = self.boots;

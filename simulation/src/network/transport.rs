@@ -1,4 +1,5 @@
-//! The twin of `Transport`: requests and answers that are really in flight.
+//! Simulated `Transport`. Requests and responses spend simulated time in flight, where faults can
+//! affect them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,17 +26,18 @@ use crate::clock::SimClock;
 use crate::entropy::fnv1a;
 use crate::trace::{Digest, Event};
 
-/// The greatest request or answer, as the real transport's frames bound them.
+/// The maximum size of a request or response, which matches the frame limit of the production
+/// transport.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The first pause after a failed dial; it doubles, with jitter, up to the longest.
+/// The initial backoff after a failed dial. It doubles, with jitter, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A dial under way: all who want the connection wait for the one dial.
+/// A dial in progress, shared by all callers that need the connection.
 type Dial = Shared<BoxFuture<'static, Result<Arc<Connection>, String>>>;
 
-/// What is known of the way to one peer.
+/// The connection state for one peer.
 #[derive(Default)]
 struct Route {
     address: Option<SocketAddr>,
@@ -46,7 +48,7 @@ struct Route {
     silence: Silence,
 }
 
-/// One boot's way to its peers.
+/// The transport of one boot of a node.
 pub struct SimTransport {
     network: Arc<SimNetwork>,
     own: End,
@@ -56,7 +58,7 @@ pub struct SimTransport {
 
 type Answer = Result<Message, HandlerError>;
 
-/// A request on its way.
+/// A request in flight.
 struct Flight {
     connection: Arc<Connection>,
     way: Way,
@@ -71,13 +73,13 @@ impl SimTransport {
         Self { network, own: End { node, boot }, clock, routes: Arc::default() }
     }
 
-    /// The node whose way this is.
+    /// Returns the node that owns this transport.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.own.node
     }
 
-    /// Lets `facts` fill and read the headers of frames from now on.
+    /// Installs `facts` to write and read frame headers.
     pub fn link_facts(&self, facts: Arc<dyn LinkFacts>) {
         let mut state = self.network.state.lock();
         let running =
@@ -112,7 +114,8 @@ impl SimTransport {
         }
     }
 
-    /// The dial to `peer`, begun if need be. Fails at once while a failed dial is recent.
+    /// Returns the dial in progress to `peer`, or starts one. Fails immediately during the backoff
+    /// after a failed dial.
     fn dial(&self, peer: NodeId) -> Result<Dial, String> {
         let mut routes = self.routes.lock();
         let route = routes.entry(peer).or_default();
@@ -160,7 +163,7 @@ impl SimTransport {
             Some(Either::Left((Ok(Err(HandlerError::Failed(reason))), _))) => {
                 Err(PeerError::Failed { peer, reason })
             }
-            // The answer is gone for good; what the caller sees of that is silence.
+            // The response is permanently lost, which the caller observes as silence.
             Some(Either::Left((Err(_), ended))) => {
                 match timeout_at(&self.clock, deadline, ended).await {
                     Some(reason) => Err(PeerError::Lost { peer, reason: reason.to_owned() }),
@@ -251,7 +254,7 @@ impl Transport for SimTransport {
         address: SocketAddr,
         deadline: Monotonic,
     ) -> Result<NodeId, PeerError> {
-        // Who answers is not known yet, so an error names this node's own id.
+        // The peer's ID is not known yet, so errors contain this node's ID.
         let peer = self.own.node;
         let unreachable = |reason| PeerError::Unreachable { peer, reason };
         let handshake = self.network.handshake(self.own, address);
@@ -269,7 +272,7 @@ impl Transport for SimTransport {
     fn learn(&self, peer: NodeId, address: SocketAddr) {
         let mut routes = self.routes.lock();
         let route = routes.entry(peer).or_default();
-        // At a new address it may be dialled at once.
+        // A new address resets the backoff.
         if route.address.replace(address) != Some(address) {
             route.failures = 0;
             route.retry_at = None;
@@ -283,7 +286,7 @@ impl Transport for SimTransport {
     fn is_silent(&self, peer: NodeId) -> bool {
         let now = self.clock.monotonic();
         let heard = match self.network.passes_both_ways(self.own.node, peer) {
-            // As if it acknowledged something just now.
+            // Treats a reachable peer as if it had just sent an acknowledgement.
             true => now.0.as_micros().try_into().unwrap_or(u64::MAX),
             false => 0,
         };
@@ -326,7 +329,7 @@ impl Route {
 }
 
 impl SimNetwork {
-    /// Brings a request there, has it handled, and brings the answer back.
+    /// Delivers a request, runs its handler, and delivers the response.
     async fn conduct(self: Arc<Self>, flight: Flight, sender: oneshot::Sender<Answer>) {
         let (connection, way) = (Arc::clone(&flight.connection), flight.way);
         let (caller, peer) = connection.ends(way);
@@ -345,7 +348,7 @@ impl SimNetwork {
         self.facts_in(peer, caller.node, flight.facts);
         let answer = match handle(&running, caller.node, flight).await {
             Some(answer) => answer.and_then(framed),
-            // The handler panicked: the peer lives, and tells.
+            // The handler panicked. The peer is still running, so it reports the failure.
             None if self.running(peer).is_some() => {
                 Err(HandlerError::Failed("the handler ended without an answer".to_owned()))
             }
@@ -362,7 +365,7 @@ impl SimNetwork {
         drop(sender.send(answer));
     }
 
-    /// Records that something arrived: its digest and what it was.
+    /// Records the arrival of a message in the trace.
     pub(super) fn arrived(
         &self,
         connection: &Connection,
@@ -377,7 +380,7 @@ impl SimNetwork {
     }
 }
 
-/// Runs the handler among its node's tasks; `None` if it ended without an answer.
+/// Runs the handler as a task of its node. Returns `None` if the task ends without a response.
 async fn handle(running: &Running, caller: NodeId, flight: Flight) -> Option<Answer> {
     let Some(handler) = running.handler.clone() else {
         return Some(Err(HandlerError::Refused("the node does not serve yet".to_owned())));
@@ -393,7 +396,7 @@ async fn handle(running: &Running, caller: NodeId, flight: Flight) -> Option<Ans
     answer.await.ok()
 }
 
-/// An answer, if a frame holds it.
+/// Returns the response, or an error if it exceeds the frame limit.
 fn framed(answer: Message) -> Answer {
     let bytes = weight(&answer);
     if bytes <= MESSAGE_BYTES_MAX {

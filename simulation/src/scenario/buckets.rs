@@ -1,8 +1,10 @@
-//! Buckets are created, filled, emptied, deleted and created again, all at once.
+//! The `buckets` scenario: clients concurrently create, fill, empty, delete and recreate buckets.
 //!
-//! What must hold: a bucket goes only when it is empty, so an acknowledged object that nobody
-//! deleted is in a bucket that is there, whatever was refused or broke off (I2); all members
-//! agree which buckets there are (I3); what was answered as not done is not there (I9).
+//! # Invariants
+//! - Only an empty bucket is deleted. The bucket of an acknowledged, undeleted object therefore
+//!   exists, regardless of rejected or interrupted requests (I2).
+//! - All members agree on the set of buckets (I3).
+//! - A write that was reported as failed is not visible (I9).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,19 +29,19 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, MACHINES, NETWORK, pick};
 use crate::world::{SimNode, simulate};
 
-/// The buckets that come and go.
+/// The names of the buckets that clients create and delete.
 const NAMES: [&str; 2] = ["coming", "going"];
 
-/// A bucket that stays, so that the cluster is known to work before it begins.
+/// A bucket that is never deleted. Creating it shows that the cluster works before faults start.
 const STAYS: &str = "stays";
 
-/// After all is healed, members agree and everything can be read within this time.
+/// The time after healing within which members must agree and all objects must be readable.
 const SETTLED: Duration = Duration::from_secs(60);
 
-/// Nothing takes longer.
+/// The maximum duration of an operation.
 const OPERATION_MAX: Duration = Duration::from_secs(90);
 
-/// What is known of one put; its key is its number.
+/// The recorded outcome of one PUT. The object key is derived from the PUT's number.
 struct Put {
     bucket: BucketId,
     acknowledged: bool,
@@ -49,13 +51,13 @@ struct Put {
 #[derive(Default)]
 struct Ledger {
     puts: BTreeMap<u64, Put>,
-    /// Keys that somebody tried to delete.
+    /// The keys that a client has tried to delete.
     deleted: BTreeSet<(BucketId, u64)>,
     operations: Counts,
     violations: Vec<String>,
 }
 
-/// What all clients share.
+/// The state shared by all clients.
 struct State {
     curtain: Curtain,
     level: Level,
@@ -63,7 +65,7 @@ struct State {
     ledger: Mutex<Ledger>,
 }
 
-/// The plan that follows from `seed`.
+/// Generates the plan for `seed`.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let plan = Plan {
@@ -78,7 +80,8 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -106,7 +109,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts clients beside each node that starts.
+/// Returns a callback that spawns clients on each node that starts.
 fn clients(state: &Arc<State>, count: u8) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -127,14 +130,14 @@ async fn conduct(cluster: &Arc<Cluster>, state: &State, plan: &Plan) -> anyhow::
     state.curtain.enter(Stage::After);
     stage::heal_all(cluster);
     stage::end_changes(cluster, plan).await?;
-    // What was under way when the faults ended may still take effect.
+    // Requests that were in flight when the faults ended may still take effect.
     cluster.world().time().sleep(Duration::from_secs(40)).await;
     settled(cluster, state).await?;
     stage::restart_all(cluster);
     settled(cluster, state).await
 }
 
-/// Waits until members agree and all that was acknowledged is there.
+/// Waits until all members agree and every acknowledged object exists.
 async fn settled(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let until = time.elapsed() + SETTLED;
@@ -142,7 +145,7 @@ async fn settled(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
         let looked = look(cluster, state).await;
         let Err(error) = looked else { return Ok(()) };
         if time.elapsed() >= until {
-            bail!("{SETTLED:?} after all was healed: {error:#}");
+            bail!("not converged {SETTLED:?} after healing: {error:#}");
         }
         time.sleep(Duration::from_secs(2)).await;
     }
@@ -156,7 +159,7 @@ async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
         .collect();
     let ids = |buckets: &BTreeMap<BucketId, _>| buckets.keys().copied().collect::<Vec<_>>();
     if let Some(other) = known.iter().find(|other| ids(other) != ids(&known[0])) {
-        return Err(anyhow!("members know other buckets: {:?} and {:?}", known[0], other));
+        return Err(anyhow!("members disagree on the set of buckets: {:?} and {:?}", known[0], other));
     }
     let (must, never): (Vec<_>, Vec<_>) = {
         let ledger = state.ledger.lock();
@@ -168,17 +171,17 @@ async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     };
     for (number, id) in must {
         let bucket = known[0].get(&id).ok_or_else(|| {
-            anyhow!("I2: object {number} was acknowledged, and its bucket is gone")
+            anyhow!("I2: object {number} was acknowledged, but its bucket was deleted")
         })?;
         let found = nodes[0].catalog.head_object(bucket, &key(number)?, None).await;
-        found.map_err(|error| anyhow!("I2: object {number} was acknowledged: {error}"))?;
+        found.map_err(|error| anyhow!("I2: cannot read acknowledged object {number}: {error}"))?;
     }
     for (number, id) in never {
         let Some(bucket) = known[0].get(&id) else { continue };
         match nodes[0].catalog.head_object(bucket, &key(number)?, None).await {
             Err(CatalogError::NoSuchKey) => {}
-            Ok(_) => return Err(anyhow!("I9: object {number} was answered as not done")),
-            Err(error) => return Err(anyhow!("object {number} cannot be looked for: {error}")),
+            Ok(_) => return Err(anyhow!("I9: object {number} exists, but its PUT was reported as failed")),
+            Err(error) => return Err(anyhow!("cannot look up object {number}: {error}")),
         }
     }
     Ok(())
@@ -188,7 +191,7 @@ fn key(number: u64) -> anyhow::Result<Key> {
     Ok(Key::new(format!("{}/{number}", number % 7))?)
 }
 
-/// One client beside a gateway.
+/// A client that runs on a gateway node.
 struct Client {
     state: Arc<State>,
     node: Arc<Node>,
@@ -217,7 +220,7 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let operation = Box::pin(self.operate());
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took over {OPERATION_MAX:?}");
+                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
                 self.state.ledger.lock().violations.push(what);
             }
         }
@@ -289,17 +292,17 @@ impl Client {
             Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => "put unknown",
             Err(CatalogError::BucketChanging | CatalogError::NoSuchBucket) => {
                 put.never = true;
-                "put met a change"
+                "put rejected by bucket change"
             }
             Err(_) => {
                 put.never = true;
-                "put not done"
+                "put failed"
             }
         };
         *ledger.operations.entry(word).or_default() += 1;
     }
 
-    /// Deletes all that a listing shows.
+    /// Lists the bucket and deletes every listed object.
     async fn clear(&self, bucket: &BucketRecord) {
         let mut request = ListObjects { max: 100, ..ListObjects::default() };
         while let Ok(page) = self.node.catalog.list_objects(bucket, &request).await {

@@ -17,7 +17,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(60);
 /// Waits until no member reports a critical status.
 ///
 /// # Errors
-/// If a member still reports one after [`SETTLE_TIME`].
+/// Returns an error if a member still reports a critical status after [`SETTLE_TIME`].
 pub async fn is_not_critical(cluster: &Cluster) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let deadline = time.elapsed() + SETTLE_TIME;

@@ -1,7 +1,8 @@
-//! Members come and go while clients read and write, and while everything fails that may.
+//! Membership scenarios: members join and leave while clients read and write and faults are
+//! injected.
 //!
-//! The seed chooses one of the other scenarios, whose clients, checks and promises these are. In the end the last
-//! change of members must be carried out, and whoever is no member must hold nothing (I3, I6).
+//! The seed selects another scenario, which provides the clients and the invariant checks. In
+//! addition, the last membership change must complete, and non-members must store no data (I3, I6).
 
 use std::time::Duration;
 
@@ -10,20 +11,22 @@ use crate::coverage::POINTS;
 use crate::entropy::Seed;
 use crate::faults::{self, DISKS, Kind, MACHINES, MEMBERS, Mix, NETWORK, RUIN, pick};
 
-/// What clients do meanwhile.
+/// The scenarios that can provide the workload.
 const WITHIN: &[&str] =
     &["objects", "strong", "strong", "values", "graves", "set", "sloppy", "buckets"];
 
-/// The same where one owner after the other is replaced: what shows a lost write soonest.
+/// The workloads for `successors`, chosen because they detect a lost write fastest.
 const WITHIN_SUCCESSORS: &[&str] = &["set", "set", "strong"];
 
-/// The same where bodies have an erasure code.
+/// The workloads for `moved-fragments`.
 const WITHIN_CODED: &[&str] = &["coded"];
 
-/// What operators do where a machine is emptied: nobody is removed, for that may be the other one that had a write.
+/// The membership changes allowed in runs with destructive faults. No member is removed, because it
+/// could hold the only other replica of a write.
 const GROWTH: &[Kind] = &[Kind::Join, Kind::Resize, Kind::Cancel];
 
-/// Steps of a change at which machines are to die more often than elsewhere.
+/// The crash points within a membership change, which are selected more often than other crash
+/// points.
 const STEPS: &[&str] = &[
     "copy counts, nobody told",
     "layout decided, nobody told",
@@ -31,7 +34,7 @@ const STEPS: &[&str] = &[
     "rows handed on, not let go",
 ];
 
-/// Their numbers among all crash points.
+/// Returns the indexes of `STEPS` in the list of all crash points.
 fn points_of_changes() -> Vec<i64> {
     let places = (0..).zip(POINTS).filter(|(_, point)| STEPS.contains(point));
     places.map(|(place, _)| place).collect()
@@ -43,13 +46,13 @@ fn within(seed: Seed, names: &[&'static str]) -> Scenario {
     *found.unwrap_or(&super::ALL[0])
 }
 
-/// The plan that follows from `seed`: nothing fails in a quarter of the runs.
+/// Generates the plan for `seed`. A quarter of the plans contain only membership changes.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     draw_within(seed, span, WITHIN)
 }
 
-/// The same with fragments, which move with their owners.
+/// Generates a plan with erasure coding, so that membership changes move fragments.
 #[must_use]
 pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
     let code = pick(seed.of("code of few"), &["2+1", "2+2"]).parse().ok();
@@ -59,17 +62,17 @@ pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
 fn draw_within(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     let inner = within(seed, names);
     let drawn = (inner.draw)(seed, span);
-    // At sloppy levels the disk that is ruined may be the only one that acknowledged a write.
+    // At sloppy levels, the destroyed disk may hold the only acknowledged replica of a write.
     let is_ruined = inner.name != "sloppy" && seed.of("ruined").happens(200);
     let fails = seed.of("fails").happens(750);
-    // A disk that is emptied, or an old one that is put back, harms nothing only where others remember better.
+    // Wiping a disk or restoring an old disk is safe only if other nodes have the current data.
     let least = if is_ruined || inner.name == "graves" { 3 } else { 1 };
     let mut plan = Plan {
         nodes: pick(seed.of("founders"), &[1, 3, 3, 3, 4, 5]).max(least),
         spares: pick(seed.of("spares"), &[1, 2, 3]),
         copies: pick(seed.of("copies"), &[3, 3, 3, 5]),
         partitions: 8,
-        // What is not brought by reads has to be found before the end.
+        // Anti-entropy must fix everything that read repair misses before the run ends.
         interval_seconds: drawn.interval_seconds.min(20),
         faults: Vec::new(),
         ..drawn
@@ -91,8 +94,8 @@ fn draw_within(seed: Seed, span: Duration, names: &[&'static str]) -> Plan {
     plan
 }
 
-/// One of three owners misses what the others take, and one after the other is replaced: whoever takes a seat and does
-/// not ask enough of those before it has lost something then.
+/// Generates a plan in which one of three replicas misses writes while replicas are replaced one
+/// after another. A joining replica that fetches from too few predecessors then loses data.
 #[must_use]
 pub fn draw_successors(seed: Seed, span: Duration) -> Plan {
     let drawn = (within(seed, WITHIN_SUCCESSORS).draw)(seed, span);
@@ -112,23 +115,23 @@ pub fn draw_successors(seed: Seed, span: Duration) -> Plan {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the run cannot be made. Violations are in the report.
+/// Returns an error if the run cannot complete. Invariant violations are returned in the report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     (within(seed, WITHIN).run)(seed, plan, options)
 }
 
-/// Runs a plan of [`draw_coded`].
+/// Runs a plan generated by [`draw_coded`].
 ///
 /// # Errors
-/// As [`run`].
+/// Returns the same errors as [`run`].
 pub fn run_coded(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     (within(seed, WITHIN_CODED).run)(seed, plan, options)
 }
 
-/// Runs a plan of [`draw_successors`].
+/// Runs a plan generated by [`draw_successors`].
 ///
 /// # Errors
-/// As [`run`].
+/// Returns the same errors as [`run`].
 pub fn run_successors(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     (within(seed, WITHIN_SUCCESSORS).run)(seed, plan, options)
 }

@@ -1,7 +1,7 @@
-//! Scenarios: what runs in a world, and what must have held when it is over.
+//! Scenarios: the workloads that run in a simulated world, and the invariants that they check.
 //!
-//! A scenario draws a plan, which is data, from a seed, and runs it. To add one, write a module
-//! with a `draw` and a `run` like [`register`]'s and name it in [`ALL`].
+//! A scenario generates a plan from a seed and then runs the plan. To add a scenario, write a
+//! module with `draw` and `run` functions like those in [`register`], and list it in [`ALL`].
 
 pub mod buckets;
 pub mod graves;
@@ -24,36 +24,36 @@ use crate::trace::{TextLog, TraceSummary};
 
 pub use plan::Plan;
 
-/// How a scenario is run, whatever it is.
+/// Options that apply to every scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct RunOptions {
-    /// How long faults and clients are at work, in simulated time.
+    /// The duration of the fault and workload phase, in simulated time.
     pub span: Duration,
-    /// Whether the trace keeps text.
+    /// Whether the trace stores a text log.
     pub text: TextLog,
 }
 
-/// What came of one run.
+/// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The seed that it followed from.
+    /// The seed of the run.
     pub seed: Seed,
     /// The trace's hash and counters.
     pub trace: TraceSummary,
-    /// Operations by how they ended.
+    /// The number of operations by outcome.
     pub operations: Counts,
-    /// How often coverage marks and crash points were passed.
+    /// The hit count of each coverage probe and crash point.
     pub passed: Counts,
-    /// How many machines died at each crash point.
+    /// The number of crashes injected at each crash point.
     pub died: Counts,
-    /// What should have held and did not; empty for a good run.
+    /// The invariant violations. The list is empty if the run passed.
     pub violations: Vec<String>,
-    /// The text log, if asked for.
+    /// The text log, if it was enabled.
     pub lines: Vec<String>,
 }
 
 impl Report {
-    /// How many faults of each kind struck.
+    /// Returns the number of injected faults of each kind.
     #[must_use]
     pub fn faults(&self) -> BTreeMap<&'static str, u64> {
         let faults = self.trace.counts.iter().filter(|((kind, _), _)| *kind == "fault");
@@ -61,106 +61,109 @@ impl Report {
     }
 }
 
-/// A scenario that the command line can name.
+/// A scenario that can be selected on the command line.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
-    /// Its name.
+    /// The name used with `--scenario`.
     pub name: &'static str,
-    /// What it tries, in one line.
+    /// A one-line description.
     pub about: &'static str,
-    /// Draws its plan.
+    /// Generates a plan from a seed.
     pub draw: fn(Seed, Duration) -> Plan,
     /// Runs a plan.
     pub run: fn(Seed, &Plan, RunOptions) -> anyhow::Result<Report>,
 }
 
 impl Scenario {
-    /// Draws the plan of a seed and runs it.
+    /// Generates the plan for a seed and runs it.
     ///
     /// # Errors
-    /// If the run cannot be made. Violations are in the report.
+    /// Returns an error if the run cannot complete. Invariant violations are returned in the
+    /// report.
     pub fn run_seed(&self, seed: Seed, options: RunOptions) -> anyhow::Result<Report> {
         (self.run)(seed, &(self.draw)(seed, options.span), options)
     }
 }
 
-/// Every scenario.
+/// All scenarios.
 pub const ALL: &[Scenario] = &[
     Scenario {
         name: "register",
-        about: "three nodes write, echo and stream to one another while links and nodes fail",
+        about: "three nodes exchange write, echo and stream requests under network and node faults",
         draw: register::draw,
         run: register::run,
     },
     Scenario {
         name: "objects",
-        about: "real nodes serve objects while links, machines, disks and clocks fail",
+        about: "nodes serve objects under network, machine, disk and clock faults",
         draw: objects::draw,
         run: objects::run,
     },
     Scenario {
         name: "coded",
-        about: "the same, with fragments instead of copies of long bodies",
+        about: "like 'objects', with erasure coding for large objects",
         draw: objects::draw_coded,
         run: objects::run,
     },
     Scenario {
         name: "disks",
-        about: "the same on machines of several disks, which fail, are lost and retire one by one",
+        about: "like 'objects', on multi-disk machines whose disks fail, are lost or are retired",
         draw: objects::draw_disks,
         run: objects::run,
     },
     Scenario {
         name: "strong",
-        about: "clients race for few keys of a strong bucket, with and without conditions",
+        about: "clients race on a few keys of a strong bucket, with and without preconditions",
         draw: strong::draw,
         run: strong::run,
     },
     Scenario {
         name: "values",
-        about: "clients race for the values and the versions that a strong bucket keeps",
+        about: "clients race on the key-value entries and object versions of a strong bucket",
         draw: strong::values::draw,
         run: strong::values::run,
     },
     Scenario {
         name: "sloppy",
-        about: "sloppy buckets take writes while owners are away, and converge when they are back",
+        about: "sloppy buckets accept writes while replicas are down, and converge after they return",
         draw: sloppy::draw,
         run: sloppy::run,
     },
     Scenario {
         name: "graves",
-        about: "what was deleted and purged does not come back, whoever was away and brings it",
+        about: "deleted data does not reappear after its tombstones are purged and stale replicas \
+             return",
         draw: graves::draw,
         run: graves::run,
     },
     Scenario {
         name: "set",
-        about: "elements are added and listed while a machine is emptied and its disk rots",
+        about: "clients add and list elements while one machine's disk is wiped or corrupted",
         draw: set::draw,
         run: set::run,
     },
     Scenario {
         name: "buckets",
-        about: "buckets are created, filled, emptied and deleted, all at once",
+        about: "buckets are concurrently created, filled, emptied and deleted",
         draw: buckets::draw,
         run: buckets::run,
     },
     Scenario {
         name: "members",
-        about: "one of the others, while machines are added, removed, replaced and resized",
+        about: "runs another scenario while machines are added, removed, replaced and resized",
         draw: members::draw,
         run: members::run,
     },
     Scenario {
         name: "moved-fragments",
-        about: "coded bodies, while their owners are replaced",
+        about: "clients use erasure-coded objects while the nodes that store their fragments are \
+             replaced",
         draw: members::draw_coded,
         run: members::run_coded,
     },
     Scenario {
         name: "successors",
-        about: "one owner after the other is replaced, while another one misses writes",
+        about: "replicas are replaced one after another while another replica misses writes",
         draw: members::draw_successors,
         run: members::run_successors,
     },

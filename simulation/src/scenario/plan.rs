@@ -1,4 +1,5 @@
-//! What a run consists of, as data: drawn from a seed, shrunk after a failure, read from a file.
+//! The plan of a run. It is plain data, so it can be generated from a seed, shrunk after a failure,
+//! and read from a file.
 
 use std::time::Duration;
 
@@ -13,63 +14,66 @@ use crate::entropy::Seed;
 use crate::faults::{Kind, Mix, PlannedFault, pick, plan};
 use crate::world::World;
 
-/// A run as data. Every scenario draws one; what it does not use is at rest.
+/// The configuration and fault schedule of a run. Each scenario ignores the fields that it does not
+/// need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// How many nodes there are at first.
+    /// The number of initial members.
     pub nodes: u8,
-    /// Machines besides, which may become members.
+    /// The number of spare machines, which may become members.
     #[serde(default)]
     pub spares: u8,
-    /// Disks of each machine besides that of its data folder.
+    /// The number of disks per machine in addition to the disk of the data directory.
     #[serde(default)]
     pub bays: u8,
-    /// Partitions of the ring.
+    /// The number of partitions in the ring.
     pub partitions: u32,
-    /// Copies of each row.
+    /// The replication factor.
     pub copies: u8,
-    /// The level of the bucket.
+    /// The consistency level of the bucket.
     pub level: Level,
-    /// The erasure code of bodies that are long enough.
+    /// The erasure code for large objects.
     #[serde(default)]
     pub code: Option<Code>,
-    /// Clients of each gateway.
+    /// The number of clients per gateway.
     pub clients: u8,
-    /// How many keys they share.
+    /// The number of keys that the clients share.
     pub keys: u8,
-    /// How long coordinators wait for an answer, in milliseconds.
+    /// The response timeout of coordinators, in milliseconds.
     pub answer_millis: u64,
-    /// How often partitions are proven, in seconds.
+    /// The interval between repair rounds, in seconds.
     pub interval_seconds: u64,
-    /// How old a tombstone is when it is purged, in seconds.
+    /// The age at which tombstones are purged, in seconds.
     pub lag_seconds: u64,
-    /// How long blocking work takes at most, in milliseconds.
+    /// The maximum duration of a blocking operation, in milliseconds.
     pub blocking_millis: u64,
     /// The size of a segment, in KiB.
     pub segment_kib: u64,
-    /// How long a write is kept for an owner that is away, in seconds.
+    /// The maximum age of a hint, in seconds.
     pub hint_seconds: u64,
-    /// Whether power goes out in the middle of steps of the storage.
+    /// Whether power can fail during storage operations.
     pub mains: Mains,
-    /// What goes wrong, and when.
+    /// The fault schedule.
     pub faults: Vec<PlannedFault>,
 }
 
 impl Plan {
-    /// A plan with the sizes and times that follow from `seed`, for that many nodes, and without
-    /// faults.
+    /// Generates a plan for `nodes` nodes without faults. Sizes and timeouts are derived from
+    /// `seed`.
     #[must_use]
     pub fn sized(seed: Seed, nodes: u8) -> Self {
         let draw = |what: &str, low, high| seed.of(what).between(low, high);
         let small = |what: &str, low, high| u8::try_from(draw(what, low, high)).unwrap_or(1);
         let many_copies = nodes >= 5 && draw("copies", 0, 3) == 0;
-        // Repair in a hurry meets what is under way; repair at rest leaves it to hints and reads.
+        // Frequent repair races with in-flight requests. Infrequent repair leaves convergence to
+        // hints and read repair.
         let (interval_seconds, lag_seconds) = pick(seed.of("pace"), &PACES);
         Self {
             nodes,
             spares: 0,
             bays: 0,
-            // Each proof reads the trees of a partition: where there are many, there are few.
+            // Each repair round reads the Merkle trees of a partition, so frequent repair uses few
+            // partitions.
             partitions: if interval_seconds < 60 {
                 8
             } else {
@@ -91,7 +95,7 @@ impl Plan {
         }
     }
 
-    /// Adds a swarm of these kinds of faults.
+    /// Generates the fault schedule from a random subset of the `allowed` kinds.
     #[must_use]
     pub fn with_swarm(mut self, seed: Seed, span: Duration, allowed: &[&[Kind]]) -> Self {
         let mix = Mix::swarm(seed.of("mix"), allowed);
@@ -99,31 +103,31 @@ impl Plan {
         self
     }
 
-    /// The nodes that the cluster begins with.
+    /// Returns the IDs of the initial members.
     #[must_use]
     pub fn node_ids(&self) -> Vec<NodeId> {
         (1..=self.nodes).map(World::node_id).collect()
     }
 
-    /// All machines.
+    /// Returns the IDs of all machines, including spares.
     #[must_use]
     pub fn machine_ids(&self) -> Vec<NodeId> {
         (1..=self.nodes + self.spares).map(World::node_id).collect()
     }
 
-    /// Whether members may change.
+    /// Returns whether the membership can change during the run.
     #[must_use]
     pub const fn changes_members(&self) -> bool {
         self.spares > 0
     }
 
-    /// Whether a fault of one of these kinds strikes.
+    /// Returns whether the schedule contains a fault of one of these kinds.
     #[must_use]
     pub fn strikes(&self, kinds: &[Kind]) -> bool {
         self.faults.iter().any(|planned| kinds.contains(&planned.fault.kind))
     }
 
-    /// Keys that lie in several folders.
+    /// Returns the keys for the run, which are spread over several prefixes.
     #[must_use]
     pub fn key_names(&self) -> Vec<Key> {
         let name = |number: u8| match number % 4 {
@@ -135,13 +139,13 @@ impl Plan {
         (0..self.keys).filter_map(|number| Key::new(name(number)).ok()).collect()
     }
 
-    /// How long coordinators wait for an answer.
+    /// Returns the response timeout of coordinators.
     #[must_use]
     pub const fn answer(&self) -> Duration {
         Duration::from_millis(self.answer_millis)
     }
 
-    /// The cluster that it is about.
+    /// Returns the cluster configuration for this plan.
     #[must_use]
     pub fn cluster(&self) -> ClusterOptions {
         let limits = CatalogLimits {
@@ -170,7 +174,7 @@ impl Plan {
             },
             upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
             collection: CollectionSettings {
-                // Twice the longest that a request takes, as it is configured.
+                // Twice the maximum request duration under this configuration.
                 read_grace: answer * 6,
                 read_grace_min: answer * 6,
                 uploads_kept: answer * 9,
@@ -180,5 +184,5 @@ impl Plan {
     }
 }
 
-/// How often partitions are proven and how old tombstones are when they are purged, in seconds.
+/// Pairs of repair interval and tombstone purge lag, in seconds.
 const PACES: [(u64, u64); 4] = [(600, 3_600), (600, 3_600), (20, 60), (5, 15)];

@@ -1,8 +1,9 @@
-//! Three nodes write, echo and stream to one another while links and nodes fail.
+//! The `register` scenario: three nodes exchange write, echo and stream requests under network and
+//! node faults.
 //!
-//! It proves the simulated network, not a protocol: what a caller is told of a request must
-//! agree with what its peer did. Done is applied once; unreachable and refused are never
-//! applied; anything else is applied at most once.
+//! This scenario tests the simulated network itself. The outcome that a caller sees must match the
+//! peer's actions. A successful request is applied once, an unreachable or rejected request is
+//! never applied, and any other request is applied at most once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,20 +27,20 @@ use crate::faults::{self, CLOCKS, Fault, Kind, Machines, NETWORK};
 use crate::trace::{Digest, Event};
 use crate::world::{SimNode, World, WorldOptions, simulate};
 
-/// Sets a register.
+/// The service that sets a register.
 pub const WRITE: ServiceId = ServiceId(1);
-/// Answers with the request's own bytes.
+/// The service that returns the request unchanged.
 pub const ECHO: ServiceId = ServiceId(2);
-/// Takes a stream of pieces and answers with their digest.
+/// The service that reads a stream and returns its digest.
 pub const STREAM: ServiceId = ServiceId(3);
 
-/// How long a caller waits.
+/// The request timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// After the faults, connections may take an idle timeout and a dial to come back.
+/// The recovery time after healing. It covers an idle timeout and a new dial.
 const SETTLING: Duration = Duration::from_secs(10);
 
-/// The plan that follows from `seed`.
+/// Generates the plan for `seed`.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let kinds: [&[Kind]; 3] = [NETWORK, CLOCKS, &[Kind::Crash, Kind::CrashAll, Kind::Pause]];
@@ -54,7 +55,7 @@ struct Write {
     operation: OperationId,
 }
 
-/// What the outcome of an operation permits its peer to have done.
+/// The outcome of an operation as its caller saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Done,
@@ -62,7 +63,7 @@ enum Outcome {
     Unknown,
 }
 
-/// What all nodes did and were told; it outlives every boot, as a disk and an observer would.
+/// The record of all applied writes and reported outcomes. It persists across node restarts.
 #[derive(Default)]
 struct Ledger {
     issued: u64,
@@ -77,12 +78,13 @@ type SharedLedger = Arc<Mutex<Ledger>>;
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     Ok(simulate(run_plan(seed, plan, options))?)
 }
 
-/// Machines without disks.
+/// A fault target for machines without disks.
 struct Diskless {
     world: Arc<World>,
     ledger: SharedLedger,
@@ -171,7 +173,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Applies a write, after and before a pause in which a crash may strike.
+    /// Applies a write. The delays before and after it give crashes a chance to occur.
     async fn write(&self, request: Message) -> Result<Message, HandlerError> {
         let write: Write = decode_message(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -268,7 +270,8 @@ impl Client {
             let mut ledger = self.ledger.lock();
             ledger.issued += 1;
             let operation = OperationId(ledger.issued);
-            // Until the peer answers, and for ever if this node crashes now.
+            // The outcome is unknown until the peer responds, and remains unknown if this node
+            // crashes.
             ledger.told.insert(operation, (peer, Outcome::Unknown));
             operation
         };
@@ -291,7 +294,7 @@ impl Client {
         let sent = Message { body: self.bytes(4), attachment: self.bytes(64) };
         let heard = self.sim.transport.call(peer, ECHO, sent.clone(), self.deadline()).await?;
         if heard != sent {
-            self.violation("an echo came back with other bytes");
+            self.violation("an echo response differs from its request");
         }
         Ok(())
     }
@@ -308,7 +311,7 @@ impl Client {
         stream.sender.finish().await?;
         while let Some(answer) = stream.receiver.next().await? {
             if answer[..] != digest.to_le_bytes() {
-                self.violation("a stream arrived with other bytes");
+                self.violation("the digest of a stream differs from the sent data");
             }
         }
         Ok(())
@@ -319,7 +322,7 @@ impl Client {
     }
 }
 
-/// With every fault healed, all nodes reach and believe in one another.
+/// Checks that, after healing, a restarted node can reach all peers and considers them up.
 async fn check_settled(world: &Arc<World>, ledger: &SharedLedger) {
     let nodes = world.nodes();
     let Some(probe) = nodes.first().and_then(|node| world.boot(*node)) else {
@@ -339,12 +342,12 @@ async fn check_settled(world: &Arc<World>, ledger: &SharedLedger) {
     let peers = probe.gossip.peers();
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
     if up != nodes.len() {
-        let what = format!("after healing: gossip holds {up} of {} for up", nodes.len());
+        let what = format!("after healing: gossip reports {up} of {} nodes as up", nodes.len());
         ledger.lock().violations.push(what);
     }
 }
 
-/// What callers were told agrees with what peers did.
+/// Checks that the outcomes reported to callers match the writes that peers applied.
 fn check_ledger(ledger: &SharedLedger) {
     let mut ledger = ledger.lock();
     let mut violations = Vec::new();
@@ -357,7 +360,7 @@ fn check_ledger(ledger: &SharedLedger) {
         };
         if !right {
             violations.push(format!(
-                "write {} to {} was told {outcome:?} and applied at {applied:?}",
+                "write {} to {} had outcome {outcome:?} but was applied on {applied:?}",
                 operation.0,
                 peer.short()
             ));

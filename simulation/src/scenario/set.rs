@@ -1,8 +1,11 @@
-//! A set that only grows: clients add elements of their own and list all of them.
+//! The `set` scenario: a grow-only set to which clients add unique elements while other clients
+//! list it.
 //!
-//! What must hold: a listing shows every element that was acknowledged before it began, once, and
-//! none that was never added or was answered as not done (I2, I9); whatever one machine loses,
-//! every element can be read with its bytes in the end (I1, I5).
+//! # Invariants
+//! - A listing contains exactly once every element that was acknowledged before the listing
+//!   started. It contains no element that was never added or whose write was reported as failed
+//!   (I2, I9).
+//! - At the end, every element can be read intact, even if one machine lost data (I1, I5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,16 +31,16 @@ use crate::entropy::Seed;
 use crate::faults::{CLOCKS, DISKS, Fault, Kind, MACHINES, NETWORK, PlannedFault, RUIN, pick};
 use crate::world::{SimNode, simulate};
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "set";
 
-/// After all is healed every element can be read within this time.
+/// The time after healing within which every element must be readable.
 const READABLE: Duration = Duration::from_secs(120);
 
-/// Nothing takes longer.
+/// The maximum duration of an operation.
 const OPERATION_MAX: Duration = Duration::from_secs(90);
 
-/// What is known of one element.
+/// The recorded length and write outcome of one element.
 #[derive(Clone, Copy)]
 struct Element {
     length: usize,
@@ -59,7 +62,7 @@ impl Ledger {
     }
 }
 
-/// What all clients share.
+/// The state shared by all clients.
 struct State {
     curtain: Curtain,
     ledger: Mutex<Ledger>,
@@ -71,7 +74,7 @@ impl State {
     }
 }
 
-/// The plan that follows from `seed`: in half of the runs a machine is emptied.
+/// Generates the plan for `seed`. Half of the plans get an extra fault that wipes a machine.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let plan = Plan {
@@ -93,7 +96,8 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -116,7 +120,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts one who adds and one who lists beside each node that starts.
+/// Returns a callback that spawns an adding client and a listing client on each node that starts.
 fn clients(state: &Arc<State>) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -142,7 +146,7 @@ async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> any
     super::health::is_not_critical(cluster).await
 }
 
-/// Waits until every gateway lists and reads every element.
+/// Waits until every gateway can list and read every element.
 async fn all_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let until = time.elapsed() + READABLE;
@@ -152,7 +156,7 @@ async fn all_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyhow::Res
         let client = Client { state: Arc::clone(state), node, clock, entropy };
         while let Err(error) = client.read_all().await {
             if time.elapsed() >= until {
-                bail!("{READABLE:?} after all was healed: {error:#}");
+                bail!("not all elements are readable {READABLE:?} after healing: {error:#}");
             }
             time.sleep(Duration::from_secs(1)).await;
         }
@@ -160,7 +164,7 @@ async fn all_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyhow::Res
     Ok(())
 }
 
-/// One client beside a gateway.
+/// A client that runs on a gateway node.
 struct Client {
     state: Arc<State>,
     node: Arc<Node>,
@@ -178,7 +182,8 @@ impl Client {
         }
     }
 
-    /// Whether to go on; `None` while the run has not begun.
+    /// Sleeps for a random time and returns whether the client should continue, or `None` during
+    /// setup.
     async fn pause(&self, most: u64) -> Option<bool> {
         self.clock.sleep(Duration::from_millis(10 + self.entropy.below(most))).await;
         match self.state.curtain.stage() {
@@ -199,7 +204,7 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let added = Box::pin(self.add_one(&bucket));
             if timeout_at(&*self.clock, deadline, added).await.is_none() {
-                self.state.violate(format!("I8: a put took over {OPERATION_MAX:?}"));
+                self.state.violate(format!("I8: a PUT took longer than {OPERATION_MAX:?}"));
             }
         }
     }
@@ -261,7 +266,7 @@ impl Client {
         }
     }
 
-    /// Lists everything and checks it against what had been acknowledged before.
+    /// Lists the bucket and checks that the result contains every previously acknowledged element.
     async fn list_once(&self, bucket: &BucketRecord) -> Result<BTreeSet<u64>, CatalogError> {
         let expected = self.state.ledger.lock().acknowledged();
         let mut request = ListObjects { max: 200, ..ListObjects::default() };
@@ -290,9 +295,9 @@ impl Client {
     fn saw(&self, number: u64, seen: &mut BTreeSet<u64>) {
         let known = self.state.ledger.lock().elements.get(&number).copied();
         match known {
-            None => self.state.violate(format!("I5: element {number} was never added")),
+            None => self.state.violate(format!("I5: element {number} is listed but was never added")),
             Some(element) if element.never => {
-                self.state.violate(format!("I9: element {number} was answered as not added"));
+                self.state.violate(format!("I9: element {number} is listed, but its PUT was reported as failed"));
             }
             Some(_) => {}
         }
@@ -301,9 +306,9 @@ impl Client {
         }
     }
 
-    /// Reads every element with its bytes.
+    /// Reads every acknowledged element and verifies its content.
     async fn read_all(&self) -> anyhow::Result<()> {
-        let bucket = self.node.directory.bucket(BUCKET).context("the bucket is gone")?;
+        let bucket = self.node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         self.list_once(&bucket).await?;
         let elements: Vec<(u64, Element)> = {
             let ledger = self.state.ledger.lock();
@@ -320,7 +325,7 @@ impl Client {
                 bytes.extend_from_slice(&piece.map_err(failed)?);
             }
             if bytes != bytes_of(WriteId(number), element.length) {
-                self.state.violate(format!("I5: element {number} has other bytes"));
+                self.state.violate(format!("I5: element {number} has the wrong content"));
             }
         }
         Ok(())

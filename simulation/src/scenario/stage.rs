@@ -1,9 +1,10 @@
-//! The phases that every run of a cluster goes through.
+//! The phases that all cluster scenarios share.
 //!
-//! 1. *Before*: the cluster comes into being, and a bucket.
-//! 2. *Faults*: clients work while faults strike; what must always hold is looked at.
-//! 3. *A core*: only a quorum of every partition is healed, and must make progress.
-//! 4. *After*: all is healed, and everything is compared; then once more after a start from disk.
+//! 1. *Setup*: the cluster is initialized and a bucket is created.
+//! 2. *Faults*: clients run while faults are injected, and safety invariants are checked.
+//! 3. *Core*: only a quorum of each partition is healed, and that quorum must make progress.
+//! 4. *Audit*: all faults are healed and all data is checked. The checks are repeated after
+//!    restarting every node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,21 +23,21 @@ use crate::entropy::Seed;
 use crate::faults::{self, Machines};
 use crate::world::{World, WorldOptions};
 
-/// After all is healed, a change of members is carried out within this time.
+/// The time after healing within which a membership change must complete.
 const SETTLED: Duration = Duration::from_secs(300);
 
-/// How far a run has come.
+/// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The cluster is being set up.
     Before,
-    /// Clients work and faults strike.
+    /// Clients are running and faults are being injected.
     Faults,
-    /// All is healed, and what there is is looked at.
+    /// Fault injection has ended and the data is being audited.
     After,
 }
 
-/// A stage that clients look at. Clones are one.
+/// The current phase, shared with all clients. Clones share the same value.
 #[derive(Clone)]
 pub struct Curtain(Arc<Mutex<Stage>>);
 
@@ -47,19 +48,19 @@ impl Default for Curtain {
 }
 
 impl Curtain {
-    /// How far the run has come.
+    /// Returns the current phase.
     #[must_use]
     pub fn stage(&self) -> Stage {
         *self.0.lock()
     }
 
-    /// Goes on to a stage.
+    /// Advances to a phase.
     pub fn enter(&self, stage: Stage) {
         *self.0.lock() = stage;
     }
 }
 
-/// The world of a plan, switched off.
+/// Creates the world for a plan, without machines.
 #[must_use]
 pub fn world_of(seed: Seed, plan: &Plan, options: RunOptions) -> Arc<World> {
     let blocking_max = Duration::from_millis(plan.blocking_millis);
@@ -68,10 +69,11 @@ pub fn world_of(seed: Seed, plan: &Plan, options: RunOptions) -> Arc<World> {
     World::new(seed, world_options)
 }
 
-/// The cluster of a plan, switched off. `started` is called after each start of a node.
+/// Creates the cluster for a plan, with all machines off. `started` is called each time a node
+/// starts.
 ///
 /// # Errors
-/// If an identity cannot be written.
+/// Returns an error if a node identity cannot be written.
 pub fn cluster_of(
     world: &Arc<World>,
     plan: &Plan,
@@ -80,18 +82,18 @@ pub fn cluster_of(
     Cluster::new(world, plan.cluster(), started)
 }
 
-/// Starts all nodes and creates a bucket.
+/// Starts all nodes, initializes the cluster, and creates a bucket.
 ///
 /// # Errors
-/// If that does not succeed in time.
+/// Returns an error if a step fails or times out.
 pub async fn found(cluster: &Arc<Cluster>, plan: &Plan, bucket: &str) -> anyhow::Result<()> {
     found_with(cluster, plan, bucket, BucketSettings::default()).await
 }
 
-/// As [`found`], with a bucket of these settings.
+/// Works like [`found`], but creates the bucket with `settings`.
 ///
 /// # Errors
-/// As [`found`].
+/// Returns the same errors as [`found`].
 pub async fn found_with(
     cluster: &Arc<Cluster>,
     plan: &Plan,
@@ -100,15 +102,15 @@ pub async fn found_with(
 ) -> anyhow::Result<()> {
     let (founders, all) = (cluster.founders(), cluster.world().nodes());
     founders.iter().for_each(|node| cluster.start(*node));
-    cluster.init().await.context("the cluster did not come into being")?;
+    cluster.init().await.context("cannot initialize the cluster")?;
     all.iter().filter(|node| !founders.contains(node)).for_each(|node| cluster.start(*node));
     create_bucket(cluster, bucket, (plan.level, plan.copies), settings).await
 }
 
-/// Creates a bucket, trying again for a while.
+/// Creates a bucket, with retries.
 ///
 /// # Errors
-/// If it cannot be created in time.
+/// Returns an error if all attempts fail.
 async fn create_bucket(
     cluster: &Arc<Cluster>,
     bucket: &str,
@@ -116,7 +118,7 @@ async fn create_bucket(
     settings: BucketSettings,
 ) -> anyhow::Result<()> {
     let nodes = cluster.all_up(Duration::from_secs(10)).await?;
-    let first = nodes.first().context("a cluster needs a node")?;
+    let first = nodes.first().context("a cluster needs at least one node")?;
     let name: BucketName = bucket.parse()?;
     let owner = OwnerId("owner".to_owned());
     let settings = Arc::new(settings);
@@ -126,15 +128,16 @@ async fn create_bucket(
     for _ in 0..50 {
         match first.directory.create_bucket(request.clone()).await {
             Ok(_) => return Ok(()),
-            // Gossip may not have told yet that all are there.
+            // Gossip may not report all nodes as up yet.
             Err(error) => last = error.to_string(),
         }
         cluster.world().time().sleep(Duration::from_millis(200)).await;
     }
-    Err(anyhow!("bucket '{bucket}' cannot be created: {last}"))
+    Err(anyhow!("cannot create bucket '{bucket}': {last}"))
 }
 
-/// Lets faults strike as planned. At its end links may still be cut and machines be down.
+/// Runs the fault schedule. Links may still be partitioned and machines may still be down
+/// afterwards.
 pub async fn suffer(cluster: &Arc<Cluster>, plan: &Plan) {
     cluster.set_mains(plan.mains);
     {
@@ -148,7 +151,7 @@ pub async fn suffer(cluster: &Arc<Cluster>, plan: &Plan) {
     }
 }
 
-/// Heals a quorum of every partition and cuts the others off; the healed nodes.
+/// Heals a quorum of every partition and isolates the other members. Returns the healed nodes.
 #[must_use]
 pub fn heal_core(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Vec<NodeId> {
     let members = cluster.members();
@@ -166,16 +169,17 @@ pub fn heal_core(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Vec<NodeId>
     core
 }
 
-/// Heals everything.
+/// Heals all machines and links.
 pub fn heal_all(cluster: &Arc<Cluster>) {
     let machines: &dyn Machines = cluster;
     faults::heal(cluster.world(), &cluster.world().nodes(), machines);
 }
 
-/// If members may change in this plan: heals everything, and waits until the last change is carried out.
+/// Heals all faults and waits for the last membership change to complete. Does nothing if the plan
+/// has no membership changes.
 ///
 /// # Errors
-/// If it is not in time.
+/// Returns an error if the change does not complete in time.
 pub async fn end_changes(cluster: &Arc<Cluster>, plan: &Plan) -> anyhow::Result<()> {
     if !plan.changes_members() {
         return Ok(());
@@ -185,14 +189,14 @@ pub async fn end_changes(cluster: &Arc<Cluster>, plan: &Plan) -> anyhow::Result<
     cluster.settle(SETTLED).await
 }
 
-/// Ends all nodes and starts them from their disks.
+/// Crashes all nodes and restarts them from their disks.
 pub fn restart_all(cluster: &Arc<Cluster>) {
     let nodes = cluster.world().nodes();
     nodes.iter().for_each(|node| cluster.crash(*node));
     nodes.iter().for_each(|node| cluster.start(*node));
 }
 
-/// The report of a run that has ended: the world is shut down, and what it holds is let go.
+/// Shuts down the world, releases its resources, and returns the report of the run.
 #[must_use]
 pub fn report(seed: Seed, cluster: &Cluster, found: Found) -> Report {
     let world = cluster.world();
@@ -217,13 +221,13 @@ pub fn report(seed: Seed, cluster: &Cluster, found: Found) -> Report {
     report
 }
 
-/// What a scenario has to say of a run.
+/// The results that a scenario contributes to the report.
 #[derive(Default)]
 pub struct Found {
-    /// Operations by how they ended.
+    /// The number of operations by outcome.
     pub operations: crate::coverage::Counts,
-    /// What should have held and did not.
+    /// The invariant violations.
     pub violations: Vec<String>,
-    /// Lines for the text log.
+    /// Additional lines for the text log.
     pub more_lines: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! The one who writes a key: one operation after another, each until it is acknowledged.
+//! The single writer of a key. It issues operations sequentially and retries each one until it is
+//! acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,20 +22,20 @@ use crate::scenario::objects::body::{End, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
 use crate::scenario::stage::Stage;
 
-/// After a write of unknown outcome nothing is done until it has taken effect, or never does:
-/// longer than any machine pauses, and than a request may be under way.
+/// The time to wait after a write with an unknown outcome, until the write has either taken effect
+/// or never will. It exceeds the longest machine pause and the longest time in flight.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(30);
 
-/// What an operation leaves.
+/// The expected state of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Nothing was ever done.
+    /// The key was never written.
     Untouched,
-    /// An object by one of these attempts.
+    /// The key holds the value of one of these attempts.
     Object(BTreeSet<u64>),
-    /// Nothing.
+    /// The key was deleted.
     Gone,
-    /// The last operation was never acknowledged: its effect or that of the one before.
+    /// The last operation was never acknowledged, so the key has the state from before or after it.
     Either(Box<Standing>, Box<Standing>),
 }
 
@@ -50,22 +51,21 @@ impl Standing {
     }
 }
 
-/// A key after its hand has stopped.
+/// The expected state of a key after its writer has stopped.
 pub(super) struct Outcomes {
-    /// The key.
     pub(super) key: Key,
-    /// Through which interface it is read.
+    /// The API through which the key is read.
     pub(super) face: Face,
     standing: Standing,
-    /// Values of unknown outcome: one that a minority took stands beside what came later, until
-    /// a write supersedes it whose writer was shown it.
+    /// Writes with an unknown outcome. A value that only a minority accepted remains as a sibling
+    /// of later values, until a writer that has read it supersedes it.
     stray: BTreeSet<u64>,
-    /// What was done, for people.
+    /// The operation log, which is included in violation messages.
     log: Vec<String>,
 }
 
 impl Outcomes {
-    /// What is wrong about a reader seeing these writes.
+    /// Returns a violation if a read must not return the writes in `seen`.
     pub(super) fn fault(&self, seen: &[u64]) -> Option<String> {
         let strays = if self.face == Face::Kv { self.stray.clone() } else { BTreeSet::new() };
         let certain: Vec<u64> =
@@ -76,21 +76,22 @@ impl Outcomes {
         let invariant = if seen.is_empty() { "I2" } else { "I4" };
         let (key, standing) = (&self.key, &self.standing);
         let log = self.log[self.log.len().saturating_sub(12)..].join("\n      ");
-        Some(format!("{invariant}: {seen:?} under '{key}', not {standing:?}\n      {log}"))
+        Some(format!("{invariant}: key '{key}' has writes {seen:?}, expected {standing:?}\n      {log}"))
     }
 }
 
-/// Through which interface a key is written and read.
+/// The API through which a key is written and read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Face {
-    /// Objects.
+    /// The object API.
     S3,
-    /// Keys and values, with siblings; at the strict level, so that what was read is known.
+    /// The key-value API with siblings. It uses the strict level so that read results are
+    /// predictable.
     Kv,
 }
 
 impl Face {
-    /// The writes that are seen under a key.
+    /// Reads a key and returns the numbers of the visible writes.
     pub(super) async fn look(
         self,
         node: &Node,
@@ -112,7 +113,7 @@ impl Face {
     }
 }
 
-/// One key's writer. It is no part of any node.
+/// The writer of one key. It runs outside the nodes, so it survives their crashes.
 pub(super) struct Hand<'a> {
     cluster: &'a Arc<Cluster>,
     state: &'a State,
@@ -151,7 +152,7 @@ impl<'a> Hand<'a> {
         }
     }
 
-    /// The key, and what must stand there.
+    /// Consumes the writer and returns the expected state of its key.
     pub(super) fn outcomes(self) -> Outcomes {
         let Self { key, face, standing, stray, log, .. } = self;
         Outcomes { key, face, standing, stray, log }
@@ -162,7 +163,7 @@ impl<'a> Hand<'a> {
         self.log.push(format!("{at:.3} s {what}: {outcome:?}"));
     }
 
-    /// Works until the faults are over.
+    /// Issues operations until the fault phase ends.
     pub(super) async fn work(&mut self) {
         loop {
             let pause = 100 + self.entropy.below(2_500);
@@ -171,7 +172,7 @@ impl<'a> Hand<'a> {
                 return;
             }
             let puts = self.standing == Standing::Gone || self.standing == Standing::Untouched;
-            // Mostly by turns.
+            // PUTs and DELETEs usually alternate.
             let puts = puts != (self.entropy.below(6) == 0);
             let next = if puts { self.put().await } else { self.delete().await };
             self.standing = match next {
@@ -225,7 +226,7 @@ impl<'a> Hand<'a> {
         None
     }
 
-    /// A running gateway; waits a little if it drew one that is not.
+    /// Picks a random gateway. If that gateway is down, waits briefly and returns `None`.
     async fn gateway(&self) -> Option<Arc<Node>> {
         let nodes = self.cluster.members();
         let place = self.seed.of("gateway").with(self.entropy.below(u64::MAX));
@@ -259,7 +260,7 @@ impl<'a> Hand<'a> {
         Some(self.outcome(Box::pin(put)).await)
     }
 
-    /// Writes a value over all that is there.
+    /// Writes a value that supersedes all current siblings.
     async fn put_value(
         &self,
         node: &Node,
@@ -267,7 +268,7 @@ impl<'a> Hand<'a> {
         number: u64,
     ) -> Result<(), CatalogError> {
         let context = match self.standing {
-            // Where nothing stands, there is nothing to be known.
+            // An absent key needs no causal context.
             Standing::Gone | Standing::Untouched => None,
             _ => node.catalog.kv_get(bucket, &self.key, Level::Strict).await?.context,
         };
@@ -288,7 +289,8 @@ impl<'a> Hand<'a> {
         Some(self.outcome(Box::pin(deleted)).await)
     }
 
-    /// What is known of an operation. One whose gateway died is waited for no longer.
+    /// Runs an operation and classifies its outcome. A timeout covers the case in which the gateway
+    /// crashes.
     async fn outcome<T>(
         &self,
         operation: impl Future<Output = Result<T, CatalogError>> + Unpin,
@@ -298,7 +300,7 @@ impl<'a> Hand<'a> {
         let longest = std::pin::pin!(longest);
         let ended = futures_util::future::select(operation, longest).await;
         let futures_util::future::Either::Left((result, _)) = ended else {
-            self.state.count("unheard of");
+            self.state.count("no response");
             return Err(Outcome::Unknown);
         };
         match result {
@@ -315,7 +317,7 @@ impl<'a> Hand<'a> {
                 Err(Outcome::Unknown)
             }
             Err(_) => {
-                self.state.count("not done");
+                self.state.count("failed");
                 Err(Outcome::None)
             }
         }

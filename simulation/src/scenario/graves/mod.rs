@@ -1,13 +1,16 @@
-//! What was deleted and purged does not come back, whoever was away and brings it.
+//! The `graves` scenario: deleted data must not reappear after its tombstones are purged, even when
+//! a stale replica returns.
 //!
-//! One hand per key puts and deletes, through any gateway, one operation after another, so that
-//! what must stand is known exactly. Tombstones are purged soon, while owners are away for longer
-//! than that, hints wait, and requests are stuck at machines that pause. In the end an old disk
-//! is put back.
+//! Each key has one writer that issues PUTs and DELETEs sequentially through random gateways, so
+//! the expected state is known exactly. Tombstones are purged quickly. Meanwhile replicas stay down
+//! for longer than the purge lag, hints accumulate, and requests stall on paused machines. Finally,
+//! an old disk is restored on one node.
 //!
-//! What must hold: nothing deleted is seen again, nothing put is lost (I2, I4, I9); all owners
-//! agree, no hints are left (I3); every tombstone goes in the end; a proof of all copies is never
-//! given while one of them is away.
+//! # Invariants
+//! - No deleted value reappears and no acknowledged write is lost (I2, I4, I9).
+//! - All replicas converge and no hints remain (I3).
+//! - Every tombstone is eventually purged.
+//! - A partition is never verified as fully in sync while one of its replicas is down.
 
 mod hand;
 mod proofs;
@@ -35,16 +38,16 @@ use crate::world::simulate;
 
 use hand::{Hand, Outcomes};
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "graves";
 
-/// The header that names the write which made an object.
+/// The metadata header that identifies the write that created an object.
 const WRITE_HEADER: &str = "x-amz-meta-write";
 
-/// After all is healed, owners agree within this time.
+/// The time after healing within which replicas must converge.
 const CONVERGED: Duration = Duration::from_secs(240);
 
-/// What all hands share.
+/// The state shared by all writers.
 struct State {
     curtain: Curtain,
     operations: Mutex<Counts>,
@@ -61,7 +64,7 @@ impl State {
     }
 }
 
-/// The plan that follows from `seed`.
+/// Generates the plan for `seed`.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let nodes = pick(seed.of("nodes"), &[3, 3, 4, 5]);
@@ -76,7 +79,7 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
         ..Plan::sized(seed, nodes)
     };
     let mut plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES]);
-    // Somebody is away for much longer than tombstones are kept.
+    // One node stays down for much longer than tombstones are retained.
     let span = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let node = pick(seed.of("away"), &plan.node_ids());
     let fault = Fault::at(Kind::Crash, node);
@@ -88,7 +91,8 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -146,7 +150,7 @@ async fn conduct(
     proofs::name_no_one_away(cluster, state, seed, plan).await?;
     buried(cluster, plan).await?;
     stands(cluster, state, plan, &standing).await?;
-    // Floors must stand on the disks too.
+    // The purge watermarks must also survive a restart.
     if seed.of("restart").happens(500) {
         stage::restart_all(cluster);
         cluster.all_up(Duration::from_secs(30)).await?;
@@ -162,10 +166,10 @@ async fn conduct(
     buried(cluster, plan).await
 }
 
-/// A machine and rows that it held once.
+/// A node and an earlier snapshot of its rows.
 type Old = (NodeId, BTreeMap<(Family, Bytes), Bytes>);
 
-/// The rows of some machine at some time during the faults.
+/// Takes a snapshot of a random node's rows at a random time during the fault phase.
 async fn snapshot(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Old {
     let last = plan.faults.iter().map(|planned| planned.at_millis).max().unwrap_or(1);
     let moment = seed.of("snapshot").between(0, last);
@@ -174,7 +178,7 @@ async fn snapshot(cluster: &Arc<Cluster>, seed: Seed, plan: &Plan) -> Old {
     (node, cluster.rows(node))
 }
 
-/// Owners agree, and every gateway shows what must stand.
+/// Checks that replicas converge and that every gateway returns the expected state of each key.
 async fn stands(
     cluster: &Arc<Cluster>,
     state: &State,
@@ -183,11 +187,11 @@ async fn stands(
 ) -> anyhow::Result<()> {
     converge::all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket is gone")?;
+        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         for expected in standing {
             let key = &expected.key;
             let seen = expected.face.look(&node, &bucket, key).await;
-            let seen = seen.map_err(|error| anyhow!("after all was healed, '{key}': {error}"))?;
+            let seen = seen.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
             if let Some(fault) = expected.fault(&seen) {
                 state.violate(fault);
             }
@@ -196,7 +200,7 @@ async fn stands(
     Ok(())
 }
 
-/// Every tombstone is purged in the end.
+/// Waits until every tombstone has been purged.
 async fn buried(cluster: &Arc<Cluster>, plan: &Plan) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let patience = Duration::from_secs(plan.lag_seconds + 20 * plan.interval_seconds + 60);
@@ -208,7 +212,7 @@ async fn buried(cluster: &Arc<Cluster>, plan: &Plan) -> anyhow::Result<()> {
             return Ok(());
         }
         if time.elapsed() >= until {
-            bail!("{patience:?} after all was healed, {left} tombstones are left");
+            bail!("tombstones remaining {patience:?} after healing: {left}");
         }
         time.sleep(Duration::from_secs(2)).await;
     }

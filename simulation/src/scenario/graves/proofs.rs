@@ -1,4 +1,4 @@
-//! Proofs tell the truth: none is about a copy whose machine is down.
+//! Check that repair never reports a replica as in sync while its machine is down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::entropy::Seed;
 use crate::faults::pick;
 use crate::scenario::Plan;
 
-/// With one machine down for a while, no partition of which it holds a copy is proven in full.
+/// Takes one machine down and checks that none of its partitions is verified as fully in sync.
 pub(super) async fn name_no_one_away(
     cluster: &Arc<Cluster>,
     state: &State,
@@ -24,7 +24,7 @@ pub(super) async fn name_no_one_away(
         return Ok(());
     }
     cluster.crash(away);
-    // Rounds that were under way have ended, and peers have noticed.
+    // Waits until repair rounds in progress have ended and peers have detected the failure.
     time.sleep(Duration::from_secs(20)).await;
     let others: Vec<_> = cluster.members().into_iter().filter(|node| *node != away).collect();
     let nodes = cluster.these_up(&others, Duration::from_secs(5)).await?;
@@ -39,7 +39,7 @@ pub(super) async fn name_no_one_away(
         let owns = list.owners(usize::from(plan.copies)).contains(&away);
         if owns && partition.fully_proven_at.is_some_and(|at| at > since) {
             let number = partition.partition.as_u32();
-            state.violate(format!("I3: partition {number} was proven in full without an owner"));
+            state.violate(format!("I3: partition {number} was verified as fully in sync while a replica was down"));
         }
     }
     cluster.start(away);

@@ -1,4 +1,4 @@
-//! What must hold once all faults are healed: requests succeed, and copies agree.
+//! Checks that run after healing: requests must succeed and replicas must agree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ use super::history::Seen;
 use super::{BUCKET, State};
 use crate::cluster::Cluster;
 
-/// How long a probe pauses before it tries again.
+/// The delay between attempts of a check.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Reads repair what they find stale, so after this many passes over all gateways every owner
-/// has met every other.
+/// The number of read passes over all gateways after which read repair has compared every pair of
+/// replicas.
 const REPAIRING_PASSES: usize = 2;
 
-/// By then peers have noticed that a machine is down, and their connections to it have ended.
+/// The time in which peers detect that a machine is down and close their connections to it.
 const NOTICED: Duration = Duration::from_secs(8);
 
-/// A client of each gateway, in node order.
+/// Creates one client per gateway, in node order.
 async fn clients(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -49,7 +49,7 @@ fn client(state: &Arc<State>, gateway: NodeId, node: Arc<Node>) -> Client {
     Client { state: Arc::clone(state), node, gateway, clock, entropy }
 }
 
-/// Waits until each of these gateways serves every kind of request, for as long as is allowed.
+/// Waits up to `patience` until each of the gateways serves every kind of request.
 pub(super) async fn is_lively(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -63,7 +63,7 @@ pub(super) async fn is_lively(
         while let Err(error) = probe(&client, &key).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{patience:?} after all was healed, {gateway} answers: {error}");
+                bail!("{patience:?} after healing, requests via {gateway} still fail: {error}");
             }
             time.sleep(PAUSE).await;
         }
@@ -87,8 +87,8 @@ fn everything() -> ListObjects {
     ListObjects { max: 5, ..ListObjects::default() }
 }
 
-/// Reads everything through every gateway until reads have repaired all copies; then all
-/// gateways must see the same. What they see.
+/// Reads all keys through every gateway to trigger read repair, and then checks that all gateways
+/// agree. Returns the agreed state.
 pub(super) async fn converge(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -114,11 +114,11 @@ pub(super) async fn converge(
         }
         agreed = agreed.or(Some(seen));
     }
-    agreed.context("there is no gateway")
+    agreed.context("the cluster has no gateway")
 }
 
-/// With any one machine down, everything can be read through the others: what was acknowledged is
-/// on a quorum.
+/// Takes each machine down in turn and checks that the others can read all keys. This shows that
+/// acknowledged writes are stored on a quorum.
 pub(super) async fn spares_each(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -130,10 +130,10 @@ pub(super) async fn spares_each(
         time.sleep(NOTICED).await;
         for gateway in cluster.members().into_iter().filter(|node| *node != down) {
             let Some(node) = cluster.node(gateway) else {
-                bail!("{} ended by itself", gateway.short());
+                bail!("node {} stopped unexpectedly", gateway.short());
             };
             let looked = look(&client(state, gateway, node), state).await;
-            let seen = looked.with_context(|| format!("I1: with {} down", down.short()))?;
+            let seen = looked.with_context(|| format!("I1: a read failed while {} was down", down.short()))?;
             compare(state, expected, &seen);
         }
         cluster.start(down);
@@ -142,8 +142,8 @@ pub(super) async fn spares_each(
     Ok(())
 }
 
-/// Once the read grace is over nothing waits to be freed, and no machine holds bytes that its own
-/// rows do not say should exist.
+/// Checks that garbage collection completes after the read grace period: its queue is empty, and no
+/// machine stores an extent that its own rows do not list as live.
 pub(super) async fn is_tidy(cluster: &Arc<Cluster>, patience: Duration) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let until = time.elapsed() + patience;
@@ -151,7 +151,8 @@ pub(super) async fn is_tidy(cluster: &Arc<Cluster>, patience: Duration) -> anyho
         while let Err(error) = tidiness(&node).await {
             if time.elapsed() >= until {
                 let name = node.coordinator.site().node.short();
-                bail!("{patience:?} after all was healed, {name} is not tidy: {error:#}");
+                bail!("{patience:?} after healing, {name} has not finished garbage collection: \
+                     {error:#}");
             }
             time.sleep(PAUSE).await;
         }
@@ -168,7 +169,7 @@ async fn tidiness(node: &Node) -> anyhow::Result<()> {
         Visit::Next
     })?;
     if waiting > 0 {
-        bail!("{waiting} notes of unnamed bytes");
+        bail!("entries in the garbage collection queue: {waiting}");
     }
     let mut after = None;
     loop {
@@ -184,24 +185,24 @@ async fn tidiness(node: &Node) -> anyhow::Result<()> {
 fn should_hold(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
     let rows = node.coordinator.replica().rows();
     let key = [&extent.as_bytes()[..], &[0]].concat();
-    let record = rows.get(Family::Extents, &key)?.context("bytes without a record")?;
+    let record = rows.get(Family::Extents, &key)?.context("a stored extent has no record")?;
     let record = decode_format::<ExtentRecord>(&record)?;
     let row = extent_row(record.routing.into(), extent);
     let partition = row.partition(&*node.coordinator.layout()?);
     let held = node.coordinator.replica().read(&row, partition, Want::Record)?.record;
     let held = held.with_context(|| format!("extent {extent} has no row"))?;
     if decode_format::<ExtentRow>(&held)?.state == ExtentState::Gone {
-        bail!("extent {extent} is gone, and its bytes are here");
+        bail!("extent {extent} is deleted, but its data is still stored");
     }
     Ok(())
 }
 
 fn bucket(client: &Client) -> anyhow::Result<Arc<BucketRecord>> {
-    client.node.directory.bucket(BUCKET).context("the bucket is gone")
+    client.node.directory.bucket(BUCKET).context("the bucket does not exist")
 }
 
 fn failed(client: &Client, what: &str, error: &CatalogError) -> anyhow::Error {
-    anyhow!("after all was healed, {what} via {}: {error}", client.gateway.short())
+    anyhow!("{what} via {} failed after healing: {error}", client.gateway.short())
 }
 
 async fn look(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key, Seen>> {
@@ -216,15 +217,15 @@ async fn look(client: &Client, state: &State) -> anyhow::Result<BTreeMap<Key, Se
     Ok(all)
 }
 
-/// Two looks at the same objects show the same.
+/// Checks that two reads of the same keys returned the same results.
 pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTreeMap<Key, Seen>) {
     let mut history = state.history.lock();
     for (key, seen) in first {
-        // Probes write between two looks.
+        // Liveness probes write their keys between the two reads.
         if key.as_bytes().starts_with(b"probe/") || second.get(key) == Some(seen) {
             continue;
         }
         let other = second.get(key);
-        history.violate_key(key, &format!("I3: {seen:?} was seen at first, then {other:?}"));
+        history.violate_key(key, &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"));
     }
 }

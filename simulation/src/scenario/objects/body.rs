@@ -1,4 +1,4 @@
-//! Bodies that follow from the number of their write, so that a reader knows every byte.
+//! Object bodies derived from the write number, so that a reader can verify every byte.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use quorate::env::{Clock, Entropy};
 use super::history::WriteId;
 use crate::entropy::mix;
 
-/// The bytes of a write.
+/// Generates the content of a write.
 #[must_use]
 pub(in crate::scenario) fn bytes_of(write: WriteId, length: usize) -> Bytes {
     let mut bytes = Vec::with_capacity(length + 8);
@@ -24,7 +24,7 @@ pub(in crate::scenario) fn bytes_of(write: WriteId, length: usize) -> Bytes {
     bytes.into()
 }
 
-/// A stand-in for the MD5 of a body: as good for telling writes apart, and free.
+/// Returns a cheap substitute for the MD5 of a body, which still distinguishes writes.
 #[must_use]
 pub(in crate::scenario) fn md5_of(write: WriteId, part: u16) -> [u8; 16] {
     let mut md5 = [0; 16];
@@ -33,18 +33,18 @@ pub(in crate::scenario) fn md5_of(write: WriteId, part: u16) -> [u8; 16] {
     md5
 }
 
-/// How a client ends its body.
+/// The way in which a client's body ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario) enum End {
-    /// As it should.
+    /// The body is complete and valid.
     Whole,
-    /// It goes away in the middle.
+    /// The client disconnects halfway.
     Broken,
-    /// Its digest does not match.
+    /// The digest does not match.
     Refused,
 }
 
-/// A client's body on its way in, in pieces, with pauses.
+/// A request body that arrives in pieces, with delays between them.
 pub(in crate::scenario) struct SimBody {
     left: Bytes,
     length: usize,
@@ -64,7 +64,7 @@ impl SimBody {
         entropy: Arc<dyn Entropy>,
     ) -> Self {
         let length = bytes.len();
-        // One client in eight dawdles between its pieces.
+        // One in eight clients is slow.
         let slow = if entropy.below(8) == 0 { 400 } else { 1 };
         Self { left: bytes, length, md5, end, clock, entropy, slow }
     }

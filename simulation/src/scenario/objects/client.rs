@@ -1,6 +1,7 @@
-//! Clients of one gateway: they put, get, head, list, delete and upload in parts.
+//! The client workload: PUT, GET, HEAD, LIST, DELETE and multipart uploads through one gateway.
 //!
-//! A client lives and dies with its gateway, and what it had begun then is of unknown outcome.
+//! A client crashes together with its gateway, and its in-flight operations then have an unknown
+//! outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +23,14 @@ use super::{BUCKET, Stage, State, WRITE_HEADER};
 use crate::trace::{Digest, Event};
 use crate::world::SimNode;
 
-/// An operation that takes longer has not made progress: requests are bounded by design.
+/// The maximum duration of an operation. Requests are bounded by design, so exceeding it is a
+/// liveness violation.
 const OPERATION_MAX: Duration = Duration::from_secs(90);
 
-/// S3's least size of a part that is not the last.
+/// The S3 minimum size for every part except the last.
 const PART_BYTES_MIN: usize = 5 << 20;
 
-/// One client.
+/// A client that runs on a gateway node.
 pub(super) struct Client {
     pub(super) state: Arc<State>,
     pub(super) node: Arc<Node>,
@@ -37,7 +39,7 @@ pub(super) struct Client {
     pub(super) entropy: Arc<dyn Entropy>,
 }
 
-/// How an operation ended, in a word for counters and the trace.
+/// The outcome label of an operation, for counters and the trace.
 type Word = &'static str;
 
 impl Client {
@@ -51,7 +53,7 @@ impl Client {
         }
     }
 
-    /// Works until the faults are over.
+    /// Issues operations until the fault phase ends.
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(20 + self.entropy.below(180))).await;
@@ -67,7 +69,7 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took over {OPERATION_MAX:?}");
+                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
                 self.state.history.lock().violate_key(&key, &what);
             }
         }
@@ -102,7 +104,7 @@ impl Client {
         self.state.trace.record(event);
     }
 
-    /// A length for each way in which bodies are stored: inline, attached, extents.
+    /// Picks a random length. The ranges cover inline, attached and extent storage.
     fn some_length(&self) -> usize {
         let (low, high) = match self.entropy.below(100) {
             0..40 if self.state.is_coded => (400_000, 2_000_000),
@@ -132,12 +134,12 @@ impl Client {
         };
         let length = self.some_length();
         if self.put_of(bucket, key, length, end).await.is_ok() && end == End::Refused {
-            let what = "I2: a put whose digest does not match was acknowledged";
+            let what = "I2: a PUT with a mismatched digest was acknowledged";
             self.state.history.lock().violate_key(key, what);
         }
     }
 
-    /// Puts an object of this length.
+    /// Writes an object of `length` bytes.
     pub(super) async fn put_of(
         &self,
         bucket: &BucketRecord,
@@ -173,7 +175,7 @@ impl Client {
         self.note(kind, write.0, word);
     }
 
-    /// Some errors no fault excuses.
+    /// Records a violation if the result is an error that no injected fault explains.
     fn complain<T>(&self, what: &str, result: &Result<T, CatalogError>) {
         if let Err(error) = result
             && self.is_inexcusable(error)
@@ -208,7 +210,7 @@ impl Client {
         result.map(|_| write)
     }
 
-    /// Reads an object with all its bytes, and checks both against the history.
+    /// Reads an object and checks its record and content against the history.
     pub(super) async fn get(&self, bucket: &BucketRecord, key: &Key) -> Result<Seen, CatalogError> {
         let from = self.state.history.lock().moment();
         let result = self.node.catalog.get_object(bucket, key, None).await;
@@ -238,13 +240,13 @@ impl Client {
         if let Seen::Write(write) = seen
             && bytes != bytes_of(write, bytes.len().max(reader.head.size as usize))
         {
-            let what = format!("I5: {} bytes of write {} are others", bytes.len(), write.0);
+            let what = format!("I5: a read returned {} bytes that differ from the content of write {}", bytes.len(), write.0);
             self.state.history.lock().violate_key(key, &what);
         }
         Ok(seen)
     }
 
-    /// Reads an object's head and checks it against the history.
+    /// Reads an object record and checks it against the history.
     pub(super) async fn head(
         &self,
         bucket: &BucketRecord,
@@ -277,7 +279,7 @@ impl Client {
         Seen::Absent
     }
 
-    /// Checks a head that was read; which write it is.
+    /// Checks an object record against the history and returns the write that created it.
     pub(super) fn saw(&self, key: &Key, head: &ObjectHead, span: Span, kind: &'static str) -> Seen {
         let how =
             format!("{kind} via {} at {:.3} s", self.gateway.short(), self.now().as_secs_f64());
@@ -288,7 +290,7 @@ impl Client {
         history.check(key, Seen::Write(write), span, &how);
         let expected = history.content(key, write);
         if expected != usize::try_from(head.size).ok().map(Content::Object) {
-            let what = format!("I5: a head of {} bytes, not {expected:?} ({how})", head.size);
+            let what = format!("I5: the object record has size {}, expected {expected:?} ({how})", head.size);
             history.violate_key(key, &what);
         }
         drop(history);
@@ -296,7 +298,7 @@ impl Client {
         Seen::Write(write)
     }
 
-    /// Uploads in parts, and completes or aborts.
+    /// Runs a multipart upload and then completes or aborts it.
     async fn upload(&self, bucket: &BucketRecord, key: &Key) {
         let content = Content::Object(0);
         let write = self.state.history.lock().begin(key, content, self.gateway, self.now());
@@ -330,12 +332,13 @@ impl Client {
     }
 
     fn not_even_begun(&self, write: WriteId) {
-        let detail = "its upload was not completed".to_owned();
+        let detail = "the upload was not completed".to_owned();
         self.state.history.lock().end(write, Fate::Never, self.now(), detail);
         self.note("upload", write.0, "upload not begun");
     }
 
-    /// Puts one part, sometimes other bytes before it, and looks whether it is listed.
+    /// Uploads one part, sometimes over an earlier part with other content, and checks that it is
+    /// listed.
     async fn part(
         &self,
         bucket: &BucketRecord,
@@ -350,7 +353,7 @@ impl Client {
             let replaced = catalog.put_part(bucket, key, upload, number, &mut other).await;
             self.complain("part", &replaced);
             if replaced.is_err() {
-                // It may come later than the one that is to replace it.
+                // The failed part may still arrive later and overwrite its replacement.
                 return false;
             }
         }
@@ -364,7 +367,7 @@ impl Client {
         if let Ok(page) = catalog.list_parts(bucket, key, upload, request).await {
             let etag = page.parts.first().map(|part| part.etag.clone());
             if etag != Some(hex_of(md5_of(write, number))) {
-                let what = format!("I2: part {number} was acknowledged and is listed as {etag:?}");
+                let what = format!("I2: part {number} was acknowledged but is listed with ETag {etag:?}");
                 self.state.history.lock().violate_key(key, &what);
             }
         }
@@ -408,7 +411,7 @@ impl Client {
         if fate == Fate::Acknowledged && self.entropy.below(3) == 0 {
             let again = catalog.complete_upload(bucket, key, upload, named.into()).await;
             if matches!(again, Err(CatalogError::NoSuchUpload | CatalogError::InvalidPart { .. })) {
-                let what = format!("a repeated completion of write {} is refused", write.0);
+                let what = format!("a repeated completion of write {} was rejected", write.0);
                 self.state.history.lock().violate_key(key, &what);
             }
         }
@@ -429,7 +432,7 @@ impl Client {
         if aborted.is_ok() {
             let after = catalog.complete_upload(bucket, key, upload, named.into()).await;
             if after.is_ok() {
-                let what = "I2: an upload that was aborted was completed";
+                let what = "I2: an aborted upload was completed";
                 self.state.history.lock().violate_key(key, what);
             }
         }
@@ -440,7 +443,7 @@ fn hex_of(md5: [u8; 16]) -> String {
     md5.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What an error says of a write.
+/// Returns the write outcome that an error implies.
 fn fate_of(error: &CatalogError) -> Fate {
     match error {
         CatalogError::Unavailable { outcome: Outcome::Unknown, .. }

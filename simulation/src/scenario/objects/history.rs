@@ -1,8 +1,8 @@
-//! What clients asked for and were told, and which values of a key that permits.
+//! The operation history and its regular register checker.
 //!
-//! Each key is a regular register with many writers: a read may see a write that was under way
-//! during it, or the newest of those that had ended, never an older one and never nothing. A
-//! write whose outcome is unknown may take effect until it is too old to be still under way.
+//! Each key is a multi-writer regular register. A read may return a concurrent write or the newest
+//! completed write. It must not return an older write or miss the key. A write with an unknown
+//! outcome may take effect until it is too old to still be in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,37 +10,37 @@ use std::time::Duration;
 
 use quorate::types::{Key, NodeId};
 
-/// After this time a write of unknown outcome has taken effect, or never does.
+/// The time after which a write with an unknown outcome has either taken effect or never will.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(40);
 
-/// Lines of a key's history that a violation shows.
+/// The maximum number of history lines in a violation message.
 const SHOWN_MAX: usize = 14;
 
-/// The number of a write, from 1.
+/// The number of a write, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::scenario) struct WriteId(pub(in crate::scenario) u64);
 
-/// What a write leaves under its key.
+/// The state in which a write leaves its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    /// An object of so many bytes.
+    /// An object with this length in bytes.
     Object(usize),
-    /// Nothing.
+    /// The key is deleted.
     Gone,
 }
 
-/// What the client knows of its write.
+/// The outcome of a write as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It was acknowledged.
+    /// The write was acknowledged.
     Acknowledged,
-    /// It certainly had no effect.
+    /// The write definitely had no effect.
     Never,
-    /// Either.
+    /// The write may or may not have taken effect.
     Unknown,
 }
 
-/// A point in the order of all that clients did.
+/// A position in the global order of client events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(u64);
 
@@ -58,45 +58,45 @@ struct Write {
     detail: String,
 }
 
-/// What a read saw under a key.
+/// The result of reading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Seen {
-    /// This write.
+    /// The read returned this write.
     Write(WriteId),
-    /// No object.
+    /// The key did not exist.
     Absent,
 }
 
-/// When a read was under way.
+/// The interval during which a read was in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
-    /// Before it was asked.
+    /// A position before the request was sent.
     pub(super) from: Moment,
-    /// After it was answered.
+    /// A position after the response was received.
     pub(super) to: Moment,
 }
 
-/// Everything that clients did.
+/// The history of all client operations.
 #[derive(Default)]
 pub(super) struct History {
     moments: u64,
     writes: Vec<Write>,
     by_key: BTreeMap<Key, Vec<WriteId>>,
     seen: BTreeSet<WriteId>,
-    /// Operations by how they ended.
+    /// The number of operations by outcome.
     pub(super) operations: BTreeMap<&'static str, u64>,
-    /// What should have held and did not.
+    /// The invariant violations.
     pub(super) violations: Vec<String>,
 }
 
 impl History {
-    /// Now.
+    /// Advances the logical clock and returns its new value.
     pub(super) fn moment(&mut self) -> Moment {
         self.moments += 1;
         Moment(self.moments)
     }
 
-    /// Notes that a write is under way: its outcome is unknown until it ends.
+    /// Records the start of a write. Its outcome is unknown until it ends.
     pub(super) fn begin(
         &mut self,
         key: &Key,
@@ -122,7 +122,8 @@ impl History {
         id
     }
 
-    /// The write that was prepared for takes effect from now on at the earliest.
+    /// Moves the start of a prepared write to now, which is the earliest time that it can take
+    /// effect.
     pub(super) fn invoke(&mut self, id: WriteId, content: Content, at: Duration) {
         let invoked = self.moment();
         if let Some(write) = self.write_mut(id) {
@@ -130,7 +131,7 @@ impl History {
         }
     }
 
-    /// Notes how a write ended.
+    /// Records the outcome of a write.
     pub(super) fn end(&mut self, id: WriteId, fate: Fate, at: Duration, detail: String) {
         let completed = self.moment();
         if let Some(write) = self.write_mut(id) {
@@ -147,12 +148,12 @@ impl History {
         self.writes.get(usize::try_from(id.0).ok()?.checked_sub(1)?)
     }
 
-    /// What a write left, if there is such a write of that key.
+    /// Returns the content of write `id`, if it was a write to `key`.
     pub(super) fn content(&self, key: &Key, id: WriteId) -> Option<Content> {
         self.write(id).filter(|write| write.key == *key).map(|write| write.content)
     }
 
-    /// Every key that was ever written, in order.
+    /// Returns all keys that were ever written, in order.
     pub(super) fn keys(&self) -> Vec<Key> {
         self.by_key.keys().cloned().collect()
     }
@@ -162,11 +163,12 @@ impl History {
         ids.iter().filter_map(|id| self.write(*id))
     }
 
-    /// Whether a read in `span` may have seen `seen` under `key`; if not, why not.
+    /// Checks that a read of `key` during `span` may return `seen`. The error explains the
+    /// violation.
     pub(super) fn permits(&self, key: &Key, seen: Seen, span: Span) -> Result<(), String> {
         match seen {
             Seen::Write(id) => match self.write(id).filter(|write| write.key == *key) {
-                None => Err(format!("I5: write {} was never made under this key", id.0)),
+                None => Err(format!("I5: write {} was never issued for this key", id.0)),
                 Some(write) => self.explains(write, span),
             },
             Seen::Absent => self.explains_absence(key, span),
@@ -177,34 +179,35 @@ impl History {
         let Err(newer) = self.still_stands(key, Moment(0), Duration::ZERO, span) else {
             return Ok(());
         };
-        let mut last = format!("nothing was found, though {newer}");
+        let mut last = format!("the key was not found, although {newer}");
         for write in self.writes_of(key).filter(|write| write.content == Content::Gone) {
             match self.explains(write, span) {
                 Ok(()) => return Ok(()),
-                Err(reason) => last = format!("nothing was found: after the last delete, {reason}"),
+                Err(reason) => last = format!("the key was not found, and the last delete does not explain this: {reason}"),
             }
         }
         Err(format!("I2: {last}"))
     }
 
-    /// Whether `write` may be what a read in `span` sees.
+    /// Checks that a read during `span` may return `write`.
     fn explains(&self, write: &Write, span: Span) -> Result<(), String> {
         let id = write.id.0;
         if write.fate == Fate::Never {
-            return Err(format!("I9: write {id} was answered as not done and is visible"));
+            return Err(format!("I9: write {id} is visible but was reported as failed"));
         }
         if write.invoked > span.to {
-            return Err(format!("I9: write {id} was seen before it was made"));
+            return Err(format!("I9: write {id} was read before it was issued"));
         }
         let (ended, ended_at) = match (write.fate, write.completed) {
             (Fate::Acknowledged, Some(completed)) => (completed, write.completed_at),
             _ => (Moment(u64::MAX), write.invoked_at + UNDER_WAY_MAX),
         };
         self.still_stands(&write.key, ended, ended_at, span)
-            .map_err(|newer| format!("I2: write {id} was found, though {newer}"))
+            .map_err(|newer| format!("I2: a read returned write {id}, although {newer}"))
     }
 
-    /// Whether no acknowledged write began after `ended` and ended before the read began.
+    /// Checks that no acknowledged write both started after `ended` and completed before the read
+    /// started.
     fn still_stands(
         &self,
         key: &Key,
@@ -224,13 +227,13 @@ impl History {
         match newer {
             None => Ok(()),
             Some(newer) => Err(format!(
-                "write {} began after it and was acknowledged before the read",
+                "the later write {} was acknowledged before the read started",
                 newer.id.0
             )),
         }
     }
 
-    /// Checks what a read saw, and keeps it for the end.
+    /// Checks the result of a read, and records it for the final check.
     pub(super) fn check(&mut self, key: &Key, seen: Seen, span: Span, how: &str) {
         if let Seen::Write(id) = seen {
             self.seen.insert(id);
@@ -238,24 +241,24 @@ impl History {
         if let Err(reason) = self.permits(key, seen, span) {
             self.violate_key(
                 key,
-                &format!("{reason} ({how}, moments {:?})", (span.from.0, span.to.0)),
+                &format!("{reason} ({how}, logical time {:?})", (span.from.0, span.to.0)),
             );
         }
     }
 
-    /// Whether any key of a group may have been live to a read in `span`.
+    /// Returns whether a read during `span` may find an object under `key`.
     pub(super) fn may_be_live(&self, key: &Key, span: Span) -> bool {
         let objects = self.writes_of(key).filter(|write| write.content != Content::Gone);
         objects.into_iter().any(|write| self.explains(write, span).is_ok())
     }
 
-    /// Notes a violation together with the history of its key.
+    /// Records a violation together with the history of its key.
     pub(super) fn violate_key(&mut self, key: &Key, what: &str) {
         let history = self.describe(key);
         self.violations.push(format!("key '{key}': {what}\n{history}"));
     }
 
-    /// A write that was seen must not have been answered as not done, then or later.
+    /// Checks that no write that was read was reported as failed, either before or after the read.
     pub(super) fn check_seen(&mut self) {
         let never: Vec<(WriteId, Key)> = self
             .seen
@@ -265,12 +268,12 @@ impl History {
             .map(|write| (write.id, write.key.clone()))
             .collect();
         for (id, key) in never {
-            let what = format!("I9: write {} was answered as not done and was seen", id.0);
+            let what = format!("I9: write {} was read but was reported as failed", id.0);
             self.violate_key(&key, &what);
         }
     }
 
-    /// The last writes of a key, for people.
+    /// Formats the most recent writes of a key.
     pub(super) fn describe(&self, key: &Key) -> String {
         let writes: Vec<&Write> = self.writes_of(key).collect();
         let skipped = writes.len().saturating_sub(SHOWN_MAX);
@@ -280,11 +283,11 @@ impl History {
             let until = if write.completed.is_some() {
                 format!("{:.3}", write.completed_at.as_secs_f64())
             } else {
-                "never heard".to_owned()
+                "no response".to_owned()
             };
             let _infallible = writeln!(
                 text,
-                "      write {} {:?} via {} moments {}..{} at {:.3}..{until} s {:?} {}",
+                "      write {} {:?} via {} logical time {}..{} at {:.3}..{until} s {:?} {}",
                 write.id.0,
                 write.content,
                 write.via.short(),

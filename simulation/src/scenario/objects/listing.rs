@@ -1,4 +1,4 @@
-//! Listings: each page is a read of all keys that it passes over.
+//! Listing checks. Each page is treated as a read of every key in its range.
 
 use bytes::Bytes;
 use quorate::catalog::{CatalogError, ListEntry, ListObjects, ListPage};
@@ -8,11 +8,11 @@ use quorate::types::Key;
 use super::client::Client;
 use super::history::{Seen, Span};
 
-/// Pages of one listing; there are far fewer keys.
+/// The maximum number of pages in one listing, which far exceeds the number of keys.
 const PAGES_MAX: usize = 400;
 
 impl Client {
-    /// Lists some part of the bucket page by page, and checks each page.
+    /// Lists a random prefix page by page and checks each page.
     pub(super) async fn list(&self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let prefix: &[u8] = match self.entropy.below(6) {
             0 => b"a/",
@@ -27,7 +27,7 @@ impl Client {
         self.list_all(bucket, request).await
     }
 
-    /// Lists everything that `request` covers.
+    /// Lists and checks all pages of `request`.
     pub(super) async fn list_all(
         &self,
         bucket: &BucketRecord,
@@ -50,7 +50,7 @@ impl Client {
                 None => return Ok(()),
             }
         }
-        self.state.history.lock().violations.push("a listing does not end".to_owned());
+        self.state.history.lock().violations.push("a listing did not terminate".to_owned());
         Ok(())
     }
 
@@ -71,7 +71,7 @@ impl Client {
         self.check_missing(request, page, &positions, span);
     }
 
-    /// A common prefix stands for at least one live key.
+    /// Checks that each common prefix covers at least one live key.
     fn check_groups(&self, request: &ListObjects, page: &ListPage, span: Span) {
         let mut history = self.state.history.lock();
         let keys = history.keys();
@@ -82,13 +82,13 @@ impl Client {
             let mut members =
                 keys.iter().filter(|key| position_of(request, key) == Some(group.clone()));
             if !members.any(|key| history.may_be_live(key, span)) {
-                let what = format!("I4: common prefix {group:?} is listed and has no live key");
+                let what = format!("I4: common prefix {group:?} is listed but has no live key");
                 history.violations.push(what);
             }
         }
     }
 
-    /// What a page passes over and does not show may be absent.
+    /// Checks that each key in the page's range that is not listed may be absent.
     fn check_missing(&self, request: &ListObjects, page: &ListPage, shown: &[Bytes], span: Span) {
         let how = format!("list via {} at {:.3} s", self.gateway.short(), self.state.seconds());
         let mut history = self.state.history.lock();
@@ -112,7 +112,7 @@ fn position(entry: &ListEntry) -> Bytes {
     }
 }
 
-/// Where a key stands in a listing: by itself, or as a part of its common prefix.
+/// Returns the entry under which `key` is listed: the key itself or its common prefix.
 fn position_of(request: &ListObjects, key: &Key) -> Option<Bytes> {
     let rest = key.as_bytes().strip_prefix(&request.prefix[..])?;
     let delimiter = request.delimiter.as_ref().and_then(|delimiter| delimiter.first());

@@ -1,10 +1,15 @@
-//! Real nodes serve objects to clients of every gateway while links, nodes and clocks fail.
+//! The `objects` scenario: clients on every gateway use objects under network, node and clock
+//! faults.
 //!
-//! What must hold is named after the invariants of the design: what was acknowledged is on a
-//! quorum, so that any one machine can be spared (I1), nothing acknowledged is lost (I2),
-//! copies converge (I3), nothing deleted comes back (I4), every byte is the right one (I5), no
-//! node panics (I7), every request ends and all succeed soon after the faults (I8), and what was
-//! answered as not done is never seen (I9).
+//! # Invariants
+//! - An acknowledged write is stored on a quorum, so any one machine can fail (I1).
+//! - No acknowledged write is lost (I2).
+//! - Replicas converge (I3).
+//! - Deleted data does not reappear (I4).
+//! - Reads return exactly the written bytes (I5).
+//! - No node panics (I7).
+//! - Every request terminates, and all requests succeed soon after healing (I8).
+//! - A write that was reported as failed is never visible (I9).
 
 mod audit;
 pub(super) mod body;
@@ -31,49 +36,51 @@ use crate::world::simulate;
 use client::Client;
 use history::History;
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "objects";
 
-/// The header that names the write which made an object.
+/// The metadata header that identifies the write that created an object.
 const WRITE_HEADER: &str = "x-amz-meta-write";
 
-/// After the faults every request succeeds within this time.
+/// The time after healing within which every request must succeed.
 const LIVELY_AGAIN: Duration = Duration::from_secs(30);
 
-/// In this time each machine looks through all that it holds, and mends what rotted.
+/// The time in which each machine scrubs all its data and repairs any corruption.
 const SCRUBBED: Duration = Duration::from_secs(150);
 
-/// In this time what lay on a lost disk is fetched, or freed if a write that failed left it on that disk alone.
+/// The time in which the extents of a lost disk are fetched again. Extents that a failed write left
+/// only on that disk are freed instead.
 const DISKS_EMPTIED: Duration = Duration::from_secs(900);
 
-/// The plan that follows from `seed`.
+/// Generates the plan for `seed`.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let nodes = [3, 3, 3, 4, 5, 5, 6, 7];
     let nodes = crate::faults::pick(seed.of("nodes"), &nodes);
     let plan = Plan::sized(seed, nodes);
-    // Half of the runs have right clocks, so that a loss there cannot be due to wrong ones.
+    // Half of the runs have no clock faults, which rules out clock skew as the cause of a lost
+    // write.
     let clocks = if seed.of("clocks").happens(500) { CLOCKS } else { &[] };
     plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN, clocks])
 }
 
-/// The same with an erasure code for long bodies, of which there are many then.
+/// Generates a plan with many large, erasure-coded objects.
 #[must_use]
 pub fn draw_coded(seed: Seed, span: Duration) -> Plan {
     let (nodes, code) = crate::faults::pick(seed.of("code"), &CODES);
     let sizes = Plan::sized(seed, nodes);
-    // Each body is in memory as often as it is stored.
+    // Few keys are used because every stored replica of an object occupies memory.
     let plan = Plan { code: code.parse().ok(), copies: 3, keys: sizes.keys.min(6), ..sizes };
     plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS, RUIN])
 }
 
-/// The same, with copies or fragments, on machines of several disks.
+/// Generates a plan for multi-disk machines, with either replication or erasure coding.
 #[must_use]
 pub fn draw_disks(seed: Seed, span: Duration) -> Plan {
     let is_coded = seed.of("coded").happens(300);
     let mut plan = if is_coded { draw_coded(seed, span) } else { draw(seed, span) };
     plan.bays = crate::faults::pick(seed.of("bays"), &[2, 3]);
-    // Every run has faults of single disks, between those of a swarm.
+    // Every run has single-disk faults in addition to the random fault mix.
     let mix = Mix::of(BAYS, span / 4);
     let of_bays = crate::faults::plan(seed.of("bays' faults"), &plan.machine_ids(), span, &mix);
     plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS]);
@@ -81,18 +88,18 @@ pub fn draw_disks(seed: Seed, span: Duration) -> Plan {
     plan
 }
 
-/// Numbers of nodes, and codes that these can carry.
+/// Cluster sizes, each with an erasure code that fits it.
 const CODES: [(u8, &str); 5] = [(3, "2+1"), (4, "2+2"), (5, "2+2"), (6, "4+2"), (7, "3+2")];
 
-/// What all clients share. It outlives every boot, as an observer does.
+/// The state shared by all clients. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
     world_time: WorldTime,
     trace: Arc<Trace>,
     curtain: Curtain,
-    /// Whether a disk may be full.
+    /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
-    /// Whether long bodies are coded.
+    /// Whether large objects are erasure-coded.
     is_coded: bool,
     history: Mutex<History>,
 }
@@ -114,7 +121,8 @@ impl State {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made, or the cluster does not start. Violations are in the report.
+/// Returns an error if the runtime or the cluster cannot be created. Invariant violations are
+/// returned in the report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -149,7 +157,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts clients beside each node that starts.
+/// Returns a callback that spawns clients on each node that starts.
 fn clients(state: &Arc<State>, count: u8) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -175,7 +183,8 @@ async fn conduct(
     state.curtain.enter(Stage::After);
     stage::end_changes(cluster, plan).await?;
 
-    // A node that is being rebuilt is none of a quorum: then all are needed. Fragments need more than a majority.
+    // The core phase needs a majority to be sufficient. That is not the case if a wiped node is
+    // rebuilding, because it does not count toward a quorum, or if objects are erasure-coded.
     if !plan.strikes(&[Kind::Wipe]) && plan.code.is_none() {
         let core = stage::heal_core(cluster, seed, plan);
         audit::is_lively(cluster, state, &core, LIVELY_AGAIN).await?;
@@ -183,7 +192,7 @@ async fn conduct(
     stage::heal_all(cluster);
     let nodes = cluster.members();
     audit::is_lively(cluster, state, &nodes, LIVELY_AGAIN).await?;
-    // Completions whose clients went away are done by then.
+    // Waits for multipart completions whose clients have disconnected.
     cluster.world().time().sleep(plan.answer() * 8).await;
     let before = audit::converge(cluster, state).await?;
     stage::restart_all(cluster);
@@ -191,13 +200,14 @@ async fn conduct(
     let after = audit::converge(cluster, state).await?;
     audit::compare(state, &before, &after);
     if plan.strikes(RUIN) {
-        // Until what was destroyed is found and mended, no other machine can be spared.
+        // No other machine may fail until the destroyed data has been detected and repaired.
         cluster.world().time().sleep(SCRUBBED).await;
     }
     if plan.bays > 0 {
         cluster.until_disks_are_emptied(DISKS_EMPTIED).await?;
     }
-    // An emptied machine counts again only when rounds have met enough owners since its start.
+    // A wiped machine counts toward quorums again only after repair has reached enough replicas
+    // since its restart.
     if !plan.strikes(&[Kind::Wipe]) && nodes.len() > 2 {
         audit::spares_each(cluster, state, &after).await?;
     }

@@ -1,4 +1,5 @@
-//! What must hold once all is healed: no hints, equal owners, right leaves, the newest writes.
+//! Convergence checks: after healing, no hints remain, replicas are identical, Merkle leaves are
+//! correct, and the newest writes are visible.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,15 +22,16 @@ use crate::scenario::Plan;
 use crate::scenario::objects::body::bytes_of;
 use crate::scenario::objects::history::WriteId;
 
-/// How often the disks are looked at.
+/// The interval between checks of the disks.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// Length of the routing key of a bucket's rows: bucket id and shard.
+/// The length of the routing key of a bucket's rows, which consists of the bucket ID and the index
+/// shard.
 const ROUTING_BYTES: usize = 18;
 
 type Disks = BTreeMap<NodeId, BTreeMap<(Family, Bytes), Bytes>>;
 
-/// Waits until there are no hints and all owners agree.
+/// Waits until no hints remain and all replicas are identical.
 pub(in crate::scenario) async fn all_agree(
     cluster: &Arc<Cluster>,
     copies: usize,
@@ -40,7 +42,7 @@ pub(in crate::scenario) async fn all_agree(
     loop {
         let Err(difference) = look(cluster, copies) else { return Ok(()) };
         if time.elapsed() >= until {
-            bail!("{patience:?} after all was healed: {difference:#}");
+            bail!("not converged {patience:?} after healing: {difference:#}");
         }
         time.sleep(LOOK_AGAIN).await;
     }
@@ -51,14 +53,14 @@ fn look(cluster: &Arc<Cluster>, copies: usize) -> anyhow::Result<()> {
     let disks: Disks = nodes.iter().map(|node| (*node, cluster.rows(*node))).collect();
     let members = cluster.members();
     let first = members.first().and_then(|node| cluster.node(*node)).context("no node is up")?;
-    let layout = first.membership.holder().current().context("no layout")?;
+    let layout = first.membership.holder().current().context("the node has no layout")?;
     for (node, rows) in &disks {
         let hints = rows.keys().filter(|(family, _)| *family == Family::Hints).count();
         if hints > 0 {
-            bail!("{} keeps {hints} hints", node.short());
+            bail!("hints remaining on {}: {hints}", node.short());
         }
     }
-    // Where a leaf is wrong, owners may never find out that they differ.
+    // A wrong leaf can prevent replicas from ever detecting that they differ.
     leaves_are_sums(&disks)?;
     for table in TableId::SHARDED {
         owners_agree(&layout, &disks, table, copies)?;
@@ -66,29 +68,31 @@ fn look(cluster: &Arc<Cluster>, copies: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// While faults strike, every hint has the row that it is about. Runs until it is dropped.
+/// Checks repeatedly during the fault phase that the row of every hint exists. Runs until it is
+/// dropped.
 pub(super) async fn watch_hints(cluster: &Arc<Cluster>, state: &State, plan: &Plan) {
     loop {
         cluster.world().time().sleep(LOOK_AGAIN).await;
-        // What is purged is gone, and hints for it then stand for nothing.
+        // With a short purge lag, a hint can legitimately outlive its purged row.
         if plan.lag_seconds < 3_600 {
             continue;
         }
         for node in cluster.world().nodes() {
             if let Some(key) = hint_without_row(&cluster.rows(node)) {
                 let node = node.short();
-                state.violate(format!("I2: {node} keeps a hint and not its row: {key:?}"));
+                state.violate(format!("I2: {node} stores a hint without its row: {key:?}"));
                 return;
             }
         }
     }
 }
 
-/// The key of a row that a hint is about and that is not there.
+/// Returns the key of a row that has a hint but does not exist.
 fn hint_without_row(rows: &BTreeMap<(Family, Bytes), Bytes>) -> Option<Bytes> {
     let hints = rows.keys().filter(|(family, _)| *family == Family::Hints);
     hints.map(|(_, key)| key).find_map(|key| {
-        // Owner, partition, table, length of the routing key, routing key, sort key.
+        // A hint key consists of the target replica, partition, table, routing key length, routing
+        // key and sort key.
         let (partition, table) = (key.get(16..20)?, TableId::from_number(*key.get(20)?)?);
         let row = Bytes::from([partition, key.get(23..)?].concat());
         (!rows.contains_key(&(table.family(), row.clone()))).then_some(row)
@@ -109,11 +113,11 @@ fn owners_agree(
     }
     for (key, holders) in keys {
         let partition = key.first_chunk::<4>().map(|bytes| Partition::from_be_bytes(*bytes));
-        let partition = partition.context("a key without a partition")?;
+        let partition = partition.context("a row key has no partition prefix")?;
         let owners = layout.preference_list(partition).owners(copies).to_vec();
         for (node, value) in &holders {
             if !owners.contains(node) {
-                bail!("{} keeps {table:?} {key:?} and is no owner", node.short());
+                bail!("{} stores {table:?} {key:?} but is not a replica", node.short());
             }
             if *value != holders[0].1 {
                 let (one, other) = (&value[..], &holders[0].1[..]);
@@ -129,14 +133,15 @@ fn owners_agree(
             let holders: Vec<String> = holders.iter().map(|(node, _)| node.short()).collect();
             let (without, version) = (without.short(), layout.version());
             bail!(
-                "{without}, an owner in layout {version}, lacks {table:?} {key:?}, which {holders:?} have: {value:x?}"
+                "{without} is a replica in layout version {version} but lacks {table:?} {key:?}, \
+                 which {holders:?} store: {value:x?}"
             );
         }
     }
     Ok(())
 }
 
-/// Each leaf is the sum of its rows' elements, on every disk.
+/// Checks on every disk that each Merkle leaf is the sum of its rows' elements.
 fn leaves_are_sums(disks: &Disks) -> anyhow::Result<()> {
     for (node, rows) in disks {
         let mut sums: BTreeMap<Bytes, u128> = BTreeMap::new();
@@ -146,12 +151,12 @@ fn leaves_are_sums(disks: &Disks) -> anyhow::Result<()> {
                 Family::Kv => TableId::Kv,
                 Family::Versions => TableId::Versions,
                 Family::Registers => TableId::Registers,
-                // Keys of the other tables cannot be cut here.
+                // The keys of other tables cannot be split into routing and sort keys here.
                 _ => continue,
             };
-            let partition = key.first_chunk::<4>().context("a key without a partition")?;
+            let partition = key.first_chunk::<4>().context("a row key has no partition prefix")?;
             let (routing, sort) =
-                key[4..].split_at_checked(ROUTING_BYTES).context("a key that is too short")?;
+                key[4..].split_at_checked(ROUTING_BYTES).context("a row key is too short")?;
             let hash = RowHash::of(routing, sort);
             let flags = value.first().copied().unwrap_or_default();
             let element = hash.element(flags >> 1 & 1, &value[1..]);
@@ -166,7 +171,7 @@ fn leaves_are_sums(disks: &Disks) -> anyhow::Result<()> {
         }
         for ((family, key), value) in rows {
             let counted = [TableId::Objects, TableId::Kv, TableId::Versions, TableId::Registers];
-            // What is counted beside a tree has a number behind its leaves.
+            // Counters that are stored with a tree use indexes after its last leaf.
             let number = key.last_chunk::<2>().map(|bytes| u16::from_be_bytes(*bytes));
             let is_leaf = number.is_some_and(|number| usize::from(number) < Leaf::COUNT);
             let is_counted = counted.iter().any(|table| table.number() == key[0]);
@@ -185,19 +190,20 @@ fn leaves_are_sums(disks: &Disks) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Every gateway shows, of each key, a write that is not older than the newest acknowledged one,
-/// with all its bytes.
+/// Checks that every gateway returns, for each key, an intact write that is at least as new as the
+/// newest acknowledged write.
 pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let mut first: BTreeMap<Bytes, u64> = BTreeMap::new();
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket is gone")?;
+        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
             let reader = match node.catalog.get_object(&bucket, key, None).await {
                 Ok(reader) => reader,
                 Err(CatalogError::NoSuchKey) => {
                     let seen = first.entry(key.to_bytes()).or_insert(0);
                     if *seen != 0 {
-                        state.violate(format!("I3: '{key}' is write {seen} and then gone"));
+                        state.violate(format!("I3: one gateway returns write {seen} for '{key}', but another finds \
+                             no object"));
                     }
                     let standing = node.catalog.history(&bucket, key).await?.current;
                     let grave = standing.map(|grave| grave.stamp.time.millis());
@@ -205,13 +211,14 @@ pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyho
                     fault.into_iter().for_each(|fault| state.violate(fault));
                     continue;
                 }
-                Err(error) => return Err(anyhow!("after all was healed, '{key}': {error}")),
+                Err(error) => return Err(anyhow!("cannot read '{key}' after healing: {error}")),
             };
             let header = reader.head.headers.iter().find(|(name, _)| name == WRITE_HEADER);
             let number: u64 = header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0);
             let seen = *first.entry(key.to_bytes()).or_insert(number);
             if seen != number {
-                state.violate(format!("I3: '{key}' is write {seen} and then {number}"));
+                state.violate(format!("I3: one gateway returns write {seen} for '{key}', but another returns write \
+                     {number}"));
             }
             let modified = reader.head.modified.0;
             let (newest, known) = {
@@ -228,14 +235,15 @@ pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyho
                     }
                     if bytes != bytes_of(WriteId(number), length) {
                         state
-                            .violate(format!("I5: '{key}' has others than write {number}'s bytes"));
+                            .violate(format!("I5: the content of '{key}' differs from write {number}"));
                     }
                 }
-                other => state.violate(format!("I9: '{key}' shows write {number}: {other:?}")),
+                other => state.violate(format!("I9: '{key}' returns write {number}, which failed or is unknown: {other:?}")),
             }
             if newest.is_some_and(|(stamp, _)| stamp > modified) {
                 state.violate(format!(
-                    "I2: '{key}' shows write {number} of {modified}, and {newest:?} was acknowledged"
+                    "I2: '{key}' returns write {number} with timestamp {modified}, but the newer \
+                     write {newest:?} was acknowledged"
                 ));
             }
         }

@@ -1,10 +1,13 @@
-//! Sloppy buckets stay available while owners are away, and converge when all are back.
+//! The `sloppy` scenario: sloppy buckets stay available while replicas are down, and converge after
+//! they return.
 //!
-//! What must hold: a cluster that has lost any two owners of a partition, or is split in two, goes
-//! on taking writes at level `eventual`; when all is healed, hints drain to none, nothing that was
-//! acknowledged is lost to an older write, all owners hold the same rows, nobody else holds any,
-//! and the leaves of every tree are the sums of the rows (I2, I3, I4, I9). Keys of the key-value
-//! API lose no value that nobody saw.
+//! # Invariants
+//! - A cluster that has lost any two replicas of a partition, or is partitioned in two, keeps
+//!   accepting writes at level `eventual`.
+//! - After healing, all hints are delivered and no acknowledged write is superseded by an older
+//!   write. All replicas store the same rows, other nodes store none, and every Merkle leaf is the
+//!   sum of its rows (I2, I3, I4, I9).
+//! - A key-value entry never loses a sibling that no writer has read.
 
 pub(super) mod converge;
 mod siblings;
@@ -30,16 +33,16 @@ use crate::world::simulate;
 use siblings::{SiblingLedger, SiblingWriter};
 use writer::{Ledger, Writer};
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "sloppy";
 
-/// After all is healed, hints are delivered and owners agree within this time.
+/// The time after healing within which hints must be delivered and replicas must converge.
 const CONVERGED: Duration = Duration::from_secs(240);
 
-/// After this time no write of the time of faults is under way any more.
+/// The time after which no write from the fault phase can still be in flight.
 const UNDER_WAY_MAX: Duration = Duration::from_secs(40);
 
-/// What all writers share. It outlives every boot, as an observer does.
+/// The state shared by all writers. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
     curtain: Curtain,
@@ -60,13 +63,13 @@ impl State {
     }
 }
 
-/// The plan that follows from `seed`: a split in two halves, two nodes away at once, or whatever
-/// comes.
+/// Generates the plan for `seed`: a two-way network partition, two simultaneous node crashes, or a
+/// random fault mix.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let nodes = pick(seed.of("nodes"), &[5, 5, 5, 6, 7]);
     let mut plan = Plan {
-        // The first is the one that must never refuse.
+        // `Eventual` is the level that must never reject a write.
         level: pick(
             seed.of("level"),
             &[Level::Eventual, Level::Eventual, Level::Quorum, Level::Numbers { r: 1, w: 2 }],
@@ -94,8 +97,9 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
                 others.flat_map(|&other| pair.map(|one| Fault::between(Kind::Split, one, other)));
             plan.faults = cuts.map(fault).collect();
         }
-        // Wrong clocks decide who wins, which is another matter than what is kept; and what is
-        // destroyed may be all that acknowledged a write.
+        // Clock faults are excluded because they affect which write wins, which is separate from
+        // durability. Destructive faults are excluded because they could destroy the only
+        // acknowledged replica.
         _ => plan = plan.with_swarm(seed, span, &[NETWORK, MACHINES, DISKS]),
     }
     plan
@@ -104,7 +108,8 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -132,7 +137,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts a writer beside each node that starts.
+/// Returns a callback that spawns an object writer and a key-value writer on each node that starts.
 fn writers(state: &Arc<State>) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -157,13 +162,13 @@ async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> any
     stage::heal_all(cluster);
     stage::end_changes(cluster, plan).await?;
     cluster.all_up(Duration::from_secs(30)).await?;
-    // What was under way when the faults ended may still take effect.
+    // Requests that were in flight when the faults ended may still take effect.
     cluster.world().time().sleep(UNDER_WAY_MAX).await;
 
     converge::all_agree(cluster, state.copies, CONVERGED).await?;
     converge::newest_stand(cluster, state).await?;
     siblings::none_is_lost(cluster, state).await?;
-    // What stands must stand on the disks too.
+    // The converged state must also survive a restart.
     stage::restart_all(cluster);
     cluster.all_up(Duration::from_secs(30)).await?;
     converge::all_agree(cluster, state.copies, CONVERGED).await?;

@@ -1,9 +1,10 @@
-//! Keys of the key-value API: writers that read, resolve, delete and write blindly, and what must
-//! be left of it.
+//! The key-value workload and its sibling checker. Writers read, resolve siblings, delete, and
+//! issue blind writes.
 //!
-//! What must hold: an acknowledged value stands until some write supersedes it whose writer was
-//! shown it; a write that was answered as not done never shows; all gateways show the same (I2,
-//! I3, I9).
+//! # Invariants
+//! - An acknowledged value remains until it is superseded by a writer that has read it (I2).
+//! - All gateways return the same values (I3).
+//! - A write that was reported as failed is never visible (I9).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,25 +25,25 @@ use crate::cluster::Cluster;
 use crate::scenario::stage::Stage;
 use crate::world::SimNode;
 
-/// What is known of one write.
+/// The record of one write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Written {
     key: Key,
     deletes: bool,
-    /// The values that its writer was shown, and that its context covers.
+    /// The values that the writer had read, which its causal context covers.
     shown: BTreeSet<u64>,
     acknowledged: bool,
     never: bool,
 }
 
-/// What a writer asks for.
+/// The kind of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asked {
     Put,
     Delete,
 }
 
-/// All writes, by number, from 1.
+/// All writes by number, starting at 1.
 #[derive(Default)]
 pub(super) struct SiblingLedger {
     writes: BTreeMap<u64, Written>,
@@ -59,7 +60,7 @@ impl SiblingLedger {
     }
 
     fn end(&mut self, number: u64, result: &Result<KvWritten, CatalogError>) -> &'static str {
-        let Some(written) = self.writes.get_mut(&number) else { return "kv unheard of" };
+        let Some(written) = self.writes.get_mut(&number) else { return "kv unrecorded" };
         match result {
             Ok(_) => {
                 written.acknowledged = true;
@@ -68,27 +69,29 @@ impl SiblingLedger {
             Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => "kv unknown",
             Err(CatalogError::Refused { .. }) => {
                 written.never = true;
-                "kv refused"
+                "kv rejected"
             }
             Err(_) => {
                 written.never = true;
-                "kv not done"
+                "kv failed"
             }
         }
     }
 
-    /// What is wrong about `values` standing under `key`.
+    /// Returns the violations if `values` are the current siblings of `key`.
     fn faults(&self, key: &Key, values: &BTreeSet<u64>) -> Vec<String> {
         let mut faults = Vec::new();
         let of_key = || self.writes.iter().filter(|(_, written)| written.key == *key);
         for value in values {
             match self.writes.get(value) {
                 Some(written) if written.key == *key && !written.never && !written.deletes => {}
-                other => faults.push(format!("I9: '{key}' shows value {value}: {other:?}")),
+                other => faults.push(format!("I9: '{key}' returns value {value}, which was not successfully written: \
+                     {other:?}")),
             }
         }
-        // A write comes after those that it was shown. One in doubt excuses that they are gone only if
-        // something tells that it took effect; of a deletion nothing can.
+        // A write is always numbered after the values that its writer read. A PUT with an unknown
+        // outcome explains the loss of those values only if there is evidence that it took effect.
+        // A DELETE leaves no evidence, so it always explains the loss.
         let mut replaced: BTreeSet<u64> = BTreeSet::new();
         for (number, written) in of_key().rev() {
             let shows = values.contains(number) || replaced.contains(number);
@@ -99,23 +102,24 @@ impl SiblingLedger {
         for (number, written) in of_key() {
             let stands = values.contains(number) || written.deletes || !written.acknowledged;
             if !stands && !replaced.contains(number) {
-                faults.push(format!("I2: value {number} of '{key}' is gone, and nobody saw it"));
+                faults.push(format!("I2: value {number} of '{key}' was lost although no superseding writer had \
+                     read it"));
             }
         }
         faults
     }
 }
 
-/// What a writer has seen of a key.
+/// The causal context and values that a writer has read for a key.
 type Seen = (Option<CausalContext>, BTreeSet<u64>);
 
-/// One writer beside a gateway.
+/// A key-value writer that runs on a gateway node.
 pub(super) struct SiblingWriter {
     state: Arc<State>,
     node: Arc<Node>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    /// What it saw last of each key, for writes that come late.
+    /// The last read of each key, which is used to issue writes with a stale context.
     remembered: BTreeMap<Key, Seen>,
 }
 
@@ -130,7 +134,7 @@ impl SiblingWriter {
         }
     }
 
-    /// Works until the faults are over.
+    /// Issues writes until the fault phase ends.
     pub(super) async fn work(mut self) {
         loop {
             self.clock.sleep(Duration::from_millis(50 + self.entropy.below(250))).await;
@@ -183,25 +187,25 @@ impl SiblingWriter {
     }
 }
 
-/// The writes whose values were read; 0 for a value that is none of ours.
+/// Returns the write numbers of the values that were read. An unrecognized value maps to 0.
 fn numbers(read: &KvRead) -> BTreeSet<u64> {
     let number = |value: &Bytes| std::str::from_utf8(value).ok()?.parse().ok();
     read.values.iter().map(|value| number(&value.value).unwrap_or(0)).collect()
 }
 
-/// Every gateway shows the same values of each key, and none that was acknowledged is gone without
-/// a writer that had seen it.
+/// Checks that all gateways return the same values for each key, and that an acknowledged value is
+/// missing only if a writer read and superseded it.
 pub(super) async fn none_is_lost(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
     let mut first: BTreeMap<Key, BTreeSet<u64>> = BTreeMap::new();
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket is gone")?;
+        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
             let read = node.catalog.kv_get(&bucket, key, Level::All).await;
-            let read = read.map_err(|error| anyhow!("after all was healed, '{key}': {error}"))?;
+            let read = read.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
             let values = numbers(&read);
             let seen = first.entry(key.clone()).or_insert_with(|| values.clone());
             if *seen != values {
-                state.violate(format!("I3: '{key}' shows {seen:?} here and {values:?} there"));
+                state.violate(format!("I3: one gateway returns {seen:?} for '{key}', but another returns {values:?}"));
             }
             let faults = state.siblings.lock().faults(key, &values);
             faults.into_iter().for_each(|fault| state.violate(fault));

@@ -1,4 +1,4 @@
-//! Writers of one gateway: they put and delete, and remember what they were told.
+//! The object workload: writers issue PUTs and DELETEs through one gateway and record the outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::scenario::objects::history::WriteId;
 use crate::scenario::stage::Stage;
 use crate::world::SimNode;
 
-/// The header that names the write which made an object.
+/// The metadata header that identifies the write that created an object.
 pub(super) const WRITE_HEADER: &str = "x-amz-meta-write";
 
-/// What is known of one write.
+/// The record of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Written {
-    /// Bytes; `None` for a delete.
+    /// The object length in bytes, or `None` for a delete.
     pub(super) length: Option<usize>,
-    /// When it was minted, in milliseconds, once it was acknowledged.
+    /// The timestamp of the write in milliseconds, set when it is acknowledged.
     pub(super) acknowledged: Option<u64>,
-    /// Whether it was answered as certainly not done.
+    /// Whether the write was reported as definitely failed.
     pub(super) never: bool,
 }
 
-/// All writes, by number, from 1.
+/// All writes by number, starting at 1.
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) writes: BTreeMap<u64, (Key, Written)>,
@@ -44,29 +44,30 @@ impl Ledger {
         WriteId(number)
     }
 
-    /// The stamp of the newest acknowledged write of a key.
+    /// Returns the timestamp and number of the newest acknowledged write of a key.
     pub(super) fn newest(&self, key: &Key) -> Option<(u64, u64)> {
         let of_key = self.writes.iter().filter(|(_, (of, _))| of == key);
         of_key.filter_map(|(number, (_, w))| Some((w.acknowledged?, *number))).max()
     }
 
-    /// What is wrong about a key that is gone by a tombstone of that time, in milliseconds; `None` if
-    /// that was purged, and tells nothing any more. Stamps decide which write is the last, not the times at
-    /// which they were asked for.
+    /// Returns a violation if `key` must not be absent. `grave` is the tombstone's timestamp in
+    /// milliseconds, or `None` if the tombstone was purged. Writes are ordered by their timestamps
+    /// and not by the time at which they were issued.
     pub(super) fn fault_of_absence(&self, key: &Key, grave: Option<u64>) -> Option<String> {
         let (stamp, number) = self.newest(key)?;
         let deletes = |(of, w): &(Key, Written)| of == key && w.length.is_none() && !w.never;
         if !self.writes.values().any(deletes) {
-            return Some(format!("I2: '{key}' is gone, and was never deleted"));
+            return Some(format!("I2: '{key}' is missing but was never deleted"));
         }
         let grave = grave.filter(|grave| *grave < stamp)?;
         Some(format!(
-            "I2: '{key}' is gone by a delete of {grave}, and write {number} is of {stamp}"
+            "I2: '{key}' has a tombstone with timestamp {grave}, but write {number} has the \
+             later timestamp {stamp}"
         ))
     }
 }
 
-/// One writer.
+/// An object writer that runs on a gateway node.
 pub(super) struct Writer {
     state: Arc<State>,
     node: Arc<Node>,
@@ -84,7 +85,7 @@ impl Writer {
         }
     }
 
-    /// Works until the faults are over.
+    /// Issues writes until the fault phase ends.
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(30 + self.entropy.below(170))).await;

@@ -1,4 +1,4 @@
-//! What must hold once all faults are healed: every kind of request succeeds, and all see the same.
+//! Checks that run after healing: every kind of request must succeed and all gateways must agree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use super::client::{Client, Seen};
 use super::{BUCKET, LIVELY_AGAIN, State};
 use crate::cluster::Cluster;
 
-/// How long a probe pauses before it tries again.
+/// The delay between probe attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A client of each gateway, in node order.
+/// Creates one client per gateway, in node order.
 async fn clients(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -25,7 +25,7 @@ async fn clients(
     Ok(pairs.map(|(gateway, node)| Client::new(state, node, *gateway, "audit")).collect())
 }
 
-/// Waits until each of these gateways serves every kind of request, for as long as is allowed.
+/// Waits up to `LIVELY_AGAIN` until each of the gateways serves every kind of request.
 pub(super) async fn is_lively(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -38,7 +38,7 @@ pub(super) async fn is_lively(
         while let Err(error) = client.probe(&key).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{LIVELY_AGAIN:?} after all was healed, {gateway} answers: {error}");
+                bail!("{LIVELY_AGAIN:?} after healing, requests via {gateway} still fail: {error}");
             }
             time.sleep(PAUSE).await;
         }
@@ -46,7 +46,7 @@ pub(super) async fn is_lively(
     Ok(())
 }
 
-/// Reads everything through every gateway: what each sees, in node order.
+/// Reads all keys through every gateway and returns the results in node order.
 pub(super) async fn read_all(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
@@ -55,39 +55,39 @@ pub(super) async fn read_all(
     let keys = state.history.lock().keys();
     let mut views = Vec::new();
     for client in clients(cluster, state, &gateways).await? {
-        let bucket = client.node.directory.bucket(BUCKET).context("the bucket is gone")?;
+        let bucket = client.node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         let via = client.gateway.short();
         let mut view = BTreeMap::new();
         for key in &keys {
             let seen = client.get(&bucket, key).await;
-            let seen = seen.with_context(|| format!("after all was healed, '{key}' via {via}"))?;
+            let seen = seen.with_context(|| format!("cannot read '{key}' via {via} after healing"))?;
             view.insert(key.clone(), seen);
         }
-        client.list(&bucket).await.with_context(|| format!("a listing via {via}"))?;
+        client.list(&bucket).await.with_context(|| format!("cannot list the bucket via {via}"))?;
         views.push(view);
     }
     Ok(views)
 }
 
-/// What all gateways see: the same, once all copies are equal.
+/// Reads all keys, checks that all gateways agree, and returns the agreed state.
 pub(super) async fn look(
     cluster: &Arc<Cluster>,
     state: &Arc<State>,
 ) -> anyhow::Result<BTreeMap<Key, Seen>> {
     let mut views = read_all(cluster, state).await?.into_iter();
-    let first = views.next().context("there is no gateway")?;
+    let first = views.next().context("the cluster has no gateway")?;
     views.for_each(|view| compare(state, &first, &view));
     Ok(first)
 }
 
-/// Two looks at the same objects show the same.
+/// Checks that two reads of the same keys returned the same results.
 pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTreeMap<Key, Seen>) {
     let mut history = state.history.lock();
     for (key, seen) in first {
         let other = second.get(key);
-        // Probes write between two looks.
+        // Liveness probes write their keys between the two reads.
         if !key.as_bytes().starts_with(b"probe/") && other != Some(seen) {
-            history.violate(key, &format!("I3: {seen:?} was seen at first, then {other:?}"));
+            history.violate(key, &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"));
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Clients of one gateway: they write, replace, create, swap, delete and read few keys.
+//! The client workload: writes, conditional creates, compare-and-swaps, deletes and reads of a few
+//! keys through one gateway.
 //!
-//! A client lives and dies with its gateway, and what it had begun then may still take effect.
+//! A client crashes together with its gateway, and its in-flight operations may still take effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,20 +24,21 @@ use crate::scenario::objects::body::{End, SimBody, bytes_of, md5_of};
 use crate::scenario::objects::history::WriteId;
 use crate::trace::{Digest, Event};
 
-/// An operation that takes longer has not made progress: requests are bounded by design.
+/// The maximum duration of an operation. Requests are bounded by design, so exceeding it is a
+/// liveness violation.
 pub(super) const OPERATION_MAX: Duration = Duration::from_secs(90);
 
-/// The header that names the put, or the change of headers, which made a head.
+/// The metadata header that identifies the PUT or header update that created an object record.
 const HEAD_HEADER: &str = "x-amz-meta-head";
 
-/// What a read found under a key.
+/// The result of reading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
     head: Content,
     body: Content,
 }
 
-/// One client.
+/// A client that runs on a gateway node.
 pub(super) struct Client {
     state: Arc<State>,
     pub(super) node: Arc<Node>,
@@ -56,7 +58,7 @@ impl Client {
         }
     }
 
-    /// Works until the faults are over.
+    /// Issues operations until the fault phase ends.
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(10 + self.entropy.below(140))).await;
@@ -71,7 +73,7 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                let what = format!("I8: a request took over {OPERATION_MAX:?}");
+                let what = format!("I8: a request took longer than {OPERATION_MAX:?}");
                 self.state.history.lock().violate(&key, &what);
             }
         }
@@ -99,7 +101,8 @@ impl Client {
         }
     }
 
-    /// The condition that what is there now stays so; sometimes one that is stale, or another.
+    /// Picks a precondition. It usually matches the current ETag, but is sometimes stale, negated
+    /// or a wildcard.
     async fn some_match(&self, bucket: &BucketRecord, key: &Key) -> Option<WriteCondition> {
         let draw = self.entropy.below(16);
         let etag = match draw {
@@ -116,7 +119,7 @@ impl Client {
         })
     }
 
-    /// Does everything that a gateway must serve, each once.
+    /// Issues every kind of request that a gateway must serve.
     pub(super) async fn probe(&self, key: &Key) -> Result<(), CatalogError> {
         let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         let same = |etag| WriteCondition::Matches(vec![etag]);
@@ -125,7 +128,7 @@ impl Client {
         match self.put(&bucket, key, WriteCondition::Absent).await {
             Err(CatalogError::ConditionFailed) => {}
             Err(error) => return Err(error),
-            Ok(_) => self.state.violate(format!("I2: '{key}' was there, and was created")),
+            Ok(_) => self.state.violate(format!("I2: a conditional create of '{key}' succeeded although the key existed")),
         }
         self.change(&bucket, key).await?;
         self.get(&bucket, key).await?;
@@ -174,7 +177,7 @@ impl Client {
         }
     }
 
-    /// A length for each way in which bodies are stored: inline, attached, extents.
+    /// Picks a random length. The ranges cover inline, attached and extent storage.
     fn some_length(&self) -> usize {
         let (low, high) = match self.entropy.below(100) {
             0..60 => (0, 512),
@@ -184,7 +187,7 @@ impl Client {
         usize::try_from(low + self.entropy.below(high - low + 1)).unwrap_or_default()
     }
 
-    /// Puts an object, if the condition is met; its ETag.
+    /// Writes an object if the precondition holds, and returns its ETag.
     async fn put(
         &self,
         bucket: &BucketRecord,
@@ -194,7 +197,7 @@ impl Client {
         let (length, number) = (self.some_length(), self.state.history.lock().next_number());
         let (write, etag) = (WriteId(number), hex_of(md5_of(WriteId(number), 0)));
         self.state.history.lock().body(etag.clone(), number, length);
-        // A body that breaks off, or whose digest does not match, leaves nothing.
+        // An interrupted body or a mismatched digest must have no effect.
         let end = match self.entropy.below(40) {
             0 if self.state.curtain.stage() == Stage::Faults => End::Broken,
             1 if self.state.curtain.stage() == Stage::Faults => End::Refused,
@@ -209,19 +212,20 @@ impl Client {
         let result = catalog.put_object(bucket, key.clone(), object, condition, &mut body).await;
         self.end("put", call, &result);
         if result.is_ok() && end == End::Refused {
-            let what = "I2: a put whose digest does not match was acknowledged";
+            let what = "I2: a PUT with a mismatched digest was acknowledged";
             self.state.history.lock().violate(key, what);
         }
         result.map(|_| etag)
     }
 
-    /// What the ends of a write say that leaves `new` if `condition` is met.
+    /// Returns the register actions that each outcome implies for a write of `new` under
+    /// `condition`.
     fn meaning(&self, condition: &WriteCondition, new: Content) -> Meaning {
         let write = Views::both(Action::Write(new));
         let number_of = |etags: &[String]| {
             let history = self.state.history.lock();
             let body = etags.first().and_then(|etag| history.body_of(etag));
-            // Numbers begin at 1: what was never given to a body is the ETag of none.
+            // Body numbers start at 1, so 0 represents an ETag that matches no body.
             Some(body.map_or(0, |(number, _)| number))
         };
         match condition {
@@ -249,7 +253,7 @@ impl Client {
         }
     }
 
-    /// Replaces an object's headers; its bytes stay.
+    /// Replaces an object's headers without changing its content.
     async fn change(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
         let number = self.state.history.lock().next_number();
         let heads = Some(Action::Write(Some(number)));
@@ -267,7 +271,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// Deletes a key, if the condition is met.
+    /// Deletes a key if the precondition holds.
     async fn delete(
         &self,
         bucket: &BucketRecord,
@@ -285,7 +289,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// Reads an object with all its bytes.
+    /// Reads an object and verifies its content.
     pub(super) async fn get(&self, bucket: &BucketRecord, key: &Key) -> Result<Seen, CatalogError> {
         let call = self.begin("get", key, Meaning::plain(Views::NOTHING));
         let result = self.node.catalog.get_object(bucket, key, None).await;
@@ -311,13 +315,13 @@ impl Client {
         }
         let size = usize::try_from(reader.head.size).unwrap_or_default();
         if seen.body.is_some_and(|body| bytes != bytes_of(WriteId(body), size)) {
-            let what = format!("I5: {} bytes of {seen:?} are others", bytes.len());
+            let what = format!("I5: a read returned {} bytes that differ from the content of {seen:?}", bytes.len());
             self.state.history.lock().violate(key, &what);
         }
         Ok(seen)
     }
 
-    /// Reads an object's head.
+    /// Reads an object record.
     async fn head(
         &self,
         bucket: &BucketRecord,
@@ -337,14 +341,14 @@ impl Client {
         }
     }
 
-    /// Which put and which body a head is of.
+    /// Identifies the write and the body that an object record belongs to.
     fn saw(&self, key: &Key, head: &ObjectHead) -> Seen {
         let header = head.headers.iter().find(|(name, _)| name == HEAD_HEADER);
         let number = header.and_then(|(_, value)| value.parse().ok());
         let mut history = self.state.history.lock();
         let body = history.body_of(&head.etag);
         if body.map(|(_, length)| length) != usize::try_from(head.size).ok() || number.is_none() {
-            history.violate(key, &format!("I5: a head that nobody made: {head:?}"));
+            history.violate(key, &format!("I5: the object record matches no write: {head:?}"));
         }
         Seen { head: number, body: body.map(|(body, _)| body) }
     }
@@ -400,7 +404,7 @@ fn hex_of(md5: [u8; 16]) -> String {
     md5.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What an error says of a call.
+/// Returns the operation outcome that an error implies.
 pub(super) fn ending_of(error: &CatalogError) -> Ending {
     match error {
         CatalogError::ConditionFailed => Ending::Missed,

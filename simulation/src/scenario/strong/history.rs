@@ -1,9 +1,9 @@
-//! What clients asked for and were told, and whether one order of it explains it all.
+//! The operation history and its linearizability checker.
 //!
-//! A key is looked at twice, as two registers that change together. The *heads*: every put and
-//! every change of headers leaves a content of its own. The *bodies*: a change of headers keeps the
-//! body, and it is bodies that have ETags, so it is them that conditions are about. Each must be
-//! linearizable.
+//! Each key is modeled as two registers that change together, and both must be linearizable. The
+//! *record* register gets a new value from every PUT and every header update. The *body* register
+//! is unchanged by header updates. Preconditions apply to the body register because ETags identify
+//! bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -15,34 +15,34 @@ use quorate_jepsen::checker::witness::shorten;
 
 use crate::coverage::Counts;
 
-/// States that the search for an order of one key's calls may enter.
+/// The maximum number of states that the linearizability search may visit for one key.
 const STATES_MAX: usize = 1_000_000;
 
-/// States that each search for a shorter proof may enter.
+/// The maximum number of states for each search that shortens a counterexample.
 const WITNESS_STATES_MAX: usize = 20_000;
 
-/// Lines of a proof that a violation shows.
+/// The maximum number of counterexample lines in a violation message.
 const SHOWN_MAX: usize = 20;
 
-/// What a call did to a key, or saw of it.
+/// The actions of one operation on the two registers of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Views {
-    /// To the register of heads.
+    /// The action on the record register.
     pub(super) heads: Option<Action>,
-    /// To that of bodies.
+    /// The action on the body register.
     pub(super) bodies: Option<Action>,
 }
 
 impl Views {
-    /// Nothing can be said.
+    /// No action on either register.
     pub(super) const NOTHING: Self = Self { heads: None, bodies: None };
 
-    /// The same in both.
+    /// Applies the same action to both registers.
     pub(super) const fn both(action: Action) -> Self {
         Self { heads: Some(action), bodies: Some(action) }
     }
 
-    /// To a value of the key-value API, which has no headers.
+    /// Creates the action for a key-value entry, which has only a body register.
     pub(super) const fn of_value(action: Action) -> Self {
         Self { heads: None, bodies: Some(action) }
     }
@@ -61,39 +61,39 @@ enum Register {
     Bodies,
 }
 
-/// What the ends of a call would say.
+/// The actions that an operation implies, depending on its outcome.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Meaning {
-    /// That it was done.
+    /// The actions if the operation succeeds.
     pub(super) done: Views,
-    /// That its condition was not met.
+    /// The actions if the precondition fails.
     pub(super) missed: Views,
 }
 
 impl Meaning {
-    /// Of a call without a condition.
+    /// Creates the semantics of an operation without a precondition.
     pub(super) const fn plain(done: Views) -> Self {
         Self { done, missed: Views::NOTHING }
     }
 }
 
-/// How a call ended.
+/// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// It was done.
+    /// The operation succeeded.
     Done,
-    /// Its condition was not met.
+    /// The precondition failed.
     Missed,
-    /// There was no object.
+    /// The object did not exist.
     Absent,
-    /// It certainly had no effect, and that says nothing.
+    /// The operation definitely had no effect and observed nothing.
     Never,
-    /// It may have had its effect, or may still.
+    /// The operation may have taken effect, or may take effect later.
     Unknown,
 }
 
 impl Ending {
-    /// What it is counted as.
+    /// Returns the label for counters and the trace.
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::Done => "done",
@@ -105,17 +105,17 @@ impl Ending {
     }
 }
 
-/// A call that was begun.
+/// The handle of a started operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CallId(usize);
 
 struct Call {
     key: Key,
     begins: u64,
-    /// `u64::MAX` while it may still take effect.
+    /// The completion time, or `u64::MAX` while the operation may still take effect.
     ends: u64,
     meaning: Meaning,
-    /// What it did, or may have done.
+    /// The actions that the operation performed or may have performed.
     views: Views,
     about: String,
     told: String,
@@ -124,56 +124,56 @@ struct Call {
 impl Call {
     fn operation(&self, register: Register) -> Option<Operation> {
         let action = self.views.of(register)?;
-        // What was seen by somebody who never said so is nothing.
+        // A read that never returned a result does not constrain the history.
         let says = self.ends != u64::MAX || action.written().is_some();
         says.then_some(Operation { begins: self.begins, ends: self.ends, action })
     }
 }
 
-/// What a put stores.
+/// The body that a PUT stores.
 #[derive(Clone, Copy, Debug)]
 struct Body {
     number: u64,
     length: usize,
 }
 
-/// Everything that clients did.
+/// The history of all client operations.
 #[derive(Default)]
 pub(super) struct History {
     lines: u64,
     numbers: u64,
     calls: Vec<Call>,
     bodies: BTreeMap<String, Body>,
-    /// Operations by how they ended.
+    /// The number of operations by outcome.
     pub(super) operations: Counts,
-    /// What should have held and did not.
+    /// The invariant violations.
     pub(super) violations: Vec<String>,
 }
 
 impl History {
-    /// The next line in the order of all that clients did.
+    /// Advances the logical clock and returns its new value.
     pub(super) fn line(&mut self) -> u64 {
         self.lines += 1;
         self.lines
     }
 
-    /// The number of a content that never was before.
+    /// Returns a new unique value number.
     pub(super) fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
-    /// Notes the ETag and length of the body that a put of this number stores.
+    /// Records the ETag and length of the body that PUT `number` stores.
     pub(super) fn body(&mut self, etag: String, number: u64, length: usize) {
         self.bodies.insert(etag, Body { number, length });
     }
 
-    /// The number and length of the body with this ETag.
+    /// Returns the number and length of the body with this ETag.
     pub(super) fn body_of(&self, etag: &str) -> Option<(u64, usize)> {
         self.bodies.get(etag).map(|body| (body.number, body.length))
     }
 
-    /// Notes that a call is under way: from now on it may take effect.
+    /// Records the start of an operation, which may take effect from now on.
     pub(super) fn begin(&mut self, key: &Key, about: String, meaning: Meaning) -> CallId {
         let begins = self.line();
         self.calls.push(Call {
@@ -183,17 +183,17 @@ impl History {
             meaning,
             views: meaning.done,
             about,
-            told: "never answered".to_owned(),
+            told: "no response".to_owned(),
         });
         CallId(self.calls.len() - 1)
     }
 
-    /// What it would say that a call was done, now that its answer is here.
+    /// Sets the success actions of an operation once its response is known.
     pub(super) fn means(&mut self, call: CallId, done: Views) {
         self.calls[call.0].meaning.done = done;
     }
 
-    /// Notes how a call ended.
+    /// Records the outcome of an operation.
     pub(super) fn end(&mut self, call: CallId, ending: Ending, told: String) {
         let line = self.line();
         let call = &mut self.calls[call.0];
@@ -208,18 +208,19 @@ impl History {
         call.ends = line;
     }
 
-    /// Notes a violation of one key.
+    /// Records a violation for one key.
     pub(super) fn violate(&mut self, key: &Key, what: &str) {
         self.violations.push(format!("key '{key}': {what}"));
     }
 
-    /// Every key that was ever asked for, in order.
+    /// Returns all keys in the history, in order.
     pub(super) fn keys(&self) -> Vec<Key> {
         let keys: BTreeSet<&Key> = self.calls.iter().map(|call| &call.key).collect();
         keys.into_iter().cloned().collect()
     }
 
-    /// Checks that a listing shows what was acknowledged before it began, or something newer.
+    /// Checks that a listing shows the last write that was acknowledged before the listing started,
+    /// or a newer write.
     pub(super) fn check_listed(&mut self, key: &Key, seen: Content, (from, to): (u64, u64)) {
         let wrote = |call: &Call| call.views.heads.and_then(Action::written);
         let calls: Vec<&Call> = self.calls.iter().filter(|call| call.key == *key).collect();
@@ -228,7 +229,8 @@ impl History {
                 |call: &&&Call| wrote(call).is_some() && call.begins > ends && call.ends < from;
             calls.iter().find(newer).map(|call| call.describe())
         };
-        // A change of unknown base may have found its object there: that is no matter here.
+        // A header update with an unknown base may have found an existing object, which does not
+        // affect this check.
         let sources = calls.iter().filter(|call| wrote(call) == Some(seen) && call.begins < to);
         let mut ends: Vec<u64> = sources.map(|call| call.ends).collect();
         if seen.is_none() {
@@ -239,14 +241,14 @@ impl History {
             return;
         }
         let newer = newer.into_iter().flatten().next_back();
-        let newer = newer.unwrap_or_else(|| "and nobody wrote that".to_owned());
+        let newer = newer.unwrap_or_else(|| "no operation wrote that value".to_owned());
         self.violate(
             key,
-            &format!("I2: a listing of lines {from} to {to} shows {seen:?}; {newer}"),
+            &format!("I2: a listing from logical time {from} to {to} shows {seen:?}; {newer}"),
         );
     }
 
-    /// Looks for one order of all calls of each key.
+    /// Checks that the history of each key is linearizable.
     pub(super) fn check_order(&mut self) {
         self.check_order_within(STATES_MAX);
     }
@@ -263,7 +265,7 @@ impl History {
         }
     }
 
-    /// Why there is no order of what was done to a register, if there is none; and a word for it.
+    /// Checks one register. Returns the violation, if any, and a label for the counters.
     fn explain(
         &self,
         key: &Key,
@@ -274,31 +276,33 @@ impl History {
         let (calls, operations): (Vec<&Call>, Vec<Operation>) =
             of_key.filter_map(|call| Some((call, call.operation(register)?))).unzip();
         match search(&operations, states_max).found {
-            Found::Order => return (None, "order found"),
-            // A run that proves nothing is no good run.
+            Found::Order => return (None, "linearizable"),
+            // An inconclusive search fails the run.
             Found::Unknown => {
                 let count = operations.len();
                 let what = format!(
-                    "I2: whether an order explains {count} calls of its {register:?} is not decided \
-                     after {states_max} states: allow more, or run for a shorter time"
+                    "I2: linearizability of {count} operations on the {register:?} register is \
+                     not decided after {states_max} states; raise the limit or shorten the run"
                 );
-                return (Some(what), "order not decided");
+                return (Some(what), "linearizability not decided");
             }
             Found::None => {}
         }
         let line = first_without(&operations, states_max);
         let kept = shorten(&operations, line, WITNESS_STATES_MAX);
         let mut what =
-            format!("I2: no order explains what was told of its {register:?}, up to {line}");
-        // Where conditions were missed no write can be left out, and the last ones tell enough.
+            format!("I2: the history of the {register:?} register is not linearizable up to logical \
+                 time {line}");
+        // Failed preconditions prevent the removal of any write from the counterexample, so only
+        // its last operations are shown.
         for (place, operation) in kept.iter().skip(kept.len().saturating_sub(SHOWN_MAX)) {
             let (call, action) = (calls[*place].describe(), operation.action);
             let _infallible = write!(what, "\n      {action:?}: {call}");
         }
-        (Some(what), "no order")
+        (Some(what), "not linearizable")
     }
 
-    /// The last calls of a key, for people.
+    /// Formats the operations of a key.
     pub(super) fn describe(&self, key: &Key) -> String {
         let calls = self.calls.iter().filter(|call| call.key == *key);
         calls.map(|call| format!("      {}\n", call.describe())).collect()

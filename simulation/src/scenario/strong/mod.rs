@@ -1,11 +1,13 @@
-//! Strong buckets: clients of every gateway race for few keys, with and without conditions, while
-//! everything fails that may.
+//! The `strong` scenario: clients on every gateway race on a few keys of a strong bucket, with and
+//! without preconditions, under all kinds of faults.
 //!
-//! What must hold: one order of all calls of a key explains what each was told, whatever became of
-//! those that nobody knows of (I2, I9); a condition that was not met is an observation like a read; a
-//! listing shows what was acknowledged before it began; every byte is the right one (I5). A quorum
-//! alone makes progress, all copies become equal, and neither a restart nor a machine that was emptied
-//! changes what is read.
+//! # Invariants
+//! - The history of each key is linearizable for some resolution of the operations with unknown
+//!   outcomes (I2, I9). A failed precondition counts as a read.
+//! - A listing reflects every write that was acknowledged before the listing started.
+//! - Reads return exactly the written bytes (I5).
+//! - A quorum makes progress on its own, and all replicas converge.
+//! - Neither a restart nor a wiped machine changes the results of reads.
 
 mod audit;
 mod client;
@@ -32,25 +34,26 @@ use crate::world::simulate;
 use client::Client;
 use history::History;
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "strong";
 
-/// After the faults every request succeeds within this time.
+/// The time after healing within which every request must succeed.
 const LIVELY_AGAIN: Duration = Duration::from_secs(30);
 
-/// After all is healed, all copies are equal within this time.
+/// The time after healing within which all replicas must converge.
 const CONVERGED: Duration = Duration::from_secs(240);
 
-/// Wrong clocks are off by minutes in some runs: no clock may break this level.
+/// The factor that scales clock jumps to minutes in some runs. Clock skew must never break the
+/// strong level.
 const MINUTES: i64 = 30;
 
-/// The plan that follows from `seed`.
+/// Generates the plan for `seed`.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let nodes = pick(seed.of("nodes"), &[3, 3, 3, 4, 5, 5, 7]);
     let mut plan = Plan {
         level: Level::Strong,
-        // Calls that race for one key are what this is about.
+        // Few keys are used so that operations race on the same key.
         keys: u8::try_from(seed.of("keys").between(1, 4)).unwrap_or(1),
         ..Plan::sized(seed, nodes)
     };
@@ -62,12 +65,12 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
     plan
 }
 
-/// What all clients share. It outlives every boot, as an observer does.
+/// The state shared by all clients. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
     curtain: Curtain,
     trace: Arc<Trace>,
-    /// Whether a disk may be full.
+    /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
     history: Mutex<History>,
 }
@@ -81,7 +84,8 @@ impl State {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -111,7 +115,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts clients beside each node that starts.
+/// Returns a callback that spawns clients on each node that starts.
 fn clients(state: &Arc<State>, count: u8) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -137,8 +141,8 @@ async fn conduct(
     state.curtain.enter(Stage::After);
     stage::end_changes(cluster, plan).await?;
 
-    // An emptied machine has no vote until it is rebuilt, nor one whose copy of a key has rotted about that
-    // key: then all others are needed.
+    // A wiped machine cannot vote until it is rebuilt, and a machine with a corrupt row cannot vote
+    // on that key. In both cases all other replicas are needed, so the core phase is skipped.
     if !plan.strikes(RUIN) {
         let core = stage::heal_core(cluster, seed, plan);
         audit::is_lively(cluster, state, &core).await?;
@@ -146,9 +150,9 @@ async fn conduct(
     stage::heal_all(cluster);
     let nodes = cluster.members();
     audit::is_lively(cluster, state, &nodes).await?;
-    // What clients have left is done by then.
+    // Waits for operations that clients left in flight.
     cluster.world().time().sleep(plan.answer() * 8).await;
-    // Reads finish what was left half done, and anti-entropy brings it to all.
+    // Reads complete unfinished Paxos rounds, and anti-entropy spreads the results to all replicas.
     audit::read_all(cluster, state).await?;
     all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
     let before = audit::look(cluster, state).await?;

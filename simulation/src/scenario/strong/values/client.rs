@@ -1,4 +1,5 @@
-//! Clients of one gateway: they read and replace values, and put and delete versions, of few keys.
+//! The client workload: reads and replaces values, and writes and deletes object versions, on a few
+//! keys through one gateway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +25,13 @@ use crate::scenario::stage::Stage;
 use crate::scenario::strong::client::{OPERATION_MAX, ending_of};
 use crate::scenario::strong::history::{Ending, Meaning, Views};
 
-/// The header that names the put which made a version.
+/// The metadata header that identifies the PUT that created a version.
 const PUT_HEADER: &str = "x-amz-meta-put";
 
-/// Versions in one page of a listing: so few that most listings have several.
+/// The number of versions per listing page. It is small so that most listings have several pages.
 const PAGE: usize = 5;
 
-/// One client.
+/// A client that runs on a gateway node.
 pub(super) struct Client {
     state: Arc<State>,
     node: Arc<Node>,
@@ -50,7 +51,7 @@ impl Client {
         }
     }
 
-    /// Works until the faults are over.
+    /// Issues operations until the fault phase ends.
     pub(super) async fn work(self) {
         loop {
             self.clock.sleep(Duration::from_millis(10 + self.entropy.below(140))).await;
@@ -65,12 +66,12 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                self.state.violate(format!("I8: a request of '{key}' took over {OPERATION_MAX:?}"));
+                self.state.violate(format!("I8: a request for '{key}' took longer than {OPERATION_MAX:?}"));
             }
         }
     }
 
-    /// Does something. How it ended is noted by then.
+    /// Runs one random operation. Its outcome is recorded in the history, so the result is ignored.
     async fn operate(&self, bucket: &BucketRecord, key: &Key) {
         match self.entropy.below(20) {
             0..4 => drop(self.read(bucket, key).await),
@@ -86,7 +87,7 @@ impl Client {
         }
     }
 
-    /// Does everything that a gateway must serve.
+    /// Issues every kind of request that a gateway must serve.
     pub(super) async fn probe(&self) -> Result<(), CatalogError> {
         let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         let Some(key) = self.state.keys.first() else { return Ok(()) };
@@ -95,7 +96,7 @@ impl Client {
         self.delete(&bucket, key).await
     }
 
-    /// Reads every value, and every version with all its bytes.
+    /// Reads every value and every version, and verifies their content.
     pub(super) async fn read_all(&self) -> Result<(), CatalogError> {
         let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         for key in &self.state.keys {
@@ -105,13 +106,14 @@ impl Client {
             for one in &listed {
                 let number = self.read_version(&bucket, key, Some(one.id)).await?;
                 if number != Some(one.number) {
-                    faults.push(format!("I2: '{key}' lists {one:?}, and {number:?} is read"));
+                    faults.push(format!("I2: '{key}' lists {one:?}, but reading that version returns {number:?}"));
                 }
             }
             let current = self.read_version(&bucket, key, None).await?;
             let newest = listed.first().map(|newest| newest.number);
             if current != newest {
-                faults.push(format!("I2: '{key}' is {current:?}, and its newest is {newest:?}"));
+                faults.push(format!("I2: the current version of '{key}' is {current:?}, but the newest listed \
+                     version is {newest:?}"));
             }
             let via = self.gateway.short();
             faults.iter().for_each(|fault| self.state.violate(format!("{fault} (via {via})")));
@@ -119,12 +121,12 @@ impl Client {
         Ok(())
     }
 
-    /// The number of a value that never was before.
+    /// Returns a new unique value.
     fn new_value(&self) -> Content {
         Some(self.state.values.lock().next_number())
     }
 
-    /// Reads the one value of a key, and puts another in its place, or nothing.
+    /// Reads the value of a key and then conditionally replaces or deletes it.
     async fn swap(
         &self,
         bucket: &BucketRecord,
@@ -135,7 +137,7 @@ impl Client {
         self.write(bucket, key, seen, new).await
     }
 
-    /// The one value of a key, and what whoever replaces it builds on.
+    /// Reads the value of a key, and returns it with the base for a conditional write.
     async fn read(
         &self,
         bucket: &BucketRecord,
@@ -155,7 +157,8 @@ impl Client {
         Ok((number, read.context.map_or(KvBase::Nothing, KvBase::Seen)))
     }
 
-    /// Puts a value, or deletes what is there, if `base` still stands, which was seen to be `seen`.
+    /// Writes or deletes a value if `base` is still current. `seen` is the value that was read at
+    /// `base`.
     async fn write(
         &self,
         bucket: &BucketRecord,
@@ -181,7 +184,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// Puts a version: inline, attached or as extents.
+    /// Writes a version with a random length, which selects inline, attached or extent storage.
     async fn put(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
         let length = usize::try_from(self.entropy.below(6_000)).unwrap_or_default();
         let number = self.state.versions.lock().begin(key);
@@ -202,7 +205,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// Deletes some version for good.
+    /// Permanently deletes a random version.
     async fn delete(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
         let draw = self.entropy.next_u64();
         let chosen = self.state.versions.lock().begin_deletion(key, draw);
@@ -214,7 +217,7 @@ impl Client {
         result.map(drop)
     }
 
-    /// All versions of a key, newest first.
+    /// Lists all versions of a key, newest first.
     async fn list(&self, bucket: &BucketRecord, key: &Key) -> Result<Vec<Listed>, CatalogError> {
         let prefix = key.to_bytes();
         let mut request = ListVersions { prefix, max: PAGE, ..ListVersions::default() };
@@ -223,7 +226,7 @@ impl Client {
             let page = self.node.catalog.list_versions(bucket, &request).await?;
             for entry in page.entries {
                 let VersionEntry::Version(version) = entry else { continue };
-                // Other keys may begin alike.
+                // The prefix can also match other keys.
                 if version.head.key == *key {
                     let (id, is_latest) = (version.id, version.is_latest);
                     listed.push(Listed { number: put_of(&version.head), id, is_latest });
@@ -238,8 +241,8 @@ impl Client {
         }
     }
 
-    /// Reads a version with all its bytes, the current one unless another is named; the number of its
-    /// put, if there is one.
+    /// Reads and verifies `version`, or the current version if it is `None`. Returns the number of
+    /// the PUT that created it, if it exists.
     async fn read_version(
         &self,
         bucket: &BucketRecord,
@@ -258,7 +261,7 @@ impl Client {
         let number = put_of(&reader.head);
         let length = usize::try_from(reader.head.size).unwrap_or_default();
         if bytes != bytes_of(WriteId(number), length) {
-            self.state.violate(format!("I5: '{key}' has others than put {number}'s bytes"));
+            self.state.violate(format!("I5: the content of '{key}' differs from PUT {number}"));
         }
         Ok(Some(number))
     }
@@ -268,7 +271,8 @@ impl Client {
         format!("{what} via {} at {seconds:.3} s", self.gateway.short())
     }
 
-    /// How a call ended, and what was told of it.
+    /// Classifies a result and returns the outcome with its description. Records a violation for an
+    /// unexpected error.
     fn judge<T>(&self, kind: &str, result: &Result<T, CatalogError>) -> (Ending, String) {
         let (ending, told) = match result {
             Ok(_) => (Ending::Done, "done".to_owned()),
@@ -287,7 +291,7 @@ impl Client {
     }
 }
 
-/// The value that was read; 0 for what nobody wrote.
+/// Returns the value that was read. An unrecognized value or multiple values map to 0.
 fn number_of(read: &KvRead) -> Content {
     let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
     match read.values.as_slice() {
@@ -297,7 +301,7 @@ fn number_of(read: &KvRead) -> Content {
     }
 }
 
-/// The put that made a version; 0 if it is none of ours.
+/// Returns the number of the PUT that created a version, or 0 if it is unrecognized.
 fn put_of(head: &ObjectHead) -> u64 {
     let header = head.headers.iter().find(|(name, _)| name == PUT_HEADER);
     header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)

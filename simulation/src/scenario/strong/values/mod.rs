@@ -1,10 +1,11 @@
-//! What a strong bucket keeps beside plain objects: one value for each key of the key-value API, and
-//! versions of objects.
+//! The `values` scenario: single-value key-value entries and object versions in a strong bucket.
 //!
-//! What must hold: one order of all calls of a value explains what each was told (I2, I9); a version
-//! that was acknowledged is listed and read until somebody deletes it, and never again after that (I2,
-//! I4); versions are listed in the order in which they were put, and the newest is the current one. All
-//! copies become equal (I3), and what a restart finds on the disks keeps all this, too.
+//! # Invariants
+//! - The history of each value is linearizable (I2, I9).
+//! - An acknowledged version is listed and readable until it is deleted, and never afterwards (I2,
+//!   I4).
+//! - Versions are listed in write order, and the newest version is the current one.
+//! - All replicas converge (I3), and all of these properties survive a restart.
 
 mod client;
 mod versions;
@@ -32,14 +33,14 @@ use crate::world::simulate;
 use client::Client;
 use versions::VersionLedger;
 
-/// The bucket that everything happens in.
+/// The bucket that the scenario uses.
 const BUCKET: &str = "values";
 
-/// Seconds between two proofs of a partition, at most. A version that somebody began to replace is a row
-/// that no read asks for: only a comparison of the copies brings it to all owners.
+/// The maximum interval between repair rounds, in seconds. No read touches the version row that an
+/// interrupted overwrite leaves, so only anti-entropy copies that row to all replicas.
 const INTERVAL_MAX: u64 = 20;
 
-/// The plan that follows from `seed`: as for objects, but for the pace of repair.
+/// Generates the plan for `seed`. It is a `strong` plan with frequent repair.
 #[must_use]
 pub fn draw(seed: Seed, span: Duration) -> Plan {
     let plan = super::draw(seed.of("values"), span);
@@ -47,13 +48,13 @@ pub fn draw(seed: Seed, span: Duration) -> Plan {
     Plan { interval_seconds, partitions: 8, ..plan }
 }
 
-/// What all clients share. It outlives every boot, as an observer does.
+/// The state shared by all clients. It persists across node restarts.
 struct State {
     keys: Vec<Key>,
     curtain: Curtain,
-    /// Whether a disk may be full.
+    /// Whether the plan contains a full-disk fault.
     may_be_full: bool,
-    /// What was done to values.
+    /// The history of key-value operations.
     values: Mutex<History>,
     versions: Mutex<VersionLedger>,
 }
@@ -67,7 +68,8 @@ impl State {
 /// Runs a plan.
 ///
 /// # Errors
-/// If the runtime cannot be made. Violations are in the report.
+/// Returns an error if the runtime cannot be created. Invariant violations are returned in the
+/// report.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(run_plan(seed, plan, options)))?
 }
@@ -97,7 +99,7 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     Ok(stage::report(seed, &cluster, found))
 }
 
-/// Starts clients beside each node that starts.
+/// Returns a callback that spawns clients on each node that starts.
 fn clients(state: &Arc<State>, count: u8) -> Started {
     let state = Arc::clone(state);
     Box::new(move |node, sim| {
@@ -125,16 +127,17 @@ async fn conduct(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> any
     look(cluster, state, plan).await
 }
 
-/// Lets the bucket keep versions from now on.
+/// Enables versioning on the bucket.
 async fn keep_versions(cluster: &Arc<Cluster>) -> anyhow::Result<()> {
     let nodes = cluster.all_up(LIVELY_AGAIN).await?;
-    let directory = &nodes.first().context("a cluster needs a node")?.directory;
-    let bucket = directory.bucket(BUCKET).context("the bucket is gone")?;
+    let directory = &nodes.first().context("a cluster needs at least one node")?.directory;
+    let bucket = directory.bucket(BUCKET).context("the bucket does not exist")?;
     directory.set_versioning(&bucket, Versioning::Enabled).await?;
     Ok(())
 }
 
-/// Waits until every gateway serves and all copies are equal, and reads everything through each.
+/// Waits until every gateway serves requests and all replicas converge, and then reads all data
+/// through each gateway.
 async fn look(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow::Result<()> {
     let time = cluster.world().time();
     let until = time.elapsed() + LIVELY_AGAIN;
@@ -143,18 +146,18 @@ async fn look(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> anyhow
         while let Err(error) = Box::pin(client.probe()).await {
             if time.elapsed() >= until {
                 let gateway = client.gateway.short();
-                bail!("{LIVELY_AGAIN:?} after all was healed, {gateway} answers: {error}");
+                bail!("{LIVELY_AGAIN:?} after healing, requests via {gateway} still fail: {error}");
             }
             time.sleep(Duration::from_millis(500)).await;
         }
     }
-    // What clients have left is done by then.
+    // Waits for operations that clients left in flight.
     time.sleep(plan.answer() * 8).await;
     all_agree(cluster, usize::from(plan.copies), CONVERGED).await?;
     for node in cluster.all_up(LIVELY_AGAIN).await? {
         let client = Client::new(state, &node, "audit");
         let read = Box::pin(client.read_all()).await;
-        read.with_context(|| format!("all was healed, and via {}", client.gateway.short()))?;
+        read.with_context(|| format!("cannot read via {} after healing", client.gateway.short()))?;
     }
     Ok(())
 }

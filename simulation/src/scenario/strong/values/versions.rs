@@ -1,4 +1,4 @@
-//! What clients were told of all versions, and what must be left of them.
+//! The history of version writes and deletions, and the checker for version listings.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,39 @@ use quorate::types::Key;
 
 use crate::scenario::strong::history::Ending;
 
-/// A version as a gateway lists it.
+/// A version in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Listed {
-    /// The put that made it.
+    /// The number of the PUT that created the version.
     pub(super) number: u64,
     pub(super) id: VersionId,
-    /// Whether it is the current one.
+    /// Whether the listing marks this version as current.
     pub(super) is_latest: bool,
 }
 
-/// What is known of one put.
+/// The record of one PUT.
 #[derive(Clone, Debug)]
 struct Put {
     key: Key,
     begins: u64,
-    /// `u64::MAX` unless it was acknowledged.
+    /// The completion time, or `u64::MAX` if the PUT was not acknowledged.
     ends: u64,
     id: Option<VersionId>,
-    /// Whether it was answered as certainly not done.
+    /// Whether the PUT was reported as definitely failed.
     never: bool,
-    /// Deletions of it that may have taken effect, or may still.
+    /// The number of deletions of this version that may have taken effect or still may.
     in_doubt: usize,
     deleted: bool,
 }
 
 impl Put {
-    /// Whether its version is there for certain.
+    /// Returns whether the version must exist.
     const fn stands(&self) -> bool {
         self.ends != u64::MAX && !self.deleted && self.in_doubt == 0
     }
 }
 
-/// All puts, by number, from 1.
+/// All PUTs by number, starting at 1.
 #[derive(Default)]
 pub(super) struct VersionLedger {
     lines: u64,
@@ -47,13 +47,13 @@ pub(super) struct VersionLedger {
 }
 
 impl VersionLedger {
-    /// The next line in the order of all that clients did.
+    /// Advances the logical clock and returns its new value.
     fn line(&mut self) -> u64 {
         self.lines += 1;
         self.lines
     }
 
-    /// Notes that a put is under way; its number.
+    /// Records the start of a PUT and returns its number.
     pub(super) fn begin(&mut self, key: &Key) -> u64 {
         let (number, begins) = (self.puts.len() as u64 + 1, self.line());
         let (key, ends, id) = (key.clone(), u64::MAX, None);
@@ -62,7 +62,7 @@ impl VersionLedger {
         number
     }
 
-    /// Notes how a put ended, and what its version is called.
+    /// Records the outcome and version ID of a PUT.
     pub(super) fn end(&mut self, number: u64, ending: Ending, id: Option<VersionId>) {
         let line = self.line();
         let Some(put) = self.puts.get_mut(&number) else { return };
@@ -73,7 +73,8 @@ impl VersionLedger {
         }
     }
 
-    /// Notes that a version is being deleted, one of those that may be there; which one.
+    /// Selects a version that may exist, records the start of its deletion, and returns its number
+    /// and ID.
     pub(super) fn begin_deletion(&mut self, key: &Key, draw: u64) -> Option<(u64, VersionId)> {
         let there = self.puts.iter_mut().filter(|(_, put)| put.key == *key && !put.deleted);
         let mut there: Vec<(u64, VersionId, &mut Put)> =
@@ -84,7 +85,7 @@ impl VersionLedger {
         Some((*number, *id))
     }
 
-    /// Notes how a deletion ended.
+    /// Records the outcome of a deletion.
     pub(super) fn end_deletion(&mut self, number: u64, ending: Ending) {
         let Some(put) = self.puts.get_mut(&number) else { return };
         match ending {
@@ -94,7 +95,7 @@ impl VersionLedger {
         }
     }
 
-    /// What is wrong about these being all versions of a key, newest first.
+    /// Returns the violations if `listed` is the complete version list of `key`, newest first.
     pub(super) fn faults(&self, key: &Key, listed: &[Listed]) -> Vec<String> {
         let mut faults = Vec::new();
         for (place, one) in listed.iter().enumerate() {
@@ -102,28 +103,28 @@ impl VersionLedger {
             let put = match self.puts.get(&number) {
                 Some(put) if put.key == *key && !put.never => put,
                 other => {
-                    faults.push(format!("I9: '{key}' has {one:?}: {other:?}"));
+                    faults.push(format!("I9: '{key}' lists {one:?}, which was not successfully written: {other:?}"));
                     continue;
                 }
             };
             if put.deleted {
-                faults.push(format!("I4: version {number} of '{key}' was deleted, and is there"));
+                faults.push(format!("I4: version {number} of '{key}' was deleted but is still listed"));
             }
             let is_other = put.id.is_some_and(|id| id != one.id);
             if is_other || above.iter().any(|other| other.number == number) {
-                faults.push(format!("I2: put {number} of '{key}' made two versions"));
+                faults.push(format!("I2: PUT {number} of '{key}' created two versions"));
             }
             let ended = |above: &Listed| self.puts.get(&above.number).map(|above| above.ends);
             if above.iter().filter_map(ended).any(|ended| ended < put.begins) {
-                faults.push(format!("I2: version {number} of '{key}' is below an older one"));
+                faults.push(format!("I2: version {number} of '{key}' is listed after an older version"));
             }
             if one.is_latest != (place == 0) {
-                faults.push(format!("I2: '{key}' shows {one:?} in place {place}"));
+                faults.push(format!("I2: '{key}' lists {one:?} at position {place} with the wrong is_latest flag"));
             }
         }
         for (number, _) in self.puts.iter().filter(|(_, put)| put.key == *key && put.stands()) {
             if !listed.iter().any(|one| one.number == *number) {
-                faults.push(format!("I2: version {number} of '{key}' is gone, and is not deleted"));
+                faults.push(format!("I2: version {number} of '{key}' is missing but was not deleted"));
             }
         }
         faults
@@ -146,7 +147,7 @@ mod tests {
         format!("{number:032x}").parse().unwrap()
     }
 
-    /// A ledger of two versions that were put one after the other.
+    /// Returns a ledger with two sequentially written versions.
     fn ledger() -> VersionLedger {
         let mut ledger = VersionLedger::default();
         for expected in 1..=2 {
@@ -157,7 +158,7 @@ mod tests {
         ledger
     }
 
-    /// What is wrong about these versions being listed.
+    /// Returns the violations for a listing of these versions.
     fn faults(ledger: &VersionLedger, numbers: &[u64]) -> Vec<String> {
         let listed = numbers.iter().enumerate().map(|(place, number)| Listed {
             number: *number,
@@ -171,12 +172,12 @@ mod tests {
     fn versions_stay_in_their_order_until_they_are_deleted_and_do_not_come_back() {
         let mut ledger = ledger();
         assert_eq!(faults(&ledger, &[2, 1]), Vec::<String>::new());
-        assert!(faults(&ledger, &[1, 2])[0].contains("below an older one"));
-        assert!(faults(&ledger, &[2])[0].contains("is gone"));
+        assert!(faults(&ledger, &[1, 2])[0].contains("after an older version"));
+        assert!(faults(&ledger, &[2])[0].contains("is missing"));
 
         let (deleted, _) = ledger.begin_deletion(&key(), 0).unwrap();
         for listed in [&[2, 1][..], &[2][..]] {
-            assert_eq!(faults(&ledger, listed), Vec::<String>::new(), "in doubt");
+            assert_eq!(faults(&ledger, listed), Vec::<String>::new(), "the outcome of the deletion is unknown");
         }
         ledger.end_deletion(deleted, Ending::Done);
         assert_eq!(faults(&ledger, &[2]), Vec::<String>::new());
