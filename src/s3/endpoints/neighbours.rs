@@ -10,13 +10,15 @@ use crate::s3::reply::{self, Reply, RequestIds};
 use crate::s3::request::Request;
 use crate::s3::xml::DECLARATION;
 
-const ADMINISTRATION: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate key create NAME' to \
-     create keys, 'quorate key grant' to share buckets, and 'quorate status' to inspect the \
-     cluster. Data commands such as 'mc ls', 'mc cp' and 'mc mirror' are supported.";
-const SESSIONS: &str = "STS and IAM are not supported. Create a key for each application with 'quorate key create \
-     NAME', and share buckets with 'quorate key grant' or bucket policies.";
-const EVENTS: &str = "Bucket notifications are not supported. List the bucket periodically instead, for example \
-     with 'mc mirror'.";
+const ADMINISTRATION: &str = "This server is Quorate and does not support 'mc admin'. Use 'quorate \
+    key create NAME' to create keys, 'quorate key grant' to share buckets, and 'quorate status' \
+    to inspect the cluster. Data commands such as 'mc ls', 'mc cp' and 'mc mirror' are \
+    supported.";
+const SESSIONS: &str = "STS and IAM are not supported. Create a key for each application \
+    with 'quorate key create NAME', and share buckets with 'quorate key grant' or bucket \
+    policies.";
+const EVENTS: &str = "Bucket notifications are not supported. List the bucket periodically \
+    instead, for example with 'mc mirror'.";
 
 /// Returns the error response if `request` is for the MinIO admin API, STS or IAM.
 pub(crate) fn answer(

@@ -1,5 +1,5 @@
-//! SSE-KMS request parameters: key ids, the bucket key flag and encryption contexts (S3 user guide, "Using server-side
-//! encryption with AWS KMS keys").
+//! SSE-KMS request parameters: key IDs, the bucket key flag and encryption contexts (S3 user guide,
+//! "Using server-side encryption with AWS KMS keys").
 
 use std::collections::BTreeMap;
 
