@@ -1,6 +1,7 @@
-//! Equal seeds are equal runs: in one process, and in another.
+//! Determinism tests: the same seed must produce the same run, both within a process and across
+//! processes.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::process::Command;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use quorate_simulation::trace::{TextLog, TraceSummary};
 
 const SECONDS: u64 = 20;
 
-/// A run's trace, whether or not all held that should: that is for other tests.
+/// Runs a seed and returns its trace. Violations are ignored because other tests check them.
 fn trace(scenario: &str, seed: u64) -> TraceSummary {
     let options = RunOptions { span: Duration::from_secs(SECONDS), text: TextLog::Off };
     scenario::find(scenario).unwrap().run_seed(Seed(seed), options).unwrap().trace
@@ -23,7 +24,7 @@ fn the_same_in_this_process(scenario: &str, seeds: u64) {
         let second = trace(scenario, seed);
 
         assert_eq!(first, second, "{scenario}, seed {seed}");
-        assert!(first.events > 1_000, "seed {seed} did almost nothing: {}", first.events);
+        assert!(first.events > 1_000, "seed {seed} produced too few events: {}", first.events);
     }
 }
 

@@ -1,7 +1,8 @@
-//! A node with several disks: each is found again or missed by name, one that fails takes no other along, and nothing
-//! is lost whenever power goes out while one is emptied.
+//! Tests for nodes with multiple disks. Each disk is recognized after a restart or reported as
+//! missing, a disk failure does not affect other disks, and a power failure while a disk is being
+//! drained loses no data.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -39,11 +40,11 @@ const C: &str = "/bay/2";
 type Work = Box<dyn FnOnce() + Send>;
 
 thread_local! {
-    /// Blocking work that has begun and does not end, while disks hang.
+    /// The blocking operations that are stalled while a disk hang is simulated.
     static HUNG: RefCell<Option<Vec<Work>>> = const { RefCell::new(None) };
 }
 
-/// Tasks on this thread, blocking work in place.
+/// A scheduler that runs tasks on this thread and blocking operations inline.
 struct InlineTasks(TokioTasks);
 
 impl Tasks for InlineTasks {
@@ -63,7 +64,7 @@ impl Tasks for InlineTasks {
     }
 }
 
-/// A data folder and three bays.
+/// A machine with a data directory and three additional disks.
 struct Machine {
     id: DiskId,
     home: SimDisk,
@@ -81,7 +82,7 @@ impl Machine {
         Self { id: DiskId::from_bytes([1; 16]), home, bays, meta, power, boots: 0 }
     }
 
-    /// Cuts the power, and gives the next boot another.
+    /// Simulates a power failure and uses `power` for the next boot.
     fn crash(&mut self, seed: u64, power: Power) {
         self.home = self.home.crash(seed, power.clone());
         self.meta = self.meta.crash(seed, power.clone());
@@ -105,7 +106,7 @@ impl Machine {
         .await
     }
 
-    /// Starts anew with all rows as they are.
+    /// Restarts the machine without losing any metadata rows.
     async fn restart(&mut self, named: &[&str]) -> Disks {
         self.meta.sync().unwrap();
         self.crash(0, Power::steady());
@@ -125,7 +126,7 @@ fn extent(number: u8) -> ExtentId {
     ExtentId::from_bytes([number; 16])
 }
 
-/// The record of an extent says what its bytes are, as that of a fragment does.
+/// Stores an extent whose record identifies its content, as the record of a fragment does.
 async fn put_as(disks: &Disks, number: u8, filling: u8) -> Result<(), StoreError> {
     let payload = Bytes::from(vec![filling; 900]);
     let chunks = vec![(Crc32c::of(&payload), payload); 2];
@@ -138,7 +139,8 @@ async fn put_all(disks: &Disks, numbers: std::ops::Range<u8>) {
     }
 }
 
-/// Whether an extent is here with the bytes that its record says. It must not be said to be absent.
+/// Returns whether an extent is readable and matches its record. Panics if the extent is reported
+/// as absent.
 async fn is_whole(disks: &Disks, number: u8) -> bool {
     let found = match disks.find(extent(number), 0) {
         Err(StoreError::Damaged { .. }) => return false,
@@ -168,7 +170,7 @@ async fn count_on(disks: &Disks, folder: &str) -> usize {
     disks.held_on(id_of(disks, folder), None, 999).await.unwrap().len()
 }
 
-/// Does what the worker does for disks that retire.
+/// Drains the retiring disks, as the background worker does.
 async fn empty(disks: &Disks) -> Result<(), StoreError> {
     while let Some(of) = disks.to_empty().into_iter().find(|of| !of.is_out) {
         for held in disks.held_on(of.disk, None, 999).await? {
@@ -195,7 +197,7 @@ async fn a_disk_that_hangs_holds_few_threads_however_many_read_it() {
 
     assert!(
         matches!(read(), Some(Err(StoreError::Damaged { .. }))),
-        "nobody waits for it any more"
+        "reads must not wait for a failed disk"
     );
     assert_eq!(HUNG.take().unwrap().len(), 32);
 }
@@ -283,7 +285,7 @@ async fn a_disk_that_fails_is_stopped_alone_and_replaced() {
     assert!(matches!(disks.replace(A).await, Err(DiskRefusal::StillThere(_))));
     machine.pull(A);
     disks.replace(A).await.unwrap();
-    // As the fetcher would.
+    // Restores the lost extents, as the fetch worker would.
     for held in disks.held_on(old, None, 99).await.unwrap() {
         put_as(&disks, held.extent.as_bytes()[0], 7).await.unwrap();
     }
@@ -336,7 +338,7 @@ async fn an_extent_that_two_disks_sealed_before_a_crash_has_the_bytes_that_its_r
         let disks = machine.open(&[A, B]).await.unwrap();
         put_all(&disks, 0..12).await;
         for number in 0..12 {
-            // Without room on one disk they go to the other.
+            // One disk is full, so the extent is written to the other disk.
             machine.bays.disk(if seed % 2 == 0 { A } else { B }).unwrap().fill_up();
             put_as(&disks, number, 100 + number).await.unwrap();
         }
@@ -376,19 +378,19 @@ async fn a_disk_is_retired_without_a_loss_whenever_power_goes_out() {
             let disks = machine.restart(&named).await;
             assert_eq!((whole_of(&disks, 30).await, machine.places()), (30, 30), "step {steps}");
             if !was_cut {
-                assert!(steps > 20, "{steps} steps");
+                assert!(steps > 20, "only {steps} steps were exercised");
                 break;
             }
         }
     }
 }
 
-/// Three nodes with two bays each, and twenty objects of 600,000 bytes.
+/// Starts three nodes with two additional disks each, and stores 20 objects of 600,000 bytes.
 async fn filled_cluster(code: Option<&str>) -> Arc<Cluster> {
     let world = World::new(Seed(3), WorldOptions::default());
     let mut options = ClusterOptions { bays: 2, partitions: 8, ..ClusterOptions::default() };
     options.code = code.map(|code| code.parse().unwrap());
-    // Nothing but the loss itself is to make the node look.
+    // Scrubbing is disabled, so that only the disk loss can trigger a repair.
     options.upkeep.scrub_interval = Duration::ZERO;
     let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
     world.nodes().into_iter().for_each(|node| cluster.start(node));
@@ -425,12 +427,12 @@ fn what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks() {
             };
 
             node.blobs.segments().note_unflagged(1).await.unwrap();
-            assert_eq!(missing().await, 8, "until it is known which, each partition lacks bytes");
+            assert_eq!(missing().await, 8, "every partition must count as incomplete until the lost extents are identified");
 
             faults::cut_off(&world, &[unlucky]);
             cluster.strike(Fault::at(Kind::BayLost, unlucky));
             world.time().sleep(Duration::from_secs(10)).await;
-            assert_eq!(missing().await, lost as u64, "what is lost does not count as missing");
+            assert_eq!(missing().await, lost as u64, "lost extents must count as missing");
             faults::heal(&world, &world.nodes(), &cluster);
             cluster.until_disks_are_emptied(Duration::from_secs(120)).await.unwrap();
 

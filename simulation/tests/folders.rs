@@ -1,7 +1,7 @@
-//! A data folder that was put back to an earlier state is found out, however often its supervisor
-//! starts the node on it.
+//! Tests that a data directory that was rolled back is detected, regardless of how often a
+//! supervisor restarts the node.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-/// Three nodes that have their layout.
+/// An initialized three-node cluster.
 struct Lab {
     cluster: Arc<Cluster>,
 }
@@ -40,7 +40,8 @@ impl Lab {
         started.unwrap().remove(0)
     }
 
-    /// Ends all nodes after so many seconds, and brings one's tables to what they were before.
+    /// Waits for `seconds`, crashes all nodes, and rolls one node's rows back to their state before
+    /// the wait.
     async fn end_all_and_put_back(&self, number: u8, seconds: u64) {
         let old = self.cluster.rows(id(number));
         self.pause(seconds).await;
@@ -48,7 +49,7 @@ impl Lab {
         self.cluster.put_back(id(number), old);
     }
 
-    /// Waits until peers told a node that its folder is outdated.
+    /// Waits until a node learns from its peers that its data directory is outdated.
     async fn until_accused(&self, node: &Node) {
         for _ in 0..60 {
             if node.membership.verdict().borrow().is_some() {
@@ -56,7 +57,7 @@ impl Lab {
             }
             self.pause(1).await;
         }
-        panic!("the old folder is accepted");
+        panic!("the rolled-back data directory was not detected");
     }
 
     fn end(self) {
@@ -76,7 +77,7 @@ fn an_old_folder_is_found_out_after_ten_starts_alone() {
         for _ in 0..10 {
             let alone = lab.start(3).await;
             lab.pause(4).await;
-            assert_eq!(*alone.membership.verdict().borrow(), None, "nobody is there to tell");
+            assert_eq!(*alone.membership.verdict().borrow(), None, "no peer is running that could detect the rollback");
         }
 
         let old = lab.cluster.node(id(3)).unwrap();

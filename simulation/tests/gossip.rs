@@ -1,7 +1,7 @@
-//! What the product counts on from chitchat, configured as the product configures it: how soon a death is
-//! noticed, and how many lives of nodes one message holds.
+//! Tests for the assumptions that Quorate makes about chitchat in its production configuration: the
+//! failure detection time, and the number of node incarnations that fit in one message.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn id(number: u16, boot: u64) -> ChitchatId {
     ChitchatId::new(NodeId::from_bytes(bytes).to_string(), boot, address(number))
 }
 
-/// A node that is configured as the product configures its own, and knows `seeds`.
+/// Starts a gossip node with the production configuration and the given `seeds`.
 async fn start(
     transport: &ChannelTransport,
     number: u16,
@@ -67,7 +67,7 @@ fn all_notice_a_death_within_four_seconds_and_suspect_nobody_else() {
         let mut nodes = Vec::new();
         for number in &all {
             nodes.push(start(&transport, *number, 1, &all).await);
-            // So that they call their peers at different times.
+            // Staggers the gossip rounds of the nodes.
             time.sleep(GossipConfig::INTERVAL / 5).await;
         }
         time.sleep(Duration::from_secs(10)).await;
@@ -83,11 +83,11 @@ fn all_notice_a_death_within_four_seconds_and_suspect_nobody_else() {
     })
     .unwrap();
 
-    assert_eq!(counted[..19], [20; 19], "a second is no death");
+    assert_eq!(counted[..19], [20; 19], "one second of silence must not mark a node as down");
     assert_eq!(counted[19..], [19; 19]);
 }
 
-/// A SYN of a node that knows of so many nodes, by chitchat's wire format.
+/// Builds a SYN message in chitchat's wire format that lists `known` nodes.
 fn syn_of(known: u16) -> ChitchatMessage {
     let mut bytes = 45_139_u16.to_le_bytes().to_vec();
     bytes.extend([0, 0]);
@@ -126,7 +126,7 @@ async fn answered(known: u16) -> bool {
 
 #[test]
 fn one_message_holds_895_lives_and_no_more() {
-    // The node itself is one of those that its answer names.
+    // The response also lists the responding node itself.
     assert!(simulate(answered(894)).unwrap());
     assert!(!simulate(answered(895)).unwrap());
 }

@@ -1,6 +1,6 @@
-//! Health matches what clients experience (I11), under faults that do not heal.
+//! Tests that the reported health matches what clients experience (I11) under permanent faults.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +23,15 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const BUCKET: &str = "health";
 
-/// Enough small objects that each of the 16 index shards has some.
+/// The number of small objects, which is enough to populate all 16 index shards.
 const SMALL_OBJECTS: usize = 160;
 const LARGE_OBJECTS: usize = 8;
 
-/// Findings about quorums. They are also critical when only writes, or keys that do not exist, would fail.
+/// The health codes about quorums. They are critical even if only writes, or reads of nonexistent
+/// keys, would fail.
 const QUORUM_CODES: [&str; 2] = ["PARTITION_UNAVAILABLE", "NO_STRONG_QUORUM"];
 
-/// One cluster with one bucket.
+/// The configuration of a cluster and its bucket.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
     nodes: u8,
@@ -66,7 +67,8 @@ fn codes(status: &ClusterStatus) -> BTreeSet<&str> {
     status.health.findings.iter().map(|finding| finding.code.as_str()).collect()
 }
 
-/// Whether status reports lost partitions. Lost objects alone raise `DATA_LOST` too, but do not explain a 404.
+/// Returns whether the status reports lost partitions. Lost objects also raise `DATA_LOST`, but
+/// they do not explain a 404.
 fn names_lost_partitions(status: &ClusterStatus) -> bool {
     let mut losses = status.health.findings.iter().filter(|finding| finding.code == "DATA_LOST");
     losses.any(|finding| finding.summary.contains("lost all replicas"))
@@ -80,7 +82,7 @@ impl Lab {
             spares: 1,
             partitions: 16,
             code: setup.code.map(|code| code.parse().unwrap()),
-            // Unreferenced bytes stay for the whole test, as they do for hours in production.
+            // Unreferenced extents remain for the whole test, as they do for hours in production.
             collection: CollectionSettings::default(),
             ..ClusterOptions::default()
         };
@@ -143,7 +145,7 @@ impl Lab {
         self.node(1).status(Level::Strong).await
     }
 
-    /// The keys that `quorate object list` names, and whether it examined every shard.
+    /// Returns the keys that `quorate object list` reports, and whether it examined every shard.
     async fn listed(&self, at_least: Availability) -> (BTreeSet<String>, bool) {
         let (mut keys, mut is_complete) = (BTreeSet::new(), true);
         let mut next = Some(ListCursor::default());
@@ -157,7 +159,7 @@ impl Lab {
         (keys, is_complete)
     }
 
-    /// Empties these nodes at once, and lets them be rebuilt.
+    /// Wipes these nodes simultaneously and waits for them to rebuild.
     async fn wipe(&self, numbers: &[u8]) {
         let nodes: Vec<NodeId> = numbers.iter().copied().map(World::node_id).collect();
         nodes.iter().for_each(|node| self.cluster.wipe(*node).unwrap());
@@ -170,7 +172,7 @@ impl Lab {
         self.sleep(30).await;
     }
 
-    /// Commits a membership change, and waits at most two minutes for its end.
+    /// Commits a membership change and waits up to two minutes for it to complete.
     async fn change_members(&self, wish: Wish) {
         let topology = self.node(1).topology.clone();
         topology.stage(&StageRequest { wishes: vec![wish] }).await.unwrap();
@@ -182,7 +184,7 @@ impl Lab {
             self.sleep(1).await;
         }
         panic!(
-            "the plan did not end: {:#?}",
+            "the rebalance did not complete: {:#?}",
             topology.transfers(&topology.layout().unwrap()).await
         );
     }
@@ -192,9 +194,9 @@ impl Lab {
         monitor.acknowledge(&monitor.gather(Evidence::None).await.unwrap()).await.unwrap();
     }
 
-    /// Checks the property, and returns what clients and status showed.
+    /// Checks invariant I11 and returns the failed GETs and the status.
     async fn check(&self, context: &str) -> (Failures, ClusterStatus) {
-        // Status comes first, so that it cannot profit from the read repair of the GETs.
+        // The status is read first, so that read repair triggered by the GETs cannot affect it.
         let status = self.status().await;
         let failures = self.failures().await;
         let context = format!("{context}: {failures:?} {:#?}", status.health);
@@ -206,15 +208,15 @@ impl Lab {
                 "false alarm: {context}"
             );
         } else {
-            assert_eq!(status.health.level, HealthLevel::Critical, "missed: {context}");
+            assert_eq!(status.health.level, HealthLevel::Critical, "the status is not critical although reads fail: {context}");
         }
         assert!(
             failures.not_found.is_empty() || names_lost_partitions(&status),
-            "unnamed: {context}"
+            "objects return 404 but no lost partition is reported: {context}"
         );
         let (listed, is_complete) = self.listed(Availability::Unreadable).await;
-        assert!(listed.is_subset(&failures.errors), "{listed:?} are listed: {context}");
-        assert!(!is_complete || listed == failures.errors, "only {listed:?} are listed: {context}");
+        assert!(listed.is_subset(&failures.errors), "{listed:?} are listed as unreadable, but not all of them fail: {context}");
+        assert!(!is_complete || listed == failures.errors, "some unreadable objects are missing from {listed:?}: {context}");
         (failures, status)
     }
 
@@ -241,7 +243,7 @@ fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
     for (seed, setup) in (0..12).zip(SETUPS.into_iter().cycle()) {
         let run = async move {
             let lab = Lab::new(seed, setup).await;
-            // Node 1 is the client's gateway, and is spared.
+            // Node 1 is the client's gateway, so no fault affects it.
             let pick = |purpose: &str, permille| {
                 let is_hit =
                     |node: &u8| Seed(seed).of(purpose).with(u64::from(*node)).happens(permille);
@@ -258,7 +260,7 @@ fn status_is_critical_exactly_when_an_acknowledged_object_cannot_be_read() {
         };
         outcomes.insert(simulate(Box::pin(run)).unwrap());
     }
-    // The seeds must reach every outcome: no damage, an outage, and a loss.
+    // The seeds must cover every outcome: no impact, an outage, and data loss.
     assert!(
         outcomes.is_superset(&[(true, true), (true, false), (false, false)].into()),
         "{outcomes:?}"
@@ -294,7 +296,7 @@ fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
         assert_eq!(lab.status().await.health.findings, []);
 
         lab.wipe(&[2]).await;
-        assert!(names_lost_partitions(&lab.status().await), "a second loss is hidden");
+        assert!(names_lost_partitions(&lab.status().await), "a second loss must be reported after the first was acknowledged");
         lab.end();
     }))
     .unwrap();

@@ -1,7 +1,7 @@
-//! What depends on the time of day, on real nodes over simulated seams: a clock that is wrong ends nothing
-//! before its time, and what cannot be ended now keeps nothing else waiting.
+//! Tests for features that depend on wall-clock time. A skewed clock must not expire anything
+//! early, and an object that cannot be expired must not block other objects.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,16 +30,18 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-/// The length of a day in lifecycle rules. A clock that is an hour ahead finds everything over.
+/// The length of a day in lifecycle rules. A clock that is one hour ahead therefore sees one-day
+/// rules as due.
 const DAY: Duration = Duration::from_secs(3_200);
-/// Nodes look for the first time so many seconds after their start, then every 800.
+/// The time from node start to the first lifecycle scan, in seconds. Later scans run every 800
+/// seconds.
 const FIRST_LOOK: u64 = 200;
 const HOUR_MILLIS: i64 = 3_600_000;
 
-/// Enough that each node looks after some.
+/// The number of objects, which is enough for every node to be responsible for some.
 const KEYS: usize = 60;
 
-/// Nodes that have just started, and a strong bucket.
+/// A freshly started cluster with a strong bucket.
 struct Lab {
     cluster: Arc<Cluster>,
     bucket: Arc<BucketRecord>,
@@ -54,7 +56,7 @@ impl Lab {
         self.cluster.node(Self::id(number)).unwrap().catalog.clone()
     }
 
-    /// Waits until the nodes have run for so long.
+    /// Waits until the simulation has run for `time`.
     async fn until(&self, time: Duration) {
         let world = self.cluster.world().time();
         world.sleep(time.saturating_sub(world.elapsed())).await;
@@ -83,7 +85,7 @@ impl Lab {
         }
     }
 
-    /// The bucket keeps versions from now on, and one that is retained for half an hour.
+    /// Enables versioning and writes one version with a 30-minute retention period.
     async fn with_retained(self, name: &str) -> (Self, Option<VersionId>) {
         let versioned =
             self.catalog(2).directory().set_versioning(&self.bucket, Versioning::Enabled).await;
@@ -107,7 +109,7 @@ fn key(name: &str) -> Key {
     Key::new(name.as_bytes().to_vec()).unwrap()
 }
 
-/// A rule for all keys that says nothing yet.
+/// Returns an enabled rule that matches all keys and has no actions.
 fn rule() -> LifecycleRule {
     LifecycleRule { id: "a".into(), enabled: true, ..LifecycleRule::default() }
 }
@@ -159,7 +161,8 @@ fn a_node_whose_clock_is_ahead_expires_objects_by_the_others_clocks() {
 
 #[test]
 fn a_clock_that_jumps_ahead_right_before_a_look_expires_nothing() {
-    // Peers' clocks are read every three seconds, and contradict it only then.
+    // Peer clocks are sampled every three seconds, so the jump goes unnoticed until the next
+    // sample.
     for early in [50, 900, 1_700] {
         with_bucket(2, 3, |lab| async move {
             lab.put_all().await;
@@ -169,7 +172,7 @@ fn a_clock_that_jumps_ahead_right_before_a_look_expires_nothing() {
             lab.put_ahead(1);
 
             lab.until(Duration::from_secs(FIRST_LOOK + 30)).await;
-            assert_eq!(lab.count().await, KEYS, "{early} ms before");
+            assert_eq!(lab.count().await, KEYS, "the clock jumped {early} ms before the scan");
         });
     }
 }
@@ -200,7 +203,7 @@ fn a_node_that_just_started_with_a_clock_ahead_judges_no_retention_to_be_over() 
         lab.put_ahead(1);
         lab.cluster.start(Lab::id(1));
 
-        // It is asked before it has heard any other's time.
+        // The request arrives before the node has sampled any peer's clock.
         let ahead = loop {
             if let Some(node) = lab.cluster.node(Lab::id(1)) {
                 let removed =
@@ -246,7 +249,7 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
         let (bucket, once_ahead, right) = (&lab.bucket, lab.catalog(1), lab.catalog(2));
         let clock = lab.cluster.world().wall(Lab::id(1)).unwrap();
         clock.jump(3 * HOUR_MILLIS);
-        // Something is stamped meanwhile.
+        // This request generates a timestamp while the clock is ahead.
         drop(once_ahead.create_upload(bucket, key("other"), NewObject::default()).await);
         clock.set_right();
         lab.until(Duration::from_secs(60)).await;
@@ -258,8 +261,8 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         let made = right.complete_upload(bucket, &key("k"), upload, named.into()).await.unwrap();
         lab.put("k", NewObject::default()).await;
-        // The owners close the past an hour late. Then all that was ever stamped lies in it, and what nothing
-        // names is freed.
+        // Replicas advance their fence with a lag of one hour. After this wait, all timestamps are
+        // below the fence and unreferenced extents have been freed.
         lab.until(Duration::from_secs(5 * 3_600)).await;
 
         let first = right.get_object(bucket, &key("k"), made.head.version).await.unwrap();
@@ -279,7 +282,7 @@ fn shards_without_a_quorum_keep_no_others_from_being_looked_through() {
         lab.cluster.crash(Lab::id(4));
         lab.cluster.crash(Lab::id(5));
 
-        // Before the next look.
+        // Stops before the next scan.
         lab.until(Duration::from_secs(FIRST_LOOK + 500)).await;
         let (mut gone, mut unknown) = (0, 0);
         for number in 0..KEYS {
@@ -287,10 +290,10 @@ fn shards_without_a_quorum_keep_no_others_from_being_looked_through() {
             match lab.catalog(2).head_object(&lab.bucket, &key(&name), None).await {
                 Err(CatalogError::NoSuchKey) => gone += 1,
                 Err(CatalogError::Unavailable { .. }) => unknown += 1,
-                other => panic!("{name} waits for others: {other:?}"),
+                other => panic!("{name} should have expired or be unavailable: {other:?}"),
             }
         }
-        assert!(gone > 0 && unknown > 0, "{gone} are gone, of {unknown} nobody can tell");
+        assert!(gone > 0 && unknown > 0, "expired: {gone}, unavailable: {unknown}");
     });
 }
 
@@ -300,7 +303,7 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
         lab.set_rules(vec![LifecycleRule { abort_uploads: Some(1), ..rule() }]).await;
         let catalog = lab.catalog(2);
         let mut begun = Vec::new();
-        // A page has a thousand.
+        // A page holds 1,000 uploads.
         for hundred in 0..11 {
             let begin = |number| {
                 let name = format!("{hundred:02}-{number:02}");
@@ -310,7 +313,7 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
             let some = join_all((0..100).map(begin)).await;
             begun.extend(some.into_iter().map(|begun| begun.unwrap().0));
         }
-        // The first look after they are over.
+        // Waits for the first scan after the uploads have expired.
         lab.until(DAY + Duration::from_secs(FIRST_LOOK - 5)).await;
         while catalog.upload(&lab.bucket, &key("00-00"), begun[0]).await.is_ok() {
             lab.cluster.world().time().sleep(Duration::from_millis(10)).await;
@@ -325,10 +328,10 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
     });
 }
 
-/// Enough for an erasure code, with the chunks that nodes store.
+/// An object size that is large enough for erasure coding with the nodes' chunk size.
 const LARGE: usize = 3 << 20;
 
-/// Objects that are larger than nothing move at once.
+/// Returns a rule that immediately transitions all non-empty objects.
 fn moving() -> Vec<LifecycleRule> {
     let to = |class| vec![Transition { after: TransitionTime::Days(0), class }];
     let filter = LifecycleFilter { larger_than: Some(0), ..LifecycleFilter::default() };
@@ -394,7 +397,7 @@ fn an_old_version_keeps_bytes_that_were_stored_anew_long_after_it_was_written() 
         }
         lab.put("large", NewObject::default()).await;
 
-        // The past is closed an hour late, and what nothing names then is freed.
+        // The fence advances with a lag of one hour, and unreferenced extents are freed after that.
         lab.until(Duration::from_secs(9 * 3_600)).await;
         assert_eq!(lab.read_large(version).await.class, StorageClass::GlacierIr);
     });

@@ -1,6 +1,7 @@
-//! Keys of the key-value API that are longer than any frame, because their owners were apart.
+//! Tests for key-value rows that exceed the frame size because partitioned replicas accumulated
+//! siblings.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,12 +20,12 @@ use quorate_simulation::faults;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const BUCKET: &str = "grown";
-/// All nodes but the last, which is a gateway.
+/// The number of replicas. The cluster has one more node, which is a gateway.
 const OWNERS: u8 = 5;
-/// Values that an owner lets stand, each as large as a value may be.
+/// The number of maximum-size siblings that one replica accepts.
 const VALUES: u8 = 4;
 
-/// A cluster in which all that can own anything own every row.
+/// A cluster in which every storage node is a replica of every row.
 struct Lab {
     cluster: Arc<Cluster>,
     bucket: Arc<BucketRecord>,
@@ -51,7 +52,7 @@ impl Lab {
         {
             world.time().sleep(Duration::from_secs(1)).await;
         }
-        // Until all members have heard of it.
+        // Waits until all members know the bucket.
         world.time().sleep(Duration::from_secs(5)).await;
         let bucket = directory.bucket(BUCKET).unwrap();
         Self { cluster, bucket, key: Key::new("key").unwrap() }
@@ -78,7 +79,7 @@ impl Lab {
         self.node(via).catalog.kv_get(&self.bucket, &self.key, Level::Quorum).await
     }
 
-    /// What the owners hold of the key, each state once.
+    /// Returns the distinct states of the row across all replicas.
     fn copies(&self) -> BTreeSet<Option<Bytes>> {
         let copy = |number| {
             let rows = self.cluster.rows(World::node_id(number));
@@ -95,10 +96,10 @@ impl Lab {
             self.sleep(1).await;
         }
         let lengths = self.copies().into_iter().map(|copy| copy.map_or(0, |copy| copy.len()));
-        panic!("the copies have {:?} bytes", lengths.collect::<Vec<_>>());
+        panic!("the replicas did not converge; their row sizes are {:?} bytes", lengths.collect::<Vec<_>>());
     }
 
-    /// Lets every owner write alone as much as it takes, and heals the network.
+    /// Isolates all replicas, writes the maximum number of siblings to each, and heals the network.
     async fn grow(&self) {
         let world = self.cluster.world();
         faults::cut_off(world, &world.nodes());
@@ -108,7 +109,7 @@ impl Lab {
                 self.put(owner, (Level::Eventual, KvBase::Anything), value).await.unwrap();
             }
         }
-        // What was on its way to the others has been given up by then.
+        // Waits until the in-flight replication requests have timed out.
         self.sleep(30).await;
         for one in world.nodes() {
             for other in world.nodes() {
@@ -137,8 +138,8 @@ fn a_key_that_grew_beyond_any_frame_comes_to_all_its_owners_and_can_be_read_and_
         let gateway = OWNERS + 1;
         let read = lab.get(gateway).await.unwrap();
         let bytes: usize = read.values.iter().map(|value| value.value.len()).sum();
-        assert_eq!(read.values.len(), usize::from(OWNERS * VALUES), "none is lost");
-        assert!(bytes > 4 << 20, "{bytes} bytes fit into a frame");
+        assert_eq!(read.values.len(), usize::from(OWNERS * VALUES), "no sibling may be lost");
+        assert!(bytes > 4 << 20, "the row must exceed the frame size but has only {bytes} bytes");
         let value = || Bytes::from_static(b"resolved");
         let blind = lab.put(gateway, (Level::Quorum, KvBase::Anything), value()).await;
         assert!(matches!(blind, Err(CatalogError::Refused { .. })), "{blind:?}");

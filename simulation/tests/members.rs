@@ -1,6 +1,6 @@
-//! Members come and go while clients read and write, and nothing that was acknowledged is lost.
+//! Tests that membership changes during reads and writes lose no acknowledged data.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use quorate_simulation::world::{World, WorldOptions, simulate};
 
 const PARTITIONS: u32 = 16;
 
-/// Of the scenario `members`: each takes a few seconds.
+/// The seeds for the `members` scenario. Each takes a few seconds.
 const SEEDS: std::ops::RangeInclusive<u64> = 43..=47;
 
-/// Machines of which the first ones found a cluster.
+/// A set of machines, the first of which initialize a cluster.
 struct Lab {
     cluster: Arc<Cluster>,
     levels: [(&'static str, Level); 2],
@@ -84,7 +84,7 @@ impl Lab {
             }
             self.sleep(1_000).await;
         }
-        panic!("node {via} knows no bucket {name}");
+        panic!("node {via} does not know bucket {name}");
     }
 
     async fn put(&self, via: u8, number: u32) {
@@ -113,7 +113,7 @@ impl Lab {
                 match catalog.head_object(&bucket, &key(number), None).await {
                     Ok(_) => break,
                     Err(CatalogError::NoSuchKey) => {
-                        panic!("{name}/{} is lost via {via}", key(number))
+                        panic!("{name}/{} was not found via {via}", key(number))
                     }
                     Err(error) => failures.push(error.to_string()),
                 }
@@ -123,7 +123,7 @@ impl Lab {
         }
     }
 
-    /// Has these wishes carried out; how many seconds it took.
+    /// Stages and commits membership changes, and returns the duration of the rebalance in seconds.
     async fn change(&self, via: u8, wishes: Vec<Wish>) -> u64 {
         let topology = self.node(via).topology.clone();
         let request = StageRequest { wishes };
@@ -150,7 +150,7 @@ impl Lab {
         layout.members().iter().map(|member| member.node).collect()
     }
 
-    /// Heads of objects on a machine.
+    /// Returns the number of object records on a machine.
     fn heads(&self, number: u8) -> usize {
         self.rows_in(number, Family::Objects)
     }
@@ -237,7 +237,7 @@ fn a_cluster_of_one_grows_to_three() {
 #[test]
 fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
     simulate(async {
-        // Fetches then take longer than all that rows need.
+        // With this rate limit, fetching extents takes longer than copying the rows.
         let upkeep =
             UpkeepSettings { fetch_rate: Some(ByteCount::kib(4)), ..UpkeepSettings::default() };
         let lab = Lab::with(5, ClusterOptions { nodes: 2, upkeep, ..<_>::default() }, 1).await;
@@ -251,7 +251,8 @@ fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
 
         let seconds = lab.change(1, vec![Wish::Add { node: id(2) }]).await;
 
-        assert!(seconds > 20, "{seconds} s: a limit that is set holds without clients, too");
+        assert!(seconds > 20, "the rebalance took {seconds} s, but the rate limit must also apply without client \
+             traffic");
         let extents = |number| lab.rows_in(number, Family::Extents);
         assert!(extents(1) > 0);
         assert_eq!((extents(2), lab.rows_in(2, Family::Fetches)), (extents(1), 0));
@@ -343,7 +344,7 @@ fn founders_leave_and_others_go_on() {
     .unwrap();
 }
 
-/// Enough for a world of seven nodes in which everything is polled in everything.
+/// The thread stack size, which is enough for the deeply nested futures of a seven-node cluster.
 const STACK_BYTES: usize = 16 << 20;
 
 #[test]
@@ -353,7 +354,8 @@ fn members_change_while_everything_fails_that_may() {
         for seed in SEEDS {
             let report = find("members").unwrap().run_seed(Seed(seed), options).unwrap();
             let again =
-                format!("again: quorate-simulation --scenario members --seed {seed} --seconds 20");
+                format!("to reproduce: quorate-simulation --scenario members --seed {seed} --seconds \
+                     20");
             assert!(report.violations.is_empty(), "{again}\n{}", report.violations.join("\n"));
         }
     };

@@ -1,7 +1,7 @@
-//! The simulated network keeps the promises of `quorate::net`, and its faults show as they
-//! would on a real one.
+//! Tests that the simulated network provides the guarantees of `quorate::net` and that its faults
+//! behave like real ones.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ const SLOW: ServiceId = ServiceId(2);
 const REFUSE: ServiceId = ServiceId(3);
 const PANIC: ServiceId = ServiceId(4);
 
-/// Counts what reaches it; takes 500 ms where the service is `SLOW`.
+/// A handler that counts requests. The `SLOW` service takes 500 ms.
 struct Counter {
     clock: Arc<SimClock>,
     calls: Arc<AtomicU64>,
@@ -49,7 +49,7 @@ impl Handler for Counter {
         Ok(request)
     }
 
-    /// Sends every piece back; fails at the piece `fail`.
+    /// Echoes every piece, and fails when it receives the piece `fail`.
     async fn bulk(
         &self,
         _context: RequestContext,
@@ -60,7 +60,7 @@ impl Handler for Counter {
         let failed = |error: PeerError| HandlerError::Failed(error.to_string());
         while let Some(piece) = stream.receiver.next().await.map_err(failed)? {
             if &piece[..] == b"fail" {
-                return Err(HandlerError::Failed("asked to".to_owned()));
+                return Err(HandlerError::Failed("requested failure".to_owned()));
             }
             stream.sender.send(piece).await.map_err(failed)?;
         }
@@ -370,7 +370,7 @@ fn a_peer_that_was_dialled_calls_back_over_the_same_connection() {
         let nodes = world.add_machines(2);
         let calls = Arc::new(AtomicU64::new(0));
         let one = boot(&world, nodes[0], &calls);
-        // It learns no address.
+        // This node is not given any peer addresses.
         let other = world.boot(nodes[1]).unwrap();
         let deadline = one.clock.monotonic() + 5 * SECOND;
         let request = || Message::from(b"hello".to_vec());
@@ -446,7 +446,7 @@ fn a_transfer_that_is_dropped_without_a_finish_is_broken_off_and_not_finished() 
         let end = receiver.next().await;
 
         assert_eq!(piece.as_deref(), Some(&b"piece"[..]));
-        // The handler saw the break as an error, and its own error came back.
+        // The handler saw the abort as an error and returned its own error.
         assert!(matches!(end, Err(PeerError::Failed { .. })), "{end:?}");
     })
     .unwrap();
@@ -492,7 +492,8 @@ fn a_crash_of_the_peer_ends_a_transfer_with_loss() {
 fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
     simulate(async {
         let pair = Pair::new();
-        // Nobody reads the echoes, so after two windows each way the handler stops reading.
+        // The echoes are never read, so the handler stops reading after both windows fill in each
+        // direction.
         let BulkStream { mut sender, receiver } = pair.open().await;
         let mut sent = 0;
         let pour = async {
@@ -506,7 +507,7 @@ fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
         let end: Option<()> = quorate::env::timeout_at(&*pair.one.clock, deadline, pour).await;
 
         assert!(end.is_none());
-        assert!(sent < 40, "{sent} pieces were taken in");
+        assert!(sent < 40, "the transfer accepted {sent} pieces");
         drop(receiver);
     })
     .unwrap();

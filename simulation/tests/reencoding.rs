@@ -1,6 +1,7 @@
-//! A cluster shrinks below the width of its erasure code while a client overwrites and deletes objects and nodes crash.
+//! Tests a cluster that shrinks below the width of its erasure code while a client overwrites and
+//! deletes objects and nodes crash.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ fn key(number: u32) -> Key {
     Key::new(format!("key/{number}")).unwrap()
 }
 
-/// A little more than one stripe of the code 2+2.
+/// Returns content that is slightly larger than one stripe of a 2+2 code.
 fn content(number: u32, generation: u32) -> Bytes {
     Bytes::from(format!("{number:04}{generation:04}").repeat(70_000))
 }
@@ -44,7 +45,7 @@ fn content(number: u32, generation: u32) -> Bytes {
 impl Lab {
     async fn start(seed: u64) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
-        // The limit leaves seconds between the copy of an extent and the update of its record.
+        // The rate limit leaves several seconds between copying an extent and updating its record.
         let upkeep = UpkeepSettings { fetch_rate: Some(ByteCount::kib(256)), ..<_>::default() };
         let code = "2+2".parse().ok();
         let options =
@@ -151,13 +152,14 @@ async fn shrink_under_load(seed: u64) {
     topology.stage(&StageRequest { wishes: wishes.into() }).await.unwrap();
     topology.commit(Dangers::Refused).await.unwrap();
 
-    // Each object is written once at most, so that no later write hides a rewrite that has undone it.
+    // Each object is written at most once here, so that a later write cannot hide a re-encoding
+    // that undid an earlier write.
     for (level, number) in objects().filter(|(_, number)| number % 3 != 0) {
         lab.sleep(400).await;
         lab.write(level, number, (number % 3 == 1).then(|| content(number, 1))).await;
     }
     lab.await_end_of_plan().await;
-    // The replaced extents are collected in this time.
+    // Waits for garbage collection of the replaced extents.
     lab.sleep(120_000).await;
     [4, 5].map(World::node_id).into_iter().for_each(|node| lab.cluster.crash(node));
 

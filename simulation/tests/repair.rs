@@ -1,7 +1,7 @@
-//! Owners that compare their copies agree soon, at the cost of what differs, and what was purged
-//! never comes back.
+//! Anti-entropy tests: replicas converge quickly, repair traffic is proportional to their
+//! differences, and purged data never reappears.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -38,7 +38,8 @@ const PARTITIONS: u32 = 16;
 
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
-/// A body that has not all come yet when a node closes its own past, as one does that is to vote again.
+/// A body that makes a node raise its own fence during the upload, as a node does before it resumes
+/// voting.
 struct Overtaken {
     body: ReadyBody,
     closing: Arc<Node>,
@@ -150,10 +151,10 @@ impl Lab {
                 Err(_) => self.sleep(1).await,
             }
         }
-        panic!("'{}' can be neither read nor missed", key(number));
+        panic!("reads of '{}' remained unavailable", key(number));
     }
 
-    /// Heads and inline bytes of a machine.
+    /// Returns the object records and inline data of a machine.
     fn objects(&self, number: u8) -> Rows {
         let mut rows = self.cluster.rows(Self::id(number));
         rows.retain(|(family, _), _| matches!(family, Family::Objects | Family::Inline));
@@ -177,7 +178,7 @@ impl Lab {
         self.inventory(Command::Tell).await.summary(now, node.repair.settings().fresh())
     }
 
-    /// Waits until it is so, for as many simulated seconds at most.
+    /// Waits up to `seconds` simulated seconds for a condition.
     async fn until(&self, seconds: u64, what: &str, so: impl Fn() -> bool) {
         for _ in 0..seconds {
             if so() {
@@ -185,10 +186,10 @@ impl Lab {
             }
             self.sleep(1).await;
         }
-        panic!("after {seconds} s it is not so that {what}");
+        panic!("timed out after {seconds} s waiting until {what}");
     }
 
-    /// As [`Lab::until`], to the millisecond, for two minutes at most.
+    /// Works like [`Lab::until`], but polls every millisecond for up to two minutes.
     async fn the_moment(&self, what: &str, so: impl Fn() -> bool) {
         for _ in 0..120_000 {
             if so() {
@@ -196,10 +197,10 @@ impl Lab {
             }
             self.cluster.world().time().sleep(Duration::from_millis(1)).await;
         }
-        panic!("after two minutes it is not so that {what}");
+        panic!("timed out after two minutes waiting until {what}");
     }
 
-    /// Whether a machine's node runs and is not being rebuilt.
+    /// Returns whether a node is running and is not rebuilding.
     fn is_whole(&self, number: u8) -> bool {
         let node = self.cluster.node(Self::id(number));
         node.is_some_and(|node| !node.membership.identity().rebuilding)
@@ -210,7 +211,7 @@ impl Lab {
         node.is_some_and(|node| node.coordinator.replica().electorates().has_vote())
     }
 
-    /// Up to when each node has closed the past of a partition, in milliseconds.
+    /// Returns each node's fence for a partition, in milliseconds.
     fn fences(&self, partition: Partition) -> Vec<u64> {
         let nodes = self.cluster.world().nodes().into_iter();
         let nodes = nodes.map(|node| self.cluster.node(node).unwrap());
@@ -226,10 +227,10 @@ impl Lab {
             }
             self.sleep(1).await;
         }
-        panic!("after {seconds} s: {:?}", self.summary().await);
+        panic!("not all partitions are in sync after {seconds} s: {:?}", self.summary().await);
     }
 
-    /// Proves everything anew; how many seconds it took.
+    /// Repairs all partitions and returns the time until they were verified in sync, in seconds.
     async fn prove_again(&self) -> u64 {
         let now = self.node(1).coordinator.site().now();
         self.inventory(Command::Start { partition: None, since: now }).await;
@@ -247,7 +248,7 @@ impl Lab {
         self.inventory(Command::Tell).await.nodes.values().map(|node| node.bytes_sent).sum()
     }
 
-    /// Puts twenty objects, deletes the first ten, and waits until those are purged.
+    /// Writes 20 objects, deletes the first 10, and waits until their tombstones are purged.
     async fn purged(&self) {
         for number in 0..20 {
             self.put(1, number).await;
@@ -323,9 +324,9 @@ fn copies_in_sync_cost_a_few_hundred_bytes_for_each_pair_of_owners() {
         lab.prove_again().await;
 
         let sent = lab.bytes_sent().await - before;
-        // The inventories that were asked for meanwhile count too.
+        // The total includes the inventory requests of this test.
         let each = sent / u64::from(3 * PARTITIONS);
-        assert!(each < 1_500, "{each} bytes for each pair and partition");
+        assert!(each < 1_500, "{each} bytes per replica pair and partition");
         lab.end();
     })
     .unwrap();
@@ -348,7 +349,7 @@ fn an_owner_that_missed_writes_gets_them_soon_and_little_else() {
         }
         lab.cluster.start(Lab::id(3));
 
-        lab.until(30, "all hold the same", || {
+        lab.until(30, "all replicas are identical", || {
             lab.cluster.node(Lab::id(3)).is_some()
                 && lab.objects(1) == lab.objects(2)
                 && lab.objects(1) == lab.objects(3)
@@ -357,7 +358,7 @@ fn an_owner_that_missed_writes_gets_them_soon_and_little_else() {
 
         let nodes = lab.inventory(Command::Tell).await.nodes;
         let moved = nodes[&Lab::id(3)].rows_pulled;
-        assert!((50..=75).contains(&moved), "{moved} rows came for 50 that were missed");
+        assert!((50..=75).contains(&moved), "{moved} rows were transferred for 50 missed writes");
         lab.until_proven(30).await;
         lab.end();
     })
@@ -382,20 +383,20 @@ fn an_owner_that_was_there_and_missed_bytes_gets_them_soon() {
         assert_eq!(held(3).await, []);
         lab.cluster.relieve(full);
 
-        // The routine round would come after ten minutes.
+        // The next scheduled repair round would start after ten minutes.
         for _ in 0..60 {
             if held(3).await == held(1).await && lab.objects(3) == lab.objects(1) {
                 return lab.end();
             }
             lab.sleep(1).await;
         }
-        panic!("{:?} of {:?}", held(3).await, held(1).await);
+        panic!("node 3 stores {:?}, expected {:?}", held(3).await, held(1).await);
     })
     .unwrap();
 }
 
-/// Bytes that one machine sealed for a put that failed, and lost with its disks after it had told
-/// the others that they should exist.
+/// One machine seals an extent for a failed PUT, announces it to its peers, and then loses its
+/// disks.
 #[test]
 fn bytes_that_nobody_has_keep_no_emptied_member_from_counting_and_are_freed() {
     simulate(async {
@@ -429,17 +430,17 @@ fn bytes_that_nobody_has_keep_no_emptied_member_from_counting_and_are_freed() {
         lab.cluster.wipe(Lab::id(1)).unwrap();
         lab.cluster.start(Lab::id(1));
         lab.sleep(1).await;
-        assert!(wanted(2) == 1 && wanted(3) == 1, "its bytes were only there");
+        assert!(wanted(2) == 1 && wanted(3) == 1, "the extent must have existed only on the wiped node");
 
-        lab.until(60, "it counts again", || {
+        lab.until(60, "the node is rebuilt", || {
             let node = lab.cluster.node(Lab::id(1));
             node.is_some_and(|node| !node.membership.identity().rebuilding)
         })
         .await;
-        // They are found to be orphans, and freed after the read grace.
-        lab.until(400, "nothing is wanted any more", || (1..=3).all(|node| wanted(node) == 0))
+        // The extent is detected as an orphan and freed after the read grace period.
+        lab.until(400, "all fetch queues are empty", || (1..=3).all(|node| wanted(node) == 0))
             .await;
-        // Whoever failed for so long tries again every two minutes.
+        // After this many failures, the retry backoff is two minutes.
         lab.until_proven(130).await;
         lab.end();
     })
@@ -456,7 +457,7 @@ fn a_client_s_write_from_before_a_proof_is_refused_and_an_owner_s_is_taken() {
         let (key, value) = rows.iter().find(|((family, _), _)| *family == Family::Objects).unwrap();
         let (partition, key) = key.1.split_first_chunk::<4>().unwrap();
         let row = RowKey::parse(TableId::Objects, &Bytes::copy_from_slice(key)).unwrap();
-        // Behind one byte of flags stands the record.
+        // The record follows a one-byte flags field.
         let (record, inline) = (value.slice(1..), Bytes::new());
         let partition = Partition(u32::from_be_bytes(*partition));
         let replica = Arc::clone(lab.node(2).coordinator.replica());
@@ -479,7 +480,8 @@ fn a_client_s_write_from_before_a_proof_is_refused_and_an_owner_s_is_taken() {
     .unwrap();
 }
 
-/// As it is when a newer release wrote a row, and an older one dropped a field from all copies but one.
+/// This happens when a newer release writes a row and an older release drops a field from all
+/// replicas except one.
 #[test]
 fn owners_agree_on_the_copy_that_lost_no_field() {
     for (seed, level) in [(80, Level::Strict), (81, Level::Strong)] {
@@ -494,7 +496,7 @@ fn owners_agree_on_the_copy_that_lost_no_field() {
             let (partition, name) = key.split_first_chunk::<4>().unwrap();
             let row = &RowKey::parse(TableId::Objects, &Bytes::copy_from_slice(name)).unwrap();
             let partition = Partition(u32::from_be_bytes(*partition));
-            // Behind a byte of flags and the format number stands a map of a few fields.
+            // The flags byte and the format number are followed by a small map of fields.
             let mut whole = value[1..].to_vec();
             whole[2] += 1;
             whole.extend_from_slice(b"\xa5later\x07");
@@ -533,8 +535,8 @@ fn a_hint_stays_until_its_owner_has_said_that_it_has_the_row() {
             all.filter(|(family, _)| *family == Family::Hints).count()
         };
         let kept = hints();
-        assert!(kept > 0, "nobody keeps a hint");
-        // It is back and seems alive, and no request reaches it.
+        assert!(kept > 0, "no node stores a hint");
+        // The node restarts and appears to be up, but all replica requests to it are dropped.
         lab.cluster.world().network().set_deaf(Lab::id(3), 1_000);
         lab.cluster.start(Lab::id(3));
         lab.sleep(40).await;
@@ -574,7 +576,7 @@ fn a_replica_that_was_dead_since_before_the_delete_brings_nothing_back() {
             lab.delete(1, number).await;
         }
         lab.sleep(300).await;
-        assert_eq!((lab.tombstones(1), lab.tombstones(2)), (10, 10), "the dead owner blocks");
+        assert_eq!((lab.tombstones(1), lab.tombstones(2)), (10, 10), "a down replica must block purging");
         let blocked = lab.inventory(Command::Tell).await.nodes;
         assert!(blocked.values().any(|node| node.purge_blocked.is_some()), "{blocked:?}");
 
@@ -601,10 +603,10 @@ fn an_old_disk_that_is_put_back_brings_nothing_back() {
         lab.purged().await;
 
         lab.cluster.put_back(Lab::id(3), old);
-        assert_eq!(lab.objects(3).len(), 40, "the old disk has them still");
+        assert_eq!(lab.objects(3).len(), 40, "the old disk must still contain the deleted objects");
         lab.cluster.start(Lab::id(3));
 
-        lab.until(120, "the old disk is like the others", || {
+        lab.until(120, "the restored node matches its peers", || {
             lab.cluster.node(Lab::id(3)).is_some() && lab.objects(3) == lab.objects(1)
         })
         .await;
@@ -615,8 +617,8 @@ fn an_old_disk_that_is_put_back_brings_nothing_back() {
     .unwrap();
 }
 
-/// Found by the scenario `graves`: the owner took a purge for its own that rested on what its former
-/// disk had held, and gave what was deleted back to the others.
+/// Regression test from the `graves` scenario. The replica adopted a purge that was based on the
+/// content of its previous disk, and then sent deleted rows back to its peers.
 #[test]
 fn an_old_disk_that_is_put_back_in_the_middle_of_a_round_brings_nothing_back() {
     simulate(async {
@@ -637,11 +639,11 @@ fn an_old_disk_that_is_put_back_in_the_middle_of_a_round_brings_nothing_back() {
             lab.cluster.put_back(Lab::id(3), old.clone());
             lab.cluster.start(Lab::id(3));
 
-            lab.until(120, "the old disk is like the others", || {
+            lab.until(120, "the restored node matches its peers", || {
                 lab.cluster.node(Lab::id(3)).is_some() && lab.objects(3) == lab.objects(1)
             })
             .await;
-            assert_eq!(lab.objects(1).len(), 20, "after {moment} ms of a round");
+            assert_eq!(lab.objects(1).len(), 20, "restored {moment} ms into a repair round");
         }
         lab.nothing_came_back().await;
         lab.end();
@@ -666,19 +668,19 @@ fn an_old_hint_brings_nothing_back() {
                 old.insert(number, rows);
             }
         }
-        assert!(!old.is_empty(), "nobody keeps a hint");
+        assert!(!old.is_empty(), "no node stores a hint");
         lab.cluster.start(Lab::id(3));
         for number in 0..20 {
             lab.delete(2, number).await;
         }
         let gone = || (1..=5).all(|node| lab.objects(node).is_empty());
-        lab.until(400, "all was purged", gone).await;
+        lab.until(400, "all rows are purged", gone).await;
 
         let (&keeper, rows) = old.iter().next().unwrap();
         lab.cluster.put_back(Lab::id(keeper), rows.clone());
         lab.cluster.start(Lab::id(keeper));
 
-        lab.until(240, "the old hints were delivered in vain", || {
+        lab.until(240, "the old hints are discarded", || {
             lab.cluster.node(Lab::id(keeper)).is_some() && gone()
         })
         .await;
@@ -692,7 +694,7 @@ fn an_old_hint_brings_nothing_back() {
     .unwrap();
 }
 
-/// Rots all inline bytes of a machine, which is down meanwhile.
+/// Crashes a node and corrupts all of its inline data.
 fn rot(lab: &Lab, number: u8) {
     let mut rows = lab.cluster.rows(Lab::id(number));
     for ((family, _), value) in &mut rows {
@@ -717,7 +719,7 @@ fn rotten_inline_bytes_are_found_and_mended_before_the_other_copies_are_needed()
         lab.cluster.start(Lab::id(2));
 
         assert_ne!(lab.objects(2), whole);
-        lab.until(90, "what rotted is whole again", || lab.objects(2) == whole).await;
+        lab.until(90, "the corrupt data is repaired", || lab.objects(2) == whole).await;
         assert_eq!(lab.objects(1), whole);
         lab.end();
     })
@@ -735,13 +737,13 @@ fn a_node_that_never_runs_for_a_whole_scrub_interval_mends_its_inline_bytes_all_
         let whole = lab.objects(2);
         rot(&lab, 2);
 
-        // A round is due every 60 s.
+        // A scrub is due every 60 seconds.
         for _ in 0..3 {
             lab.cluster.start(Lab::id(2));
             lab.sleep(40).await;
         }
 
-        assert!(lab.objects(2) == whole, "what rotted is still there");
+        assert!(lab.objects(2) == whole, "the corrupt data was not repaired");
         lab.end();
     })
     .unwrap();
@@ -762,20 +764,20 @@ fn a_write_that_rotted_where_it_was_the_only_copy_does_not_stand_above_what_can_
         let put =
             catalog.put_object(&bucket, key(7), object, WriteCondition::Always, &mut body).await;
         assert!(put.is_err());
-        assert_ne!(lab.objects(1), before, "it reached one disk");
+        assert_ne!(lab.objects(1), before, "the write must have reached one disk");
 
         rot(&lab, 1);
         (1..=3).for_each(|node| lab.cluster.start(Lab::id(node)));
 
         let others_row = || (1..=3).all(|node| lab.objects(node) == before);
-        lab.until(90, "all hold what can be read", others_row).await;
+        lab.until(90, "all replicas hold the readable version", others_row).await;
         assert!(lab.is_there(1, 7).await);
         lab.end();
     })
     .unwrap();
 }
 
-/// Rots all bytes in a machine's segments, with much luck.
+/// Flips many bits in a machine's segments, which very likely corrupts every extent.
 fn rot_segments(lab: &Lab, number: u8) {
     let machines: &dyn Machines = &lab.cluster;
     for place in 0..200 {
@@ -801,7 +803,7 @@ fn an_emptied_member_counts_again_though_the_only_other_copies_rotted() {
 
         (1..=3).for_each(|node| lab.cluster.start(Lab::id(node)));
 
-        lab.until(300, "it counts again", || {
+        lab.until(300, "the node is rebuilt", || {
             let node = lab.cluster.node(Lab::id(2));
             node.is_some_and(|node| !node.membership.identity().rebuilding)
         })
@@ -809,7 +811,7 @@ fn an_emptied_member_counts_again_though_the_only_other_copies_rotted() {
         for number in 0..20 {
             assert!(lab.is_there(2, number).await, "{number}");
         }
-        assert!(!lab.is_there(2, 98).await, "its bytes are nowhere");
+        assert!(!lab.is_there(2, 98).await, "no replica has the object's data");
         lab.end();
     })
     .unwrap();
@@ -834,7 +836,7 @@ fn leaves_of_an_older_release_are_built_before_anything_is_compared() {
         lab.prove_again().await;
         let nodes = lab.inventory(Command::Tell).await.nodes;
         let corrected: u64 = nodes.values().map(|node| node.leaves_corrected).sum();
-        assert_eq!(corrected, 0, "what was built needs no correction");
+        assert_eq!(corrected, 0, "rebuilt leaves must not need correction");
         lab.end();
     })
     .unwrap();
@@ -905,7 +907,7 @@ fn whoever_keeps_hints_says_so_until_the_last_is_delivered() {
             put.await.unwrap();
         }
         lab.sleep(2).await;
-        assert!(keepers.iter().any(|number| hints(*number) > 11), "one message holds them all");
+        assert!(keepers.iter().any(|number| hints(*number) > 11), "the hints must not fit in one message");
 
         lab.cluster.start(Lab::id(3));
 
@@ -914,14 +916,14 @@ fn whoever_keeps_hints_says_so_until_the_last_is_delivered() {
             for (number, kept) in keepers.into_iter().zip(kept) {
                 let told = lab.node(number).hints.figures();
                 let told: u64 = told.values().map(|figures| figures.rows).sum();
-                assert!(kept == 0 || told > 0, "{number} keeps {kept} and tells of none");
+                assert!(kept == 0 || told > 0, "node {number} reports no hints but stores {kept}");
             }
             if kept == [0; 3] {
                 return lab.end();
             }
             lab.cluster.world().time().sleep(Duration::from_millis(10)).await;
         }
-        panic!("hints are left after 20 s");
+        panic!("hints remain after 20 s");
     })
     .unwrap();
 }
@@ -931,7 +933,7 @@ fn a_client_that_hangs_up_makes_no_key_s_history_longer() {
     simulate(async {
         let lab = Lab::with(18, 3, Level::Strict, RepairSettings::default()).await;
         let (node, bucket) = (lab.node(1), lab.bucket(1));
-        // All owners have to answer, this slow one too.
+        // Level `All` waits for every replica, including the slow one.
         let put = async |number: u32, base: KvBase| {
             let value = Bytes::from_static(b"value");
             node.catalog.kv_put(&bucket, &key(number), (Level::All, base), value).await
@@ -953,13 +955,14 @@ fn a_client_that_hangs_up_makes_no_key_s_history_longer() {
             put(0, KvBase::Seen(context().await)).await.unwrap();
         }
 
-        assert_eq!(context().await.seen.len(), 1, "it counts on as the same actor");
+        assert_eq!(context().await.seen.len(), 1, "the node must keep using the same actor ID");
         lab.end();
     })
     .unwrap();
 }
 
-/// Whether all partitions were proven in the last half minute, as a clock that is right tells it.
+/// Returns whether all partitions were verified in sync within the last 30 seconds, according to a
+/// correct clock.
 async fn are_proven_lately(lab: &Lab) -> bool {
     let partitions = lab.inventory(Command::Tell).await.partitions;
     let now = lab.node(2).seams.clock.wall().0;
@@ -1011,7 +1014,7 @@ fn a_gateway_passes_an_owner_by_that_has_just_died() {
 
         lab.cluster.crash(Lab::id(3));
 
-        // Gossip holds it for alive still.
+        // Gossip still reports the node as up.
         for number in 0..40 {
             let mut body = ReadyBody::new("body");
             let object = NewObject::default();
@@ -1057,7 +1060,7 @@ fn a_wrong_sum_is_found_when_copies_are_compared() {
     simulate(async {
         let lab = Lab::with(28, 3, Level::Strict, RepairSettings::default()).await;
         lab.until_proven(60).await;
-        // The count that follows each start is over.
+        // Waits for the leaf recount that follows each start.
         lab.sleep(10).await;
         let leaf = leaf_key(TableId::Objects, 3, Partition(0), Leaf::new(7).unwrap());
         let mut batch = Batch::new();
@@ -1088,7 +1091,7 @@ fn what_began_before_one_node_closed_its_past_is_taken_by_the_others() {
                 let put = catalog
                     .put_object(&bucket, key(number), object, WriteCondition::Always, &mut body)
                     .await;
-                assert!(put.is_ok(), "{number} while {closing} closes its past: {put:?}");
+                assert!(put.is_ok(), "{number} while node {closing} raises its fence: {put:?}");
             }
         }
 
@@ -1106,8 +1109,8 @@ fn an_emptied_gateway_counts_again_and_keeps_no_tombstone_from_being_purged() {
         lab.cluster.wipe(Lab::id(4)).unwrap();
         lab.cluster.start(Lab::id(4));
 
-        lab.until(60, "it counts again", || lab.is_whole(4)).await;
-        lab.until(60, "it votes again", || lab.has_vote(4)).await;
+        lab.until(60, "the node is rebuilt", || lab.is_whole(4)).await;
+        lab.until(60, "the node votes again", || lab.has_vote(4)).await;
 
         lab.purged().await;
         lab.nothing_came_back().await;
@@ -1125,17 +1128,17 @@ fn an_emptied_gateway_does_not_vote_before_it_knows_all_buckets() {
             lab.sleep(5).await;
             let name = format!("bucket-{number}");
             lab.cluster.crash(Lab::id(2));
-            // Nodes 1 and 3 decide it; then one of them is away, and the other forgets.
+            // Nodes 1 and 3 commit the bucket. Then node 1 goes down and node 3 is wiped.
             lab.create_bucket(&name, Level::Strict).await;
             lab.cluster.crash(Lab::id(1));
             lab.cluster.wipe(Lab::id(3)).unwrap();
             lab.cluster.start(Lab::id(2));
             lab.cluster.start(Lab::id(3));
-            lab.until(60, "it counts again", || lab.is_whole(3)).await;
-            assert!(!lab.has_vote(3), "a member is away");
+            lab.until(60, "the node is rebuilt", || lab.is_whole(3)).await;
+            assert!(!lab.has_vote(3), "the node must not vote while a member is down");
 
             lab.cluster.start(Lab::id(1));
-            lab.the_moment("it votes again", || lab.has_vote(3)).await;
+            lab.the_moment("the node votes again", || lab.has_vote(3)).await;
 
             assert!(lab.node(3).directory.bucket(&name).is_some(), "{name}");
         }
@@ -1154,17 +1157,18 @@ fn an_emptied_member_votes_again_though_nobody_else_compares_copies_with_it() {
         lab.until_proven(60).await;
         lab.cluster.wipe(Lab::id(3)).unwrap();
         lab.cluster.start(Lab::id(3));
-        lab.the_moment("it counts again", || lab.is_whole(3)).await;
+        lab.the_moment("the node is rebuilt", || lab.is_whole(3)).await;
 
         lab.inventory(Command::Pause).await;
 
-        lab.until(60, "it votes again", || lab.has_vote(3)).await;
+        lab.until(60, "the node votes again", || lab.has_vote(3)).await;
         lab.end();
     })
     .unwrap();
 }
 
-/// The fastest clock would close a time that is still to come, on itself and on the next fastest.
+/// Otherwise the node with the fastest clock would set a fence in the future, on itself and on the
+/// second-fastest node.
 #[test]
 fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
     simulate(async {
@@ -1183,7 +1187,7 @@ fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
         lab.sleep(2).await;
         wall(fastest).jump(10_000);
         fast.jump(6_000);
-        // All have read each other's clocks since.
+        // Waits until all nodes have sampled each other's clocks.
         lab.sleep(15).await;
         let resumed = right.now().0;
 
@@ -1191,7 +1195,7 @@ fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
 
         for _ in 0..300 {
             let latest = (0..PARTITIONS).flat_map(|number| lab.fences(Partition(number))).max();
-            assert!(latest <= Some(right.now().0), "a time is closed that is still to come");
+            assert!(latest <= Some(right.now().0), "a fence is in the future");
             lab.cluster.world().time().sleep(Duration::from_millis(200)).await;
         }
         let mut partitions = (0..PARTITIONS).map(Partition);
@@ -1202,13 +1206,13 @@ fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
     .unwrap();
 }
 
-/// How many hints a machine keeps.
+/// Returns the number of hints on a machine.
 fn hints(lab: &Lab, number: u8) -> usize {
     let rows = lab.cluster.rows(Lab::id(number));
     rows.keys().filter(|(family, _)| *family == Family::Hints).count()
 }
 
-/// Writes a few keys of the key-value API, which others have to keep for owners that are away.
+/// Writes 20 key-value entries. Fallback nodes store them for any replica that is down.
 async fn put_values(lab: &Lab, via: u8, level: Level, word: &str) {
     let (catalog, bucket) = (lab.node(via).catalog.clone(), lab.bucket(via));
     for number in 0..20 {
@@ -1218,16 +1222,16 @@ async fn put_values(lab: &Lab, via: u8, level: Level, word: &str) {
     }
 }
 
-/// Rots the values that a machine keeps for owners, and ends it; how many.
+/// Crashes a node, corrupts its hinted values, and returns their number.
 fn rot_kept_values(lab: &Lab, number: u8) -> usize {
     let mut rows = lab.cluster.rows(Lab::id(number));
     let hints = rows.keys().filter(|(family, _)| *family == Family::Hints);
-    // Behind the owner stand the partition, the table, the length of the routing key, and the keys.
+    // A hint key consists of the target replica, partition, table, routing key length and keys.
     let name = |hint: &Bytes| Bytes::from([&hint[16..20], &hint[23..]].concat());
     let kept: Vec<Bytes> = hints.map(|(_, hint)| name(hint)).collect();
     for key in &kept {
         let row = rows.get_mut(&(Family::Kv, key.clone())).unwrap();
-        // It ends with its value.
+        // The value is at the end of the row.
         let mut rotten = row.to_vec();
         *rotten.last_mut().unwrap() ^= 1;
         *row = rotten.into();
@@ -1236,18 +1240,18 @@ fn rot_kept_values(lab: &Lab, number: u8) -> usize {
     kept.len()
 }
 
-/// Keys and values of the key-value API as a machine stores them.
+/// Returns the key-value rows of a machine.
 fn values(lab: &Lab, number: u8) -> Rows {
     let mut rows = lab.cluster.rows(Lab::id(number));
     rows.retain(|(family, _), _| *family == Family::Kv);
     rows
 }
 
-/// Rots all values of a machine, and ends it.
+/// Crashes a node and corrupts all of its key-value rows.
 fn rot_values(lab: &Lab, number: u8) {
     let mut rows = lab.cluster.rows(Lab::id(number));
     for (_, row) in rows.iter_mut().filter(|((family, _), _)| *family == Family::Kv) {
-        // It ends with its value.
+        // The value is at the end of the row.
         let mut rotten = row.to_vec();
         *rotten.last_mut().unwrap() ^= 1;
         *row = rotten.into();
@@ -1266,7 +1270,7 @@ fn values_that_rotted_on_one_owner_are_replaced_by_those_of_the_others() {
 
         lab.cluster.start(Lab::id(2));
 
-        lab.until(120, "what rotted is whole again", || values(&lab, 2) == whole).await;
+        lab.until(120, "the corrupt values are repaired", || values(&lab, 2) == whole).await;
         assert_eq!(values(&lab, 1), whole);
         lab.end();
     })
@@ -1283,7 +1287,7 @@ fn clients_of_a_node_whose_values_rotted_read_and_write_them_all_the_same() {
         lab.cluster.start(Lab::id(2));
         let node = || lab.cluster.node(Lab::id(2));
         let serves = || node().is_some_and(|node| node.directory.unready().is_none());
-        lab.until(60, "it serves clients", serves).await;
+        lab.until(60, "the node serves clients", serves).await;
 
         let (catalog, bucket) = (lab.node(2).catalog.clone(), lab.bucket(2));
         let scan = KvScan { max: 100, ..KvScan::default() };
@@ -1313,11 +1317,11 @@ fn the_hint_of_a_row_that_rotted_ends_once_its_owner_has_the_row_from_others() {
         lab.sleep(2).await;
 
         let rotten: usize = [1, 2, 4].into_iter().map(|keeper| rot_kept_values(&lab, keeper)).sum();
-        assert!(rotten > 0, "nobody keeps a hint");
+        assert!(rotten > 0, "no node stores a hint");
         (1..=4).for_each(|node| lab.cluster.start(Lab::id(node)));
 
         let none_is_kept = || (1..=4).all(|node| hints(&lab, node) == 0);
-        lab.until(180, "no hint is left", none_is_kept).await;
+        lab.until(180, "no hints remain", none_is_kept).await;
         lab.end();
     })
     .unwrap();
@@ -1331,7 +1335,7 @@ fn a_hint_whose_only_copy_rotted_stays_is_told_of_as_damaged_and_keeps_no_other_
         lab.sleep(5).await;
         put_values(&lab, 4, Level::Eventual, "only here").await;
         let rotten = rot_kept_values(&lab, 4);
-        assert!(rotten > 0, "it keeps no hint");
+        assert!(rotten > 0, "the node stores no hints");
         (1..=4).for_each(|node| lab.cluster.start(Lab::id(node)));
         lab.sleep(60).await;
 
@@ -1344,9 +1348,9 @@ fn a_hint_whose_only_copy_rotted_stays_is_told_of_as_damaged_and_keeps_no_other_
         put_values(&lab, 1, Level::Eventual, "kept").await;
         lab.sleep(2).await;
         let kept = || (1..=4).map(|node| hints(&lab, node)).sum::<usize>();
-        assert!(kept() > rotten, "nobody keeps a hint");
+        assert!(kept() > rotten, "no node stores a new hint");
         lab.cluster.start(Lab::id(3));
-        lab.until(20, "the others are delivered", || kept() == rotten).await;
+        lab.until(20, "the intact hints are delivered", || kept() == rotten).await;
         lab.end();
     })
     .unwrap();

@@ -1,6 +1,6 @@
-//! Room comes back, and nothing else goes: compaction under power cuts, races, damage and full
-//! disks.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Compaction tests: compaction reclaims space and loses no data under power failures, races,
+//! corruption and full disks.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -26,7 +26,8 @@ use quorate_simulation::power::Power;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Tasks on this thread; blocking work in place, or later if it is held back.
+/// A scheduler that runs tasks on this thread. Blocking operations run inline unless the test
+/// defers them.
 #[derive(Clone)]
 struct TestTasks {
     tasks: Arc<TokioTasks>,
@@ -137,12 +138,13 @@ async fn forget(log: &SegmentLog, meta: &MemMeta, number: u8) -> Result<(), Stor
     rows_of(meta).commit(forgetting(log, number)).await
 }
 
-/// The extents here are small, and their seals are taken to be as large.
+/// Returns limits with a low dead-space threshold, because the test extents are small and their
+/// seals are estimated to be equally large.
 fn limits() -> CompactionLimits {
     CompactionLimits { dead_percent_min: 15, ..CompactionLimits::default() }
 }
 
-/// Compacts until there is nothing left to do, and sums up.
+/// Compacts until no work remains and returns the combined report.
 async fn compact_all(log: &SegmentLog) -> Result<CompactionReport, StoreError> {
     let mut all = CompactionReport::default();
     for _ in 0..100 {
@@ -156,10 +158,10 @@ async fn compact_all(log: &SegmentLog) -> Result<CompactionReport, StoreError> {
             return Ok(all);
         }
     }
-    panic!("it never comes to an end: {all:?}");
+    panic!("compaction did not terminate: {all:?}");
 }
 
-/// What a reader may find.
+/// The expected state of an extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expected {
     Here(u32),
@@ -173,13 +175,13 @@ async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
     for (number, expected) in expected {
         let count = match (expected, log.find(extent(*number), 0)) {
             (Expected::Gone | Expected::Either(_), Ok(None)) => continue,
-            // Power was cut in the middle of it.
+            // Power failed during the operation on this extent.
             (Expected::Either(_), Err(StoreError::Damaged { .. })) => continue,
             (Expected::Here(count) | Expected::Either(count), Ok(Some(found))) => {
                 assert_eq!((found.chunks, &found.record), (*count, &record(*number)), "{context}");
                 *count
             }
-            (expected, found) => panic!("{number} is {found:?}, not {expected:?}: {context}"),
+            (expected, found) => panic!("extent {number} is {found:?}, expected {expected:?}: {context}"),
         };
         let verified = log.verify(extent(*number), 0).await.unwrap().unwrap();
         assert_eq!(verified.chunks, count, "{context}");
@@ -189,7 +191,7 @@ async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
                 Err(StoreError::Damaged { .. }) if matches!(expected, Expected::Either(_)) => {
                     assert!(verified.damaged.contains(&index), "{context}");
                 }
-                Err(error) => panic!("chunk {index} of {number} is {error}: {context}"),
+                Err(error) => panic!("cannot read chunk {index} of extent {number}: {error}: {context}"),
             }
         }
     }
@@ -200,7 +202,7 @@ fn bytes_on(disk: &SimDisk) -> u64 {
     files.iter().map(|name| u64::try_from(disk.bytes(name).len()).unwrap()).sum()
 }
 
-/// Ten extents of two chunks each, some four to a segment.
+/// Writes ten extents of two chunks each. About four fit in a segment.
 async fn ten_extents(log: &SegmentLog) -> Expectations {
     let mut expected = Expectations::new();
     for number in 1..=10 {
@@ -246,7 +248,7 @@ async fn the_room_of_forgotten_extents_comes_back() {
     verify(&log, &expected, "compacted").await;
 }
 
-/// Bytes that the compaction itself wrote.
+/// Returns the number of bytes that the compaction wrote.
 fn growth(before: &SegmentFigures, log: &SegmentLog, report: &CompactionReport) -> u64 {
     log.figures().bytes + report.freed_bytes - before.bytes
 }
@@ -319,8 +321,8 @@ async fn what_is_known_of_live_bytes_is_what_a_restart_counts() {
     }
 }
 
-/// Puts, forgets, puts again and compacts, with an extent being written all along. What the
-/// callers know in the end.
+/// Writes, deletes, rewrites and compacts extents while another extent is open for writing. Returns
+/// the state that the callers can expect.
 async fn scenario(log: &SegmentLog, meta: &MemMeta) -> Expectations {
     let mut expected = Expectations::new();
     let (crc, bytes) = chunk(30, 0);
@@ -332,7 +334,7 @@ async fn scenario(log: &SegmentLog, meta: &MemMeta) -> Expectations {
         let here = expected[&number];
         expected.insert(number, after_forget(&forget(log, meta, number).await, here));
     }
-    // Its chunks are damaged, say: the bytes are written once more.
+    // Rewrites an extent, as the repair of corrupt chunks would.
     put_expecting(log, 4, 2, &mut expected).await;
     for number in 10..=12 {
         let small = CompactionLimits { copied_max: ByteCount(1), ..limits() };
@@ -382,14 +384,14 @@ async fn run_until(steps: u64) -> (SimDisk, MemMeta, Expectations, Option<&'stat
     (disk, meta, expected, power.cut_at())
 }
 
-/// Compacts what a restart found, and looks whether all room came back.
+/// Compacts a recovered log, verifies its content, and checks that the dead space was reclaimed.
 async fn compact_and_verify(log: &SegmentLog, expected: &Expectations, context: &str) {
     let report = compact_all(log).await.unwrap_or_else(|error| panic!("{error}: {context}"));
     verify(log, expected, context).await;
     let figures = log.figures();
     let pinned = u64::try_from(report.damaged.len()).unwrap();
     let room = 2 * figures.live_bytes + (3 + pinned) * SEGMENT_BYTES;
-    assert!(figures.bytes <= room, "room did not come back: {figures:?} {context}");
+    assert!(figures.bytes <= room, "space was not reclaimed: {figures:?} {context}");
 }
 
 const SEEDS: u64 = 12;
@@ -403,7 +405,7 @@ async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
             let (disk, meta, expected, at) = run_until(steps).await;
             cut = at;
             let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
-            let context = format!("cut at step {steps} ({at:?}), seed {seed}");
+            let context = format!("power failed at step {steps} ({at:?}), seed {seed}");
 
             let (log, _) = open(&disk, &meta).await.unwrap();
 
@@ -411,7 +413,7 @@ async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
             compact_and_verify(&log, &expected, &context).await;
             let (disk, meta) = crash(&disk, &meta, seed + 100, &Power::steady());
             let (log, _) = open(&disk, &meta).await.unwrap();
-            verify(&log, &expected, &format!("{context}, and again")).await;
+            verify(&log, &expected, &format!("{context}, after a second crash")).await;
             assert_eq!(log.figures().bytes, bytes_on(&disk), "{context}");
         }
         let Some(cut) = cut else { break };
@@ -429,7 +431,7 @@ async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
         "rows: sync",
         "rows: synced write",
     ];
-    assert_eq!(points, BTreeSet::from(all), "each kind of step was interrupted");
+    assert_eq!(points, BTreeSet::from(all), "every kind of step must be interrupted");
 }
 
 #[tokio::test]
@@ -448,7 +450,7 @@ async fn nothing_is_lost_or_brought_back_if_the_restart_is_cut_too() {
             let (disk, meta) = crash(&disk, &meta, seed + 1, &Power::steady());
             let (log, _) = open(&disk, &meta).await.unwrap();
 
-            let context = format!("cut at {steps} ({at:?}), then at {again}, seed {seed}");
+            let context = format!("power failed at step {steps} ({at:?}) and then at step {again}, seed {seed}");
             verify(&log, &expected, &context).await;
             compact_and_verify(&log, &expected, &context).await;
             if !power.is_off() {
@@ -515,13 +517,13 @@ async fn any_sequence_of_work_and_crashes_keeps_what_was_acknowledged() {
                 random_work(&log, &meta, &mut dice, &mut expected).await;
             }
             if !power.is_off() {
-                verify(&log, &expected, &format!("seed {seed}, life {life}")).await;
+                verify(&log, &expected, &format!("seed {seed}, boot {life}")).await;
             }
         }
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, _) = open(&disk, &meta).await.unwrap();
-        verify(&log, &expected, &format!("seed {seed}, in the end")).await;
-        compact_and_verify(&log, &expected, &format!("seed {seed}, in the end")).await;
+        verify(&log, &expected, &format!("seed {seed}, final check")).await;
+        compact_and_verify(&log, &expected, &format!("seed {seed}, final check")).await;
     }
 }
 
@@ -546,7 +548,7 @@ async fn a_forgotten_extent_is_not_brought_back_whenever_it_is_forgotten() {
         compacted.unwrap();
         expected.insert(3, Expected::Gone);
 
-        let context = format!("begun after {begun}, committed {lasting} later");
+        let context = format!("started after {begun} yields, committed {lasting} yields later");
         verify(&log, &expected, &context).await;
         compact_and_verify(&log, &expected, &context).await;
         let (disk, meta) = crash(&disk, &meta, begun, &Power::steady());
@@ -555,17 +557,18 @@ async fn a_forgotten_extent_is_not_brought_back_whenever_it_is_forgotten() {
     }
 }
 
-/// Rows that another thread changes at the worst moment, and that count who looks into the index.
+/// A metadata store that injects concurrent changes at critical points and counts reads of the
+/// chunk index.
 #[derive(Clone)]
 struct RacingMeta {
     meta: MemMeta,
-    /// The row of one extent in the index.
+    /// The index key of the watched extent.
     key: Bytes,
-    /// Written just before a compaction moves that row.
+    /// A batch that is committed just before compaction moves the watched row.
     batch: Arc<Mutex<Option<Batch>>>,
-    /// Done just before that row is written.
+    /// A callback that runs just before the watched row is written.
     meanwhile: Arc<Mutex<Option<Work>>>,
-    /// What the next read finds in it, as if it had come earlier.
+    /// A stale value that the next read of the watched row returns.
     earlier: Arc<Mutex<Option<Bytes>>>,
     gets: Arc<AtomicU32>,
     scans: Arc<AtomicU32>,
@@ -666,7 +669,7 @@ async fn a_batch_that_is_written_while_rows_are_moved_is_not_undone() {
     racing.commit().unwrap();
 
     expected.insert(3, Expected::Gone);
-    compact_and_verify(&log, &expected, "it was forgotten").await;
+    compact_and_verify(&log, &expected, "deleted during the move").await;
 }
 
 #[tokio::test]
@@ -685,7 +688,7 @@ async fn seals_of_copies_whose_rows_were_not_moved_bring_nothing_back() {
     let (disk, meta) = crash(&disk, &meta, 1, &Power::steady());
     let (log, report) = open(&disk, &meta).await.unwrap();
 
-    assert_eq!(report.replayed_seals, 1, "the other extent's row was moved: {report:?}");
+    assert_eq!(report.replayed_seals, 1, "only the other extent's row may be moved: {report:?}");
     verify(&log, &expected, "after a crash").await;
     assert_eq!(fresh(&log).await, [0; 0]);
     compact_and_verify(&log, &expected, "compacted").await;
@@ -705,7 +708,7 @@ async fn an_extent_that_is_sealed_again_while_it_is_moved_keeps_the_newer_row() 
         compacted.unwrap();
         expected.insert(7, Expected::Gone);
 
-        let context = format!("written again after {begun}");
+        let context = format!("rewritten after {begun} yields");
         verify(&log, &expected, &context).await;
         let figures = log.figures();
         let (disk, meta) = crash(&disk, &meta, begun, &Power::steady());
@@ -742,11 +745,11 @@ async fn an_extent_that_is_being_forgotten_keeps_its_bytes_until_the_batch_is_wr
     let copy = batch.clone();
 
     compact_all(&log).await.unwrap();
-    verify(&log, &expected, "nothing is written").await;
+    verify(&log, &expected, "the batch is not committed yet").await;
     drop(copy);
     compact_all(&log).await.unwrap();
-    verify(&log, &expected, "one copy of the batch was dropped").await;
-    assert!(disk.list().unwrap().contains(&"0000000001.seg".to_owned()), "its segment stays");
+    verify(&log, &expected, "one clone of the batch was dropped").await;
+    assert!(disk.list().unwrap().contains(&"0000000001.seg".to_owned()), "the extent's segment must remain");
 
     rows_of(&meta).commit(batch).await.unwrap();
     expected.insert(4, Expected::Gone);
@@ -784,8 +787,8 @@ async fn a_segment_goes_only_once_the_rows_that_replace_its_extents_are_durable(
         assert_eq!((report.step, report.moved_extents), (CompactionStep::Removed, 0));
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
-        // One of the chunks that were written again rots while power is off: the restart does not
-        // take the older ones instead, for they are gone.
+        // One rewritten chunk is corrupted while power is off. Recovery must not fall back to the
+        // older chunks, because their segment was removed.
         let rotten = chunk(1, 0).1;
         let places = disk.list().unwrap().into_iter().filter_map(|name| {
             let at = disk.bytes(&name).windows(rotten.len()).position(|bytes| bytes == rotten)?;
@@ -818,9 +821,9 @@ async fn a_damaged_chunk_stays_damaged_until_the_extent_is_written_again() {
     assert!(matches!(log.read(extent(3), 0, 0).await, Err(StoreError::Damaged { .. })));
     assert_eq!(log.read(extent(3), 0, 1).await.unwrap(), Some(chunk(3, 1)));
     assert_eq!(log.verify(extent(3), 0).await.unwrap().unwrap().damaged, [0]);
-    assert_eq!(compact_all(&log).await.unwrap(), CompactionReport::default(), "it is left alone");
+    assert_eq!(compact_all(&log).await.unwrap(), CompactionReport::default(), "the segment must be skipped");
     assert!(disk.list().unwrap().contains(&segment.to_owned()));
-    verify(&log, &expected, "the others were moved").await;
+    verify(&log, &expected, "the other extents were moved").await;
     let (disk, meta) = crash(&disk, &meta, 1, &Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     assert!(matches!(log.read(extent(3), 0, 0).await, Err(StoreError::Damaged { .. })));
@@ -829,7 +832,7 @@ async fn a_damaged_chunk_stays_damaged_until_the_extent_is_written_again() {
     expected.insert(3, third);
     compact_all(&log).await.unwrap();
 
-    assert!(!disk.list().unwrap().contains(&segment.to_owned()), "repaired, so its room is free");
+    assert!(!disk.list().unwrap().contains(&segment.to_owned()), "the segment must be freed after the repair");
     verify(&log, &expected, "repaired").await;
 }
 
@@ -848,7 +851,7 @@ async fn a_segment_that_could_not_be_read_for_a_moment_is_freed_later() {
     }
 
     assert!(!disk.list().unwrap().contains(&segment.to_owned()));
-    verify(&log, &expected, "it can be read again").await;
+    verify(&log, &expected, "the segment is readable again").await;
 }
 
 #[tokio::test]
@@ -865,7 +868,8 @@ async fn a_segment_that_stays_damaged_is_looked_at_ever_more_rarely() {
     assert!((3..=6).contains(&looks), "{looks}");
 }
 
-/// A log that knows of the first extent only that it may have been here.
+/// Builds a log in which the seal of the first extent is corrupt, so recovery marks that extent as
+/// suspect.
 async fn with_suspect() -> (SimDisk, MemMeta) {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
@@ -889,7 +893,7 @@ async fn what_is_left_of_an_upload_can_be_forgotten_and_what_was_sealed_cannot()
     assert!(!log.forget_unsealed(extent(2), 0).await.unwrap());
 
     let expected = Expectations::from([(1, Expected::Gone), (2, Expected::Here(2))]);
-    verify(&log, &expected, "one was forgotten").await;
+    verify(&log, &expected, "the suspect extent was deleted").await;
 }
 
 #[tokio::test]
@@ -907,7 +911,7 @@ async fn bytes_that_are_brought_while_their_remains_are_forgotten_stay() {
 
     assert!(matches!(*forgotten.lock(), Some(Ok(false))));
     let expected = Expectations::from([(1, Expected::Here(2)), (2, Expected::Here(2))]);
-    verify(&log, &expected, "brought again").await;
+    verify(&log, &expected, "the extent was written again").await;
 }
 
 #[tokio::test]
@@ -944,7 +948,7 @@ async fn a_reader_that_knew_the_old_place_gets_the_right_bytes() {
     let read = log.read_many(extent(4), 0, 0..2).await.unwrap().unwrap();
 
     assert_eq!(read.into_iter().map(Result::unwrap).collect::<Vec<_>>(), chunks(4, 2));
-    assert_eq!(*racing.earlier.lock(), None, "it was told the old place");
+    assert_eq!(*racing.earlier.lock(), None, "the reader must have received the stale location");
 }
 
 #[tokio::test]
@@ -997,7 +1001,7 @@ async fn the_index_is_read_twice_for_several_segments() {
 async fn damage_in_one_segment_keeps_no_other() {
     let (disk, meta) = machine(&Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
-    // The second one lies in the first two segments.
+    // The second extent spans the first two segments.
     for (number, count) in [(1, 3), (2, 7), (3, 5), (4, 4)] {
         put(&log, number, count).await.unwrap();
     }
@@ -1061,7 +1065,8 @@ async fn chunks_of_a_writer_that_went_away_are_freed() {
 async fn a_full_disk_in_the_middle_loses_nothing() {
     for room in (0..9000).step_by(61) {
         let (disk, meta, log, expected) = with_forgotten(&[1, 2, 5, 6, 8]).await;
-        // Compaction keeps a mebibyte of room, so its own choice is made with more than there is.
+        // Compaction reserves 1 MiB of free space, so the disk overstates its free space to make
+        // compaction start.
         let space = DiskSpace { free: 1 << 40, total: 1 << 40 };
         let liar = LyingDisk { disk: disk.clone(), space };
         drop(log);
@@ -1074,7 +1079,7 @@ async fn a_full_disk_in_the_middle_loses_nothing() {
 
         let compacted = compact_all(&log).await;
 
-        let context = format!("room for {room}");
+        let context = format!("{room} bytes free");
         assert!(matches!(compacted, Ok(_) | Err(StoreError::Full { .. })), "{compacted:?}");
         verify(&log, &expected, &context).await;
         disk.set_capacity(1 << 40);
@@ -1086,7 +1091,7 @@ async fn a_full_disk_in_the_middle_loses_nothing() {
     }
 }
 
-/// A disk that says that it has so much room.
+/// A disk that reports a fixed amount of free space.
 struct LyingDisk {
     disk: SimDisk,
     space: DiskSpace,
@@ -1135,7 +1140,7 @@ async fn a_disk_that_does_not_tell_its_room_is_written_to_and_compacted() {
     verify(&log, &expected, "compacted").await;
 }
 
-/// An extent of 256 KiB.
+/// Writes an extent of 256 KiB.
 async fn put_large(log: &SegmentLog, number: u8) -> Result<(), StoreError> {
     let bytes = Bytes::from(vec![number; 256 << 10]);
     log.put_whole(extent(number), 0, vec![(Crc32c::of(&bytes), bytes)], record(number)).await
@@ -1157,8 +1162,8 @@ async fn a_disk_that_clients_filled_can_be_emptied_again() {
         }
     };
     assert!(matches!(refused, StoreError::Full { .. }), "{refused}");
-    assert!(held > 140, "{held} are on a disk for 160");
-    assert!(log.check_headroom(1).is_err(), "nor is there room for them elsewhere");
+    assert!(held > 140, "only {held} extents fit on a disk with space for 160");
+    assert!(log.check_headroom(1).is_err(), "the headroom check must also fail");
     put_large(&log.for_repairs(), 255).await.unwrap();
 
     for number in (1..=held).step_by(2) {
@@ -1193,11 +1198,11 @@ async fn room_comes_back_after_clients_peers_and_tables_took_what_they_may() {
     for number in (1..=held).step_by(2) {
         forget(&log, &meta, number).await.unwrap();
     }
-    // A flush of the rows of all these deletions.
+    // Simulates the space used by flushing the rows of these deletions.
     disk.set_capacity(62 << 20);
     let report = compact_all(&log).await.unwrap();
 
-    assert!(report.freed_bytes > 25 << 20, "{held} were held: {report:?}");
+    assert!(report.freed_bytes > 25 << 20, "{held} extents were stored: {report:?}");
     put_large(&log, 1).await.unwrap();
 }
 
@@ -1258,14 +1263,14 @@ async fn a_compaction_that_is_dropped_at_any_point_does_no_harm() {
 #[tokio::test]
 async fn a_failed_sync_of_the_folder_stops_the_log() {
     let (disk, meta, log, expected) = with_forgotten(&[1, 2, 3, 4, 5]).await;
-    // The first sync is of the segment that is written to.
+    // The first sync is for the active segment.
     disk.fail_folder_syncs(1);
 
     let failed = log.compact(limits()).await;
 
     assert!(matches!(failed, Err(StoreError::Stopped { .. })), "{failed:?}");
     assert!(matches!(put(&log, 11, 1).await, Err(StoreError::Stopped { .. })));
-    verify(&log, &expected, "reads go on").await;
+    verify(&log, &expected, "reads must still succeed").await;
     let (disk, meta) = crash(&disk, &meta, 3, &Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     verify(&log, &expected, "after a crash").await;
@@ -1304,20 +1309,20 @@ async fn an_extent_is_fresh_until_it_is_registered() {
     forget(&log, &meta, 9).await.unwrap();
     assert_eq!(fresh(&log).await, [3, 10]);
     let rows = meta.rows().into_keys().filter(|(family, _)| *family == Family::Fresh);
-    assert_eq!(rows.count(), 2, "whatever is forgotten is not fresh either");
+    assert_eq!(rows.count(), 2, "a deleted extent must not be fresh");
     for number in [1, 2, 5] {
         forget(&log, &meta, number).await.unwrap();
     }
     assert!(compact_all(&log).await.unwrap().moved_extents > 0);
-    assert_eq!(fresh(&log).await, [3, 10], "a compaction makes nothing fresh");
+    assert_eq!(fresh(&log).await, [3, 10], "compaction must not mark extents as fresh");
 
     let (disk, meta) = crash(&disk, &meta, 5, &Power::steady());
     let (log, _) = open(&disk, &meta).await.unwrap();
     log.freshened().notified().await;
-    assert_eq!(fresh(&log).await, [3, 10], "a restart makes nothing fresh");
+    assert_eq!(fresh(&log).await, [3, 10], "a restart must not mark extents as fresh");
 }
 
-/// Puts eight extents and registers every third one.
+/// Writes eight extents and registers every third one.
 async fn put_and_register(log: &SegmentLog, meta: &MemMeta) -> BTreeSet<u8> {
     let mut registered = BTreeSet::new();
     for number in 1..=8 {
@@ -1350,7 +1355,8 @@ async fn whatever_a_crash_left_sealed_and_unregistered_is_fresh() {
             let is_fresh = fresh.contains(&number);
             assert!(
                 is_fresh == (here && !registered.contains(&number)) || unknown,
-                "{number} here {here} fresh {is_fresh}, cut at {steps}, seed {seed}"
+                "extent {number}: present {here}, fresh {is_fresh}, power failed at step \
+                 {steps}, seed {seed}"
             );
         }
         if !cut {

@@ -1,5 +1,6 @@
-//! The twins do what RocksDB and a real folder do, for any sequence of operations.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Conformance tests: the simulated metadata store and disk behave like RocksDB and a real
+//! directory for any sequence of operations.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ fn batch(changes: &[Change]) -> Batch {
     batch
 }
 
-/// What a step shows, as text.
+/// Applies a step and returns its observable result as text.
 fn rows_shown(meta: &dyn MetaStore, step: &RowStep) -> String {
     match step {
         RowStep::Write(batches, durability) => {
@@ -158,7 +159,8 @@ fn file_step() -> impl Strategy<Value = FileStep> {
     ]
 }
 
-/// What a step shows, as text. Files are opened anew for each, so that names decide.
+/// Applies a step and returns its observable result as text. Each step reopens its file, so that
+/// name resolution is tested.
 fn files_shown(disk: &dyn Disk, step: &FileStep) -> String {
     let name = |number: &usize| format!("file-{number}");
     let file = |number: &usize| disk.open(&name(number), Create::MustExist).ok();
@@ -193,13 +195,13 @@ fn files_shown(disk: &dyn Disk, step: &FileStep) -> String {
 
 proptest! {
     #[test]
-    fn files_in_memory_behave_as_in_a_folder(steps in prop::collection::vec(file_step(), 1..60)) {
+    fn files_in_memory_behave_as_in_a_directory(steps in prop::collection::vec(file_step(), 1..60)) {
         let folder = tempfile::tempdir().unwrap();
         let real = FolderDisk::open(folder.path()).unwrap();
-        let twin = SimDisk::new(Power::steady());
+        let simulated = SimDisk::new(Power::steady());
 
         for (index, step) in steps.iter().enumerate() {
-            assert_eq!(files_shown(&real, step), files_shown(&twin, step), "step {index}");
+            assert_eq!(files_shown(&real, step), files_shown(&simulated, step), "step {index}");
         }
     }
 }
@@ -232,7 +234,7 @@ fn a_torn_log_of_rows_is_cut() {
     let folder = tempfile::tempdir().unwrap();
     let log = written_rows(folder.path());
     let whole = std::fs::read(&log).unwrap();
-    assert!(whole.len() > 100_000, "the rows are in the log");
+    assert!(whole.len() > 100_000, "the rows must be in the write-ahead log");
 
     std::fs::write(&log, &whole[..whole.len() - 10]).unwrap();
     let rocks = open_rocks(folder.path());
@@ -254,7 +256,7 @@ fn a_rotten_log_of_rows_is_refused() {
     assert!(matches!(error, StoreError::Damaged { .. }), "{error}");
 }
 
-/// Writes a hundred rows and returns the log that holds them.
+/// Writes 100 rows and returns the path of the write-ahead log that contains them.
 fn written_rows(path: &Path) -> std::path::PathBuf {
     let rocks = open_rocks(path);
     for number in 0..100_u8 {
@@ -330,7 +332,7 @@ async fn compaction_of_real_files_gives_their_room_back() {
         log.forget(ExtentId::from_bytes([number; 16]), 0, &mut batch);
         meta.write(&[batch], Durability::Synced).unwrap();
     }
-    // It is open for reading when its segment goes.
+    // The segment is open for reading when compaction removes it.
     assert_eq!(log.read(ExtentId::from_bytes([3; 16]), 0, 0).await.unwrap(), Some(chunk(12)));
     let before = log.figures().bytes;
 
@@ -392,5 +394,5 @@ async fn a_flipped_byte_and_a_cut_tail_in_real_files_hit_only_what_they_hit() {
         }
     }
     assert_eq!(damaged, [(0, 1), (9, 3)]);
-    assert_eq!(report.damage_count, 1, "the cut is noticed, for it was synced");
+    assert_eq!(report.damage_count, 1, "the truncation of synced data must be detected");
 }
