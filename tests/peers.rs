@@ -1,5 +1,5 @@
-//! Peers over loopback, with the real seams: what a caller is promised, and what a hostile or
-//! broken peer cannot do.
+//! Integration tests of the peer transport over loopback, with the real clock, tasks and sockets.
+//! They cover the guarantees to callers and the handling of faulty or malicious peers.
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ const LARGE: ServiceId = ServiceId(5);
 const BREAK: ServiceId = ServiceId(6);
 const LONG: ServiceId = ServiceId(7);
 
-/// Tasks that note the names of those that are bulk.
+/// Task spawner that records the names of bulk tasks.
 struct NotedTasks {
     tasks: TokioTasks,
     bulk: Mutex<BTreeSet<&'static str>>,
@@ -54,7 +54,7 @@ impl Tasks for NotedTasks {
     }
 }
 
-/// Facts that count what they hear.
+/// Frame metadata that counts incoming frames.
 #[derive(Default)]
 struct Facts {
     heard: AtomicU64,
@@ -76,7 +76,7 @@ struct Answers {
     long_calls: LongCalls,
 }
 
-/// An answer that no frame holds.
+/// Returns a response that exceeds the frame size limit.
 fn long_answer(request: Message) -> Message {
     Message { body: request.body, attachment: pattern(5 << 20, request.attachment.len()) }
 }
@@ -133,7 +133,7 @@ impl Handler for Answers {
     }
 }
 
-/// A node on a runtime of its own: dropping it is what SIGKILL is, no peer hears a goodbye.
+/// A node with its own runtime. Dropping it simulates SIGKILL: peers are not notified.
 struct TestNode {
     id: NodeId,
     transport: Arc<QuicTransport>,
@@ -198,7 +198,7 @@ impl TestNode {
     }
 
     fn run<T>(&self, future: impl Future<Output = T>) -> T {
-        self.runtime.as_ref().expect("the node runs").block_on(future)
+        self.runtime.as_ref().expect("the node is running").block_on(future)
     }
 
     fn call(&self, to: &Self, service: ServiceId, request: Message) -> Result<Message, PeerError> {
@@ -222,9 +222,9 @@ impl TestNode {
         self.gossip = Some(self.run(starting).unwrap());
     }
 
-    /// Waits until `met` holds for what gossip knows; false after `limit`.
+    /// Waits until the gossip state satisfies `met`. Returns false if `limit` expires first.
     fn sees(&self, limit: Duration, met: impl Fn(&BTreeMap<NodeId, Liveness>) -> bool) -> bool {
-        let gossip = self.gossip.as_ref().expect("the node gossips");
+        let gossip = self.gossip.as_ref().expect("gossip has been started");
         let mut changes = gossip.changes();
         let deadline = deadline_in(&*self.clock, limit);
         let waiting = async {
@@ -242,7 +242,7 @@ impl TestNode {
     fn kill(mut self) -> u16 {
         self.gossip.take();
         let port = self.address.port();
-        self.runtime.take().expect("the node runs").shutdown_timeout(Duration::from_secs(2));
+        self.runtime.take().expect("the node is running").shutdown_timeout(Duration::from_secs(2));
         port
     }
 }
@@ -369,7 +369,7 @@ fn an_unreachable_peer_fails_soon_and_then_at_once() {
         assert!(matches!(error, PeerError::Unreachable { .. }), "{error}");
     }
     assert!(dial < Duration::from_secs(3), "{dial:?}");
-    // A second dial would take as long again.
+    // A second dial would take as long as the first.
     assert!(pause < dial / 4, "{pause:?}, the dial took {dial:?}");
 }
 
@@ -396,7 +396,7 @@ fn a_taken_port_is_named() {
         QuicTransport::bind(config, clock, Arc::new(OsEntropy::new()), tasks, facts)
     });
 
-    let error = result.err().expect("the port is taken");
+    let error = result.err().expect("the port is in use");
     assert!(error.to_string().contains(&first.address.to_string()), "{error}");
 }
 
@@ -435,7 +435,8 @@ fn short_transfers_go_beside_small_requests_as_long_as_they_are_few() {
     assert!(first.tasks.bulk.lock().contains("quic driver"));
 }
 
-/// An address at which `node` is reached by one other, with each packet delayed so long.
+/// Starts a UDP relay to `node` for a single client and returns its address. The relay delays each
+/// packet by `delay`.
 fn far_from(node: &TestNode, delay: Duration) -> SocketAddr {
     let socket = Arc::new(node.run(tokio::net::UdpSocket::bind(loopback(0))).unwrap());
     let (address, behind) = (socket.local_addr().unwrap(), node.address);
@@ -458,7 +459,7 @@ fn far_from(node: &TestNode, delay: Duration) -> SocketAddr {
     address
 }
 
-/// Whole MiB that `first` gets rid of in a transfer of which `second` reads nothing.
+/// Returns how many full MiB `first` can send on a transfer that `second` does not read.
 fn mebibytes_on_their_way(first: &TestNode, second: &TestNode) -> usize {
     first.run(async {
         let opening = first.transport.open(second.id, SLEEP, Bytes::new(), first.soon());
@@ -480,7 +481,7 @@ fn a_transfer_to_a_near_peer_has_less_than_two_mebibytes_on_their_way() {
         first.call(&second, ECHO, Message::default()).unwrap();
         first.transport.round_trip(second.id).unwrap() < Duration::from_millis(2)
     };
-    // On a busy machine the first round trips may be long.
+    // On a busy machine, the first RTT samples may be high.
     let _ever = (0..1_000).any(is_known_to_be_near);
 
     assert_eq!(mebibytes_on_their_way(&first, &second), 1);
@@ -556,7 +557,7 @@ fn a_transfer_that_the_other_side_dropped_is_broken_and_not_finished() {
         loop {
             match stream.receiver.next().await {
                 Ok(Some(_)) => {}
-                Ok(None) => panic!("it looks finished"),
+                Ok(None) => panic!("an aborted transfer was reported as finished"),
                 Err(error) => break error,
             }
         }
@@ -576,12 +577,12 @@ fn a_sender_dropped_midway_is_an_error_at_the_receiver() {
         sender.send(pattern(100, 1)).await.unwrap();
         assert_eq!(receiver.next().await.unwrap(), Some(pattern(100, 1)));
         drop(sender);
-        // The handler hears of the break as an error and fails with it.
+        // The handler receives the abort as an error and returns it.
         receiver.next().await.unwrap_err()
     });
 
     assert!(
-        matches!(&error, PeerError::Failed { reason, .. } if reason.contains("broke")),
+        matches!(&error, PeerError::Failed { reason, .. } if reason.contains("aborted")),
         "{error}"
     );
 }
@@ -596,7 +597,7 @@ fn transfers_beyond_the_limit_are_refused_and_control_does_not_wait() {
             let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.soon());
             let mut stream = opening.await.unwrap();
             stream.receiver.next().await.unwrap();
-            // Nobody reads the echo, so both windows fill until nothing moves.
+            // The echo is never read, so both windows fill and the transfer stalls.
             let deadline = first.within(500);
             let filling = async { while stream.sender.send(pattern(1 << 20, 1)).await.is_ok() {} };
             assert!(timeout_at(&*first.clock, deadline, filling).await.is_none());
@@ -619,14 +620,14 @@ fn a_peer_that_restarts_on_its_port_is_found_again() {
     let port = second.kill();
     let second = TestNode::start(2, SECRET, port);
     let before = first.clock.monotonic();
-    // The first call meets the connection of the former boot and may be lost with it.
+    // The first call uses the connection from before the restart and may fail.
     let calling = first.transport.call(second.id, ECHO, Message::default(), first.within(2_000));
     drop(first.run(calling));
     let again = first.call(&second, ECHO, b"again".to_vec().into());
 
     assert_eq!(again.unwrap().body, b"again"[..]);
     let took = first.clock.monotonic().since(before);
-    assert!(took < Duration::from_secs(3), "it waited for the idle timeout: {took:?}");
+    assert!(took < Duration::from_secs(3), "the call waited for the idle timeout: {took:?}");
 }
 
 #[test]
@@ -658,7 +659,7 @@ fn another_cluster_secret_is_refused_both_ways() {
         let error = caller.call(callee, ECHO, Message::default()).unwrap_err();
 
         assert!(error.certainly_not_done());
-        assert!(error.to_string().contains("another cluster secret?"), "{error}");
+        assert!(error.to_string().contains("same cluster secret"), "{error}");
     }
 }
 
@@ -672,7 +673,7 @@ fn a_node_is_known_by_its_certificate_and_not_by_its_address() {
         first.run(first.transport.call(third, ECHO, Message::default(), first.soon())).unwrap_err();
     let node = first.run(first.transport.identify(second.address, first.soon())).unwrap();
 
-    assert!(error.to_string().contains("another node"), "{error}");
+    assert!(error.to_string().contains("a different node"), "{error}");
     assert_eq!(node, second.id);
 }
 
@@ -697,7 +698,7 @@ fn random_bytes_at_the_port_change_nothing() {
     for length in (1..1_400).step_by(3) {
         let noise = pattern(length, length);
         socket.send_to(&noise, second.address).unwrap();
-        // As a long header of QUIC version 1, which is looked at more closely.
+        // Also send the noise with a QUIC version 1 long header, so that it is parsed further.
         let mut shaped = noise.to_vec();
         shaped[0] |= 0xc0;
         if length > 5 {
@@ -737,25 +738,31 @@ fn three_nodes_meet_and_notice_a_death_a_return_and_a_fact() {
         peers.len() == 3 && peers.values().all(|liveness| *liveness == Liveness::Up)
     };
     for node in &nodes {
-        assert!(node.sees(limit, all_up), "not all are seen");
+        assert!(node.sees(limit, all_up), "not all nodes were discovered");
     }
-    // Gossip has told the transport where the others are.
+    // Gossip has passed the peers' addresses to the transport.
     nodes[0].call(&nodes[2], ECHO, Message::default()).unwrap();
     nodes[0].gossip.as_ref().unwrap().publish("zone", "z1".to_owned());
     let told =
         |node: &TestNode| node.gossip.as_ref().unwrap().peers()[0].facts.get("zone").cloned();
     let fact = nodes[1].sees(limit, |_| told(&nodes[1]).is_some());
-    assert!(fact, "the fact did not arrive");
+    assert!(fact, "the published value did not arrive");
 
     let dead = nodes[2].id;
     let port = nodes.pop().unwrap().kill();
 
     let noticed = |peers: &BTreeMap<_, _>| peers.get(&dead) == Some(&Liveness::Down);
-    assert!(nodes[0].sees(limit, noticed) && nodes[1].sees(limit, noticed), "not noticed");
+    assert!(
+        nodes[0].sees(limit, noticed) && nodes[1].sees(limit, noticed),
+        "the crash was not detected"
+    );
 
     let mut back = TestNode::start(3, SECRET, port);
     back.join(2, seeds);
-    assert!(nodes[0].sees(limit, all_up) && back.sees(limit, all_up), "the return was not seen");
+    assert!(
+        nodes[0].sees(limit, all_up) && back.sees(limit, all_up),
+        "the restart was not detected"
+    );
     let boots = nodes[0].gossip.as_ref().unwrap().peers().into_iter().map(|peer| peer.boot);
     assert_eq!(boots.collect::<Vec<_>>(), [1, 1, 2]);
 }
@@ -777,10 +784,10 @@ fn a_copy_of_a_node_that_has_ended_leaves_the_node_itself_up() {
 
     let mut copy = TestNode::start(2, SECRET, 0);
     copy.join(2, seeds.clone());
-    assert!(shows(2), "the copy was not seen");
+    assert!(shows(2), "the clone was not discovered");
     copy.kill();
 
-    assert!(shows(1), "the node is taken for its copy");
+    assert!(shows(1), "the original node was confused with its clone");
 }
 
 #[test]
@@ -789,7 +796,8 @@ fn a_node_that_listens_for_both_families_and_its_ipv4_peer_hear_each_other() {
     for listen in [loopback(0), everywhere] {
         let mut first = TestNode::start_on(everywhere, 1, SECRET);
         let mut second = TestNode::start_on(listen, 2, SECRET);
-        // So the first must find its own connection by the IPv4 address that it was told.
+        // Only the first node has a seed, so it must find its connection by the seed's IPv4
+        // address.
         second.join(1, Vec::new());
         first.join(1, vec![second.address]);
 
@@ -797,14 +805,18 @@ fn a_node_that_listens_for_both_families_and_its_ipv4_peer_hear_each_other() {
             peers.len() == 2 && peers.values().all(|liveness| *liveness == Liveness::Up)
         };
         let limit = Duration::from_secs(5);
-        assert!(first.sees(limit, both_up), "the first does not hear the one on {listen}");
-        assert!(second.sees(limit, both_up), "the one on {listen} does not hear the first");
+        assert!(first.sees(limit, both_up), "the first node did not discover the node on {listen}");
+        assert!(
+            second.sees(limit, both_up),
+            "the node on {listen} did not discover the first node"
+        );
         first.call(&second, ECHO, Message::default()).unwrap();
         second.call(&first, ECHO, Message::default()).unwrap();
     }
 }
 
-/// What a node sends that knows of so many lives of others, in chitchat's own format.
+/// Builds a gossip message in chitchat's wire format that lists `lives` incarnations of another
+/// node.
 fn gossip_of(lives: u16) -> Bytes {
     let mut bytes = [45_139_u16.to_le_bytes(), [0, 0], lives.to_le_bytes()].concat();
     for life in 0..lives {
@@ -851,12 +863,12 @@ fn a_node_that_pauses_for_a_second_is_not_taken_for_dead() {
     let up = |peers: &BTreeMap<_, _>| peers.values().filter(|it| **it == Liveness::Up).count() == 2;
     assert!(nodes.iter().all(|node| node.sees(Duration::from_secs(3), up)));
 
-    // Its one worker thread stands still, and with it all that the node does.
+    // Blocking the only worker thread pauses the entire node.
     let tasks = nodes[1].run(async { TokioTasks::current() });
     let (started, pausing) = std::sync::mpsc::channel();
     let pause = async move {
         started.send(()).unwrap();
-        // A channel that nobody sends on is a thread's sleep.
+        // Block the thread by waiting on a channel that never receives a message.
         let (_sender, never) = std::sync::mpsc::channel::<()>();
         never.recv_timeout(Duration::from_secs(1)).unwrap_err();
     };
@@ -864,10 +876,13 @@ fn a_node_that_pauses_for_a_second_is_not_taken_for_dead() {
     pausing.recv().unwrap();
 
     let down = |peers: &BTreeMap<_, _>| peers.values().any(|it| *it == Liveness::Down);
-    assert!(!nodes[0].sees(Duration::from_millis(2_500), down), "the pause was taken for death");
+    assert!(
+        !nodes[0].sees(Duration::from_millis(2_500), down),
+        "the paused node was marked as down"
+    );
 }
 
-/// User and system time of this process.
+/// Returns the user and system CPU time of this process.
 fn processor_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let ticks: u64 = stat
@@ -882,9 +897,10 @@ fn processor_time() -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// `cargo test --release --test peers -- --ignored --nocapture`: both ends in one process.
+/// Benchmarks calls and bulk transfers with both nodes in one process. Run it with `cargo test
+/// --release --test peers -- --ignored --nocapture`.
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 fn measure_calls_and_bulk() {
     let (first, second) = TestNode::pair();
     first.call(&second, ECHO, Message::default()).unwrap();
@@ -907,7 +923,7 @@ fn measure_calls_and_bulk() {
         let wall = first.clock.monotonic().since(wall).as_secs_f64();
         let processor = (processor_time() - processor).as_secs_f64();
         println!(
-            "{length} B, {callers} callers: {:.0} calls/s, {:.1} us processor each",
+            "{length} B, concurrency {callers}: {:.0} calls/s, {:.1} us CPU per call",
             calls / wall,
             processor / calls * 1e6
         );
@@ -916,7 +932,7 @@ fn measure_calls_and_bulk() {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 fn measure_how_soon_nodes_meet_and_a_death_is_noticed() {
     for _ in 0..5 {
         let mut nodes: Vec<_> = (1..=3).map(|number| TestNode::start(number, SECRET, 0)).collect();
@@ -932,12 +948,15 @@ fn measure_how_soon_nodes_meet_and_a_death_is_noticed() {
         };
         assert!(nodes.iter().all(|node| node.sees(limit, up)));
         let met = clock.monotonic().since(began);
-        // The detector has its samples by then.
+        // Give the failure detector time to collect samples.
         nodes[0].run(clock.sleep(Duration::from_secs(2)));
         nodes.pop().unwrap().kill();
         let died = clock.monotonic();
         assert!(nodes.iter().all(|node| node.sees(limit, |peers| !up(peers))));
-        println!("met after {met:?}, death noticed after {:?}", clock.monotonic().since(died));
+        println!(
+            "discovery took {met:?}, crash detection took {:?}",
+            clock.monotonic().since(died)
+        );
     }
 }
 
@@ -962,6 +981,6 @@ fn measure_bulk(first: &TestNode, second: &TestNode) {
     let gib = 2.0 * pieces as f64 / 1024.0;
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let peak = status.lines().find(|line| line.starts_with("VmHWM")).unwrap_or_default();
-    println!("both ends: {peak}");
-    println!("bulk: {:.2} GiB/s, {:.2} s processor per GiB", gib / wall, processor / gib);
+    println!("peak memory of both nodes: {peak}");
+    println!("bulk: {:.2} GiB/s, {:.2} s CPU per GiB", gib / wall, processor / gib);
 }

@@ -1,7 +1,8 @@
-//! Bulk transfers: a stream of its own each, pieces with a length in front.
+//! Bulk transfers. Each transfer has its own stream, which carries length-prefixed pieces.
 //!
-//! FIN is "finished" and a reset is "broken off", unless the stream went on in a pipe (`pipe/`). A length with its top
-//! bit set announces the reason of a failure instead of a piece.
+//! A FIN completes the transfer and a reset aborts it, unless the stream was redirected to a bulk
+//! TCP connection (`tcp/`). A length prefix with its top bit set introduces an error message
+//! instead of a piece.
 
 use std::sync::Arc;
 
@@ -18,16 +19,18 @@ use super::serve::{SMALL_BYTES_MAX, context_of, reason_of};
 use super::stream::{Inlet, InletError, Outlet, Packed, code};
 use super::transport::{BulkReceiver, BulkSender, BulkStream, HandlerError, PeerError};
 
-/// The longest piece, in bytes.
+/// Maximum size of one piece of a bulk transfer, in bytes.
 pub const PIECE_BYTES_MAX: usize = 1 << 20;
 
-/// Marks a length as that of a failure: one byte (1 refused, 2 failed) and a reason.
+/// Flag in a length prefix that marks an error: one code byte (1 rejected, 2 failed), followed by
+/// the reason.
 const FAILURE: u32 = 1 << 31;
 const FAILURE_BYTES_MAX: usize = 4 << 10;
 const REFUSED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// The two directions of a transfer that this node opened. It keeps `room` for as long as it may receive.
+/// Builds both directions of a transfer that this node opened. The receiver holds the `room` permit
+/// until it is dropped.
 pub(super) fn opened(
     link: &Arc<Link>,
     outlet: Outlet,
@@ -57,7 +60,7 @@ pub(super) async fn serve_bulk(
     mut inlet: Inlet,
 ) -> Result<(), InletError> {
     if header.payload_length() > SMALL_BYTES_MAX {
-        link.violated(&"the header of a transfer is too long");
+        link.violated(&"bulk transfer header is too long");
         return Ok(());
     }
     let Ok(permit) = Arc::clone(&link.peer.bulk).try_acquire_owned() else {
@@ -78,12 +81,13 @@ pub(super) async fn serve_bulk(
     let result = handler.bulk(context, header.service, opening.body, stream).await;
     drop(permit);
     let (number, reason) = match result {
-        // An outlet that comes back unfinished is dropped here, which breaks the stream off.
+        // If the handler did not finish its stream, the writer is dropped here, which resets the
+        // stream.
         Ok(()) => return Ok(()),
         Err(HandlerError::Refused(reason)) => (REFUSED, reason),
         Err(HandlerError::Failed(reason)) => (FAILED, reason),
     };
-    // The handler has dropped its sender, or still has it in a task that will.
+    // The writer is returned when the handler, or a task that it spawned, drops the sender.
     if let Ok(outlet) = given_back.await {
         write_failure(outlet, number, &reason).await;
     }
@@ -93,7 +97,7 @@ pub(super) async fn serve_bulk(
 async fn write_failure(mut outlet: Outlet, number: u8, reason: &str) {
     let reason = reason_of(reason).body;
     let mut bytes = BytesMut::with_capacity(5 + reason.len());
-    // `reason_of` cuts far below the bound.
+    // `reason_of` truncates the reason to well below the limit.
     bytes.put_u32_le(FAILURE | u32::try_from(reason.len() + 1).unwrap_or(1));
     bytes.put_u8(number);
     bytes.extend_from_slice(&reason);
@@ -104,23 +108,25 @@ async fn write_failure(mut outlet: Outlet, number: u8, reason: &str) {
 
 struct Sender {
     link: Arc<Link>,
-    /// `None` after the stream has ended, well or not.
+    /// `None` after the stream has finished or failed.
     outlet: Option<Outlet>,
-    /// A piece is half written: whoever dropped that call has cut the stream.
+    /// Set while a piece is being written. If a later call finds it set, the earlier call was
+    /// cancelled and left a partial piece on the stream.
     busy: bool,
-    /// Where the unfinished outlet of a handler goes, so that its error can still be told.
+    /// Channel that returns an unfinished writer to `serve_bulk`, so that the handler's error can
+    /// still be sent.
     give_back: Option<oneshot::Sender<Outlet>>,
 }
 
 impl Sender {
-    /// Sends pieces with one write.
+    /// Sends several pieces in a single write.
     async fn send_all(&mut self, pieces: &[Bytes]) -> Result<(), PeerError> {
         if pieces.iter().any(|piece| piece.len() > PIECE_BYTES_MAX) || self.busy {
             self.outlet = None;
-            return Err(self.link.lost("a piece was over 1 MiB, or an earlier one was cut"));
+            return Err(self.link.lost("a piece exceeds 1 MiB, or an earlier write was cancelled"));
         }
         let Some(outlet) = &mut self.outlet else {
-            return Err(self.link.lost("the transfer has ended already"));
+            return Err(self.link.lost("the transfer has already ended"));
         };
         let mut packed = Packed::default();
         for piece in pieces {
@@ -159,7 +165,7 @@ impl BulkSender for Sender {
                 outlet.finish();
                 Ok(())
             }
-            _ => Err(self.link.lost("the transfer has ended already")),
+            _ => Err(self.link.lost("the transfer has already ended")),
         }
     }
 }
@@ -169,7 +175,7 @@ impl Drop for Sender {
         if let (Some(outlet), Some(give_back), false) =
             (self.outlet.take(), self.give_back.take(), self.busy)
         {
-            // If nobody takes it, it is dropped, which breaks the stream off.
+            // If the channel is closed, the writer is dropped, which resets the stream.
             drop(give_back.send(outlet));
         }
     }
@@ -178,9 +184,14 @@ impl Drop for Sender {
 fn write_failed(link: &Link, error: &PipeError) -> PeerError {
     match error {
         PipeError::Stopped(WriteError::Stopped(stopped)) if *stopped == code::REFUSED => {
-            PeerError::Refused { peer: link.node(), reason: "it takes no transfer now".to_owned() }
+            PeerError::Refused {
+                peer: link.node(),
+                reason: "it is not accepting bulk transfers at the moment".to_owned(),
+            }
         }
-        PipeError::Stopped(WriteError::Stopped(_)) => link.lost("the peer reads no further"),
+        PipeError::Stopped(WriteError::Stopped(_)) => {
+            link.lost("the peer stopped reading the transfer")
+        }
         _ => link.lost(&error.to_string()),
     }
 }
@@ -188,7 +199,7 @@ fn write_failed(link: &Link, error: &PipeError) -> PeerError {
 struct Receiver {
     link: Arc<Link>,
     inlet: Inlet,
-    /// The length word of the piece that is being read, so that a dropped call loses nothing.
+    /// Length prefix of the piece being read. It is stored here to make `next` cancel-safe.
     want: Option<u32>,
     _room: Option<OwnedSemaphorePermit>,
 }
@@ -199,14 +210,14 @@ impl BulkReceiver for Receiver {
         self.piece().await.map_err(|error| match &error {
             PieceError::Peer(error) => error.clone(),
             PieceError::Inlet(InletError::Stream(ReadError::Reset(_))) => {
-                self.link.lost("the peer broke the transfer off")
+                self.link.lost("the peer aborted the transfer")
             }
             PieceError::Inlet(error) => self.link.inlet_failed(error),
         })
     }
 }
 
-/// Why there is no next piece.
+/// Error from reading the next piece.
 enum PieceError {
     Inlet(InletError),
     Peer(PeerError),
@@ -236,7 +247,7 @@ impl Receiver {
         let failed = word & FAILURE != 0;
         let bound = if failed { FAILURE_BYTES_MAX } else { PIECE_BYTES_MAX };
         if length > bound || (failed && length == 0) {
-            self.link.violated(&format!("a piece of {length} bytes is out of bounds"));
+            self.link.violated(&format!("invalid piece length {length}"));
             return Err(PieceError::Peer(self.link.lost("")));
         }
         let bytes = match length {

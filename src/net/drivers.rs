@@ -1,8 +1,10 @@
-//! Where quinn's own tasks run: that of a bulk connection, which encrypts and decrypts all its bytes, among bulk.
+//! Runtime adapter for quinn. The driver task of a bulk connection encrypts and decrypts all of its
+//! data, so it runs on the bulk runtime.
 //!
-//! The endpoint's task is not among them. It only takes packets off the socket, and must do so at once: all connections
-//! share the socket's buffer, and small requests would wait in it, or be lost when it is full.
-//! Quinn hands them to their connection by a queue without a bound of its own: a peer's windows bound what lies there.
+//! The endpoint's driver task stays on the main runtime. It only reads packets from the socket, and
+//! must do so promptly: all connections share the socket buffer, so small requests would be
+//! delayed, or dropped when the buffer is full. Quinn passes packets to each connection through an
+//! unbounded queue, whose size is limited in practice by the peer's flow control windows.
 
 use std::fmt;
 use std::io;
@@ -18,21 +20,23 @@ use super::endpoint::Class;
 use crate::env::Tasks;
 
 tokio::task_local! {
-    /// Of the connection that is being made. Quinn starts its task within that call, and does not say for what.
-    static MAKING: Class;
+    /// Class of the connection being created. Quinn spawns the driver task during that call but
+    /// does not identify the connection.
+    static CONNECTION_CLASS: Class;
 }
 
-/// Has `make` dial or accept a connection of that class.
+/// Runs `make`, which dials or accepts a connection, and selects the runtime for that connection by
+/// `class`.
 pub(super) fn making<T>(class: Class, make: impl FnOnce() -> T) -> T {
-    MAKING.sync_scope(class, make)
+    CONNECTION_CLASS.sync_scope(class, make)
 }
 
-/// Tokio's sockets and timers, and tasks behind the seam.
+/// Quinn runtime that uses Tokio's sockets and timers, and spawns through the injected [`Tasks`].
 pub(super) struct Drivers(pub(super) Arc<dyn Tasks>);
 
 impl Runtime for Drivers {
     fn spawn(&self, driver: BoxFuture<'static, ()>) {
-        let class = MAKING.try_with(|class| *class).unwrap_or(Class::Control);
+        let class = CONNECTION_CLASS.try_with(|class| *class).unwrap_or(Class::Control);
         class.spawn(&*self.0, "quic driver", driver);
     }
 

@@ -1,7 +1,8 @@
-//! The QUIC endpoint: its socket, its TLS, its windows.
+//! QUIC endpoint setup: the socket, TLS and flow control.
 //!
-//! What matters for bulk, in order: segmentation offload (quinn's default), packet size, socket
-//! buffers, windows (`purpose.rs`). Each constant says why it has its value.
+//! Bulk throughput depends on these settings, in order of importance: segmentation offload (on by
+//! default in quinn), packet size, socket buffers, and flow control windows (`purpose.rs`). The
+//! constants below explain their values.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,21 +27,22 @@ use super::purpose::Purpose;
 use super::verify::{DiallerVerifier, PeerVerifier};
 use crate::env::{Entropy, Tasks};
 
-/// What two nodes agree on before the first frame, and which of the two connections between a
-/// pair of nodes this is.
+/// Connection class, negotiated in the handshake. Each pair of nodes has one connection of each
+/// class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
     /// Small requests and gossip.
     Control,
-    /// Large messages and bulk transfers. They have a connection of their own because a
-    /// connection's window and its task are shared: a slow reader of bulk would stop control, and a quick one delay it.
+    /// Large messages and bulk transfers. They use a separate connection because all streams of a
+    /// connection share its window and its driver task. A slow bulk reader would block control
+    /// traffic, and a fast one would delay it.
     Bulk,
 }
 
 impl Class {
     pub(super) const ALL: [Self; 2] = [Self::Control, Self::Bulk];
 
-    /// The TLS application protocol that names the class.
+    /// Returns the ALPN protocol name of the class.
     pub(super) const fn protocol(self) -> &'static [u8] {
         match self {
             Self::Control => b"quorate-peer/1",
@@ -48,12 +50,12 @@ impl Class {
         }
     }
 
-    /// The class that a handshake agreed on.
+    /// Returns the class for a negotiated ALPN protocol name.
     pub(super) fn from_protocol(protocol: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|class| class.protocol() == protocol)
     }
 
-    /// Runs a task of a connection of this class to its end.
+    /// Spawns a detached task on the runtime for this class.
     pub(super) fn spawn(self, tasks: &dyn Tasks, name: &'static str, task: BoxFuture<'static, ()>) {
         match self {
             Self::Control => tasks.spawn(name, task).detach(),
@@ -69,20 +71,21 @@ impl Class {
     }
 }
 
-/// Limits and patience of the peer transport.
+/// Limits and timeouts of the peer transport.
 #[derive(Clone, Copy, Debug)]
 pub struct QuicLimits {
-    /// How long a handshake may take before a peer counts as unreachable.
+    /// Maximum duration of a handshake, after which the peer is considered unreachable.
     pub dial_timeout: Duration,
-    /// Silence after which a connection is given up.
+    /// Time without incoming packets after which a connection is closed.
     pub idle_timeout: Duration,
-    /// How often a silent connection is kept alive.
+    /// Interval between keep-alive packets on an idle connection.
     pub keep_alive: Duration,
-    /// Requests of one peer that are served at once; more are refused as busy.
+    /// Maximum number of concurrent requests from one peer. Further requests are rejected as busy.
     pub calls_per_peer: usize,
-    /// Bulk transfers of one peer that are served at once; more are refused as busy.
+    /// Maximum number of concurrent bulk transfers from one peer. Further transfers are rejected as
+    /// busy.
     pub bulk_per_peer: usize,
-    /// TCP connections for bulk, with all peers together. With none, no TCP port is listened on.
+    /// Maximum number of bulk TCP connections across all peers. Zero disables the TCP listener.
     pub pipes: usize,
 }
 
@@ -92,7 +95,8 @@ impl Default for QuicLimits {
             dial_timeout: Duration::from_millis(1_500),
             idle_timeout: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
-            // Twice what one gateway lets in, so that a full gateway is not refused halfway.
+            // Twice the number of requests that one gateway admits, so that a fully loaded gateway
+            // is not rejected in the middle of an operation.
             calls_per_peer: 1024,
             bulk_per_peer: 512,
             pipes: 0,
@@ -100,28 +104,29 @@ impl Default for QuicLimits {
     }
 }
 
-/// Asked of the kernel, which may grant less: its defaults lose packets.
+/// Requested socket buffer size. The kernel may grant less. Its default size causes packet loss.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
-/// Ten segments of this size are one batch below the kernel's 65,507 bytes. Larger packets make
-/// quinn's batches fail with EMSGSIZE, after which it falls back to 1,200 bytes.
+/// Maximum packet size. A batch of ten segments stays below the kernel's limit of 65,507 bytes.
+/// With larger packets, quinn's batches fail with EMSGSIZE and quinn falls back to 1,200 bytes.
 const MTU_MAX: u16 = 6_500;
 const CONTROL_WINDOW: u32 = 16 << 20;
-/// Thirty-two streams of a near peer that nobody reads may stand still before the others feel it, and eight of a far
-/// one. So whoever may be slow to read asks for no more than he takes at once.
+/// Receive window of a bulk connection. Up to 32 unread streams from a near peer, or 8 from a far
+/// peer, can stall before other streams are affected. A reader that may be slow must therefore
+/// request only as much data as it consumes immediately.
 const BULK_WINDOW: u32 = 64 << 20;
 const BIDI_STREAMS_MAX: u32 = 768;
 const UNI_STREAMS_MAX: u32 = 128;
 const DATAGRAM_BUFFER_BYTES: usize = 1 << 20;
-/// Assumed before it is measured: decides how soon a lost first packet is sent again.
+/// Initial RTT estimate, which determines how soon a lost first packet is retransmitted.
 const ROUND_TRIP_GUESS: Duration = Duration::from_millis(100);
 
-/// An endpoint, and how it makes connections.
+/// A bound endpoint and its connection configurations.
 pub(super) struct Opened {
     pub(super) endpoint: Endpoint,
     pub(super) ways: Ways,
 }
 
-/// How connections of each purpose are dialled and accepted, in the order of [`Purpose::ALL`].
+/// Client and server configuration for each purpose, in the order of [`Purpose::ALL`].
 pub(super) struct Ways(Vec<(ClientConfig, Arc<ServerConfig>)>);
 
 impl Ways {
@@ -134,7 +139,7 @@ impl Ways {
     }
 }
 
-/// Opens the endpoint on `listen`.
+/// Binds the endpoint to `listen`.
 pub(super) fn open(
     listen: SocketAddr,
     identity: &PeerIdentity,
@@ -149,7 +154,8 @@ pub(super) fn open(
         let mut dialling = client_config(identity, purpose.class(), transport)?;
         let entropy = Arc::clone(&entropy);
         dialling.initial_dst_cid_provider(Arc::new(move || purpose.first_id(&*entropy)));
-        // Who does not tell its purpose may come with bulk; the larger window is only a bound.
+        // A peer that does not declare a purpose may still send bulk data. The larger window is
+        // only an upper limit.
         let mut accepting = server.clone();
         accepting.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
         Ok((dialling, Arc::new(accepting)))
@@ -164,11 +170,11 @@ pub(super) fn open(
 
 fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
     let socket = Socket::new(Domain::for_address(listen), Type::DGRAM, Some(Protocol::UDP))?;
-    // What the kernel grants is enough to go on with.
+    // Smaller buffers than requested are acceptable.
     drop(socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES));
     drop(socket.set_send_buffer_size(SOCKET_BUFFER_BYTES));
     if listen.is_ipv6() && listen.ip().is_unspecified() {
-        // `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is set to.
+        // Make `[::]` accept IPv4 regardless of `net.ipv6.bindv6only`.
         socket.set_only_v6(false)?;
     }
     socket.bind(&listen.into())?;
@@ -188,9 +194,9 @@ fn endpoint_config(
     Ok(config)
 }
 
-/// Random connection ids that any boot of this node answers for: together with a reset key that
-/// outlives the process, a restarted node resets its former connections, so that peers need not
-/// wait for the idle timeout.
+/// Generator of random connection ids that remain valid across restarts. Because the reset key also
+/// survives restarts, a restarted node can reset its old connections, and peers do not have to wait
+/// for the idle timeout.
 struct PlainIds(Arc<dyn Entropy>);
 
 impl quinn::ConnectionIdGenerator for PlainIds {
@@ -232,7 +238,8 @@ fn transport_config(
     Ok(config)
 }
 
-/// TLS 1.3 with AES-128-GCM first: the cheapest that is safe, on processors with AES-NI.
+/// Returns a TLS 1.3 provider that prefers AES-128-GCM, the fastest secure cipher on CPUs with
+/// AES-NI.
 fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring_provider::default_provider();
     provider.cipher_suites = vec![
@@ -260,7 +267,8 @@ fn server_config(identity: &PeerIdentity) -> Result<ServerConfig, NetError> {
         .with_single_cert(identity.chain.clone(), identity.key.clone_key())
         .map_err(refused)?;
     tls.alpn_protocols = Class::ALL.iter().map(|class| class.protocol().to_vec()).collect();
-    // A resumed session would skip the certificates; a handshake costs a millisecond.
+    // Disable session resumption, which would skip certificate verification. A full handshake takes
+    // about a millisecond.
     tls.send_tls13_tickets = 0;
     let crypto = QuicServerConfig::try_from(tls).map_err(refused)?;
     Ok(ServerConfig::with_crypto(Arc::new(crypto)))

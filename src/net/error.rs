@@ -1,32 +1,35 @@
-//! Why the transport cannot start.
+//! Startup errors of the peer transport.
 
 use std::io;
 use std::net::SocketAddr;
 
-/// Why the transport cannot start.
+/// Error from starting the peer transport.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
-    /// The address cannot be listened on.
-    #[error("cannot listen for peers on udp {address}: {source} (is another node running there?)")]
+    /// The listen address could not be bound.
+    #[error(
+        "cannot listen for peers on UDP address {address}: {source}; check whether another node \
+         is using the port"
+    )]
     Listen {
-        /// The address asked for.
+        /// The configured listen address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The error from the operating system.
         #[source]
         source: io::Error,
     },
-    /// The node's certificate cannot be made or used.
-    #[error("cannot make this node's peer certificate: {reason}")]
+    /// The node's certificate could not be created or loaded.
+    #[error("cannot create this node's peer certificate: {reason}")]
     Identity {
-        /// What the library said.
+        /// The error message from the TLS or certificate library.
         reason: String,
     },
-    /// A limit that the protocol cannot take.
+    /// A limit is outside the range that QUIC supports.
     #[error("peer transport limit {limit} is out of range: {reason}")]
     Limit {
-        /// Which limit.
+        /// The name of the limit.
         limit: &'static str,
-        /// Why.
+        /// The error message from the QUIC library.
         reason: String,
     },
 }

@@ -1,4 +1,4 @@
-//! What the peer transport counts.
+//! Metrics of the peer transport.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::env::metrics;
 static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
     metrics::latencies(
         "quorate_peer_call_seconds",
-        "Requests to peers, from the call to its answer",
+        "Latency of requests to peers in seconds, by service id and result (ok, unreachable, \
+         timed_out, lost, refused or failed).",
         &["service", "result"],
     )
 });
@@ -20,7 +21,7 @@ static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
 static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_bytes_total",
-        "Payload bytes of frames and bulk pieces, before encryption",
+        "Payload bytes exchanged with peers, measured before encryption, by direction (in or out).",
         &["direction"],
     )
 });
@@ -29,24 +30,30 @@ static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_value
 static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["in"]));
 
 static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    metrics::gauges("quorate_peer_connections", "Open connections with peers", &["class"])
+    metrics::gauges(
+        "quorate_peer_connections",
+        "Number of open QUIC connections to peers, by class (control or bulk).",
+        &["class"],
+    )
 });
 
 static FAR: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_peer_far_dials_total",
-        "Connections for bulk that were dialled with the large windows of a far peer",
+        "Number of bulk connections dialled with the large flow control windows used for \
+         high-latency peers.",
     )
 });
 
 static PIPES: LazyLock<IntGauge> = LazyLock::new(|| {
-    metrics::gauge("quorate_peer_tcp_connections", "Open TCP connections for bulk with peers")
+    metrics::gauge("quorate_peer_tcp_connections", "Number of open bulk TCP connections to peers.")
 });
 
 static PIPE_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_tcp_dials_total",
-        "TCP connections for bulk that were dialled; while they fail, bulk goes by QUIC",
+        "Number of attempts to open a bulk TCP connection, by result (ok or failed). Bulk data \
+         uses QUIC while the attempts fail.",
         &["result"],
     )
 });
@@ -54,14 +61,16 @@ static PIPE_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 static PIPE_FALLBACKS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_peer_tcp_fallbacks_total",
-        "Transfers that resumed over QUIC because the peer stopped acknowledging TCP",
+        "Number of transfers that resumed over QUIC because the peer stopped acknowledging TCP \
+         segments.",
     )
 });
 
 static PIPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_tcp_bytes_total",
-        "Bytes of frames and bulk pieces that went by TCP, before encryption",
+        "Bytes exchanged with peers over bulk TCP connections, measured before encryption, by \
+         direction (in or out).",
         &["direction"],
     )
 });
@@ -72,12 +81,13 @@ static PIPED_IN: LazyLock<IntCounter> = LazyLock::new(|| PIPED.with_label_values
 static REFUSALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_refusals_total",
-        "Requests of peers refused before a handler saw them, and failed handshakes",
+        "Number of peer requests rejected before they reached a handler, and of failed \
+         handshakes, by reason.",
         &["reason"],
     )
 });
 
-/// Counts one finished call.
+/// Records the latency and result of a completed call.
 pub(super) fn called(service: ServiceId, result: &Result<Message, PeerError>, took: Duration) {
     let result = match result {
         Ok(_) => "ok",
@@ -123,11 +133,11 @@ pub(super) fn refused(reason: &'static str) {
     REFUSALS.with_label_values(&[reason]).inc();
 }
 
-/// An open connection, counted until it is dropped.
+/// Guard that counts a connection as open until the guard is dropped.
 pub(super) struct Counted(IntGauge);
 
 impl Counted {
-    /// One of QUIC.
+    /// Counts a QUIC connection of the given class.
     pub(super) fn new(class: &'static str) -> Self {
         Self::among(CONNECTIONS.with_label_values(&[class]))
     }

@@ -1,38 +1,40 @@
-//! Frames: the fixed header in front of everything that travels between nodes. Pure.
+//! Frame header codec. Every frame between nodes starts with this fixed-size header. The module
+//! performs no I/O.
 //!
 //! ```text
 //! magic u8 | format u8 | kind u8 | service u8 | id u64 | deadline millis u32
 //! layout version u64 | hybrid time u64 | body length u32 | attachment length u32
 //! ```
-//! All numbers are little-endian; the body and then the attachment follow.
+//! All integers are little-endian. The header is followed by the body and then the attachment.
 
 use std::time::Duration;
 
 use super::transport::ServiceId;
 
-/// How long a header is, in bytes.
+/// Size of an encoded header, in bytes.
 pub(super) const HEADER_BYTES: usize = 40;
 
-/// Body and attachment of one frame together; a peer that announces more is cut off.
+/// Maximum combined size of a frame's body and attachment, in bytes. A peer that declares more is
+/// disconnected.
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
 
 const MAGIC: u8 = b'Q';
 const FORMAT: u8 = 1;
 
-/// What a frame is.
+/// Frame type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A request among others on a lane; its answer may come by any stream.
+    /// A request on a shared lane. Its response may arrive on any stream.
     Request,
-    /// A request on a stream of its own; its answer comes back on that stream.
+    /// A request on a dedicated stream. Its response arrives on the same stream.
     Solo,
-    /// The answer to a request.
+    /// A successful response.
     Answer,
-    /// Refused before anything was done; the body is the reason.
+    /// The request was rejected and had no effect. The body contains the reason.
     Refused,
-    /// Failed, perhaps half done; the body is the reason.
+    /// The request failed and may have had an effect. The body contains the reason.
     Failed,
-    /// The header of a bulk transfer; pieces follow on the same stream.
+    /// The header of a bulk transfer. The pieces follow on the same stream.
     Bulk,
     /// A gossip message.
     Gossip,
@@ -66,43 +68,46 @@ impl Kind {
     }
 }
 
-/// Bytes that are not a frame of ours.
+/// Error from decoding a frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FrameError {
-    /// Something else talks to this port.
-    #[error("a frame begins with {found:#04x} instead of {MAGIC:#04x}")]
+    /// The sender does not speak this protocol.
+    #[error("invalid frame magic byte {found:#04x}, expected {MAGIC:#04x}")]
     Magic {
-        /// The byte found.
+        /// The first byte of the frame.
         found: u8,
     },
-    /// A release that cannot be understood.
-    #[error("a frame has format {found}; this release reads {FORMAT}: upgrade the older node")]
+    /// The sender uses an unsupported format version.
+    #[error(
+        "unsupported frame format {found}: this release supports format {FORMAT}; upgrade the \
+         older node"
+    )]
     Format {
-        /// The number found.
+        /// The format version in the frame.
         found: u8,
     },
-    /// A kind that this release does not know.
-    #[error("a frame has the unknown kind {found}")]
+    /// The frame type is unknown to this release.
+    #[error("unknown frame type {found}")]
     Kind {
-        /// The number found.
+        /// The type code in the frame.
         found: u8,
     },
-    /// More than a frame may hold.
-    #[error("a frame of {length} bytes is over the bound of {FRAME_BYTES_MAX}")]
+    /// The payload exceeds the frame size limit.
+    #[error("frame of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes")]
     TooLong {
-        /// Body and attachment together.
+        /// Combined size of the body and attachment, in bytes.
         length: u64,
     },
 }
 
-/// The fields of a header.
+/// A decoded frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) kind: Kind,
     pub(super) service: ServiceId,
-    /// Names a request on its connection; its answer carries the same.
+    /// Request id, unique within the connection. The response carries the same id.
     pub(super) id: u64,
-    /// How long the sender of a request waits; clocks differ, so this is no moment.
+    /// Time until the sender's deadline. It is relative because the clocks of nodes differ.
     pub(super) patience: Duration,
     pub(super) layout_version: u64,
     pub(super) hybrid_time: u64,
@@ -111,7 +116,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// The bytes of this header.
+    /// Encodes the header.
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
         let millis = u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX);
         let mut bytes = [0; HEADER_BYTES];
@@ -128,7 +133,7 @@ impl Header {
         bytes
     }
 
-    /// Reads a header, refusing what is not ours or too long before anything is allocated.
+    /// Decodes a header. Invalid and oversized frames are rejected before any allocation.
     pub(super) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
         if bytes[0] != MAGIC {
             return Err(FrameError::Magic { found: bytes[0] });
@@ -154,9 +159,10 @@ impl Header {
         Ok(header)
     }
 
-    /// Body and attachment together, in bytes.
+    /// Returns the combined size of the body and attachment, in bytes.
     pub(super) const fn payload_length(&self) -> usize {
-        // Both fit: `decode` and `encode`'s callers keep the sum below FRAME_BYTES_MAX.
+        // The sum cannot overflow, because `decode` and the callers of `encode` limit it to
+        // FRAME_BYTES_MAX.
         self.body_length as usize + self.attachment_length as usize
     }
 }

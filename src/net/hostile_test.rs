@@ -1,4 +1,4 @@
-//! A peer that knows the secret and breaks the protocol.
+//! Tests with a peer that knows the cluster secret but violates the protocol.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ async fn connect(from: &QuicTransport, to: &QuicTransport) -> (Arc<Hub>, Connect
     (hub, connection)
 }
 
-/// Writes `bytes` on a new stream and expects the other side to end the connection.
+/// Writes `bytes` on a new stream and asserts that the other node closes the connection.
 async fn expect_violation(bytes: &[u8], one_way: Way) {
     let (hostile, victim) = (node(1), node(2));
     let (hub, connection) = connect(&hostile, &victim).await;
@@ -79,7 +79,7 @@ async fn expect_violation(bytes: &[u8], one_way: Way) {
     let deadline = deadline_in(&*hub.clock, Duration::from_secs(3));
     let closed = timeout_at(&*hub.clock, deadline, connection.closed()).await;
     let Some(ConnectionError::ApplicationClosed(closed)) = closed else {
-        panic!("{bytes:?} did not end the connection: {closed:?}");
+        panic!("{bytes:?} did not close the connection: {closed:?}");
     };
     assert_eq!(closed.error_code, code::VIOLATION);
 }
@@ -128,7 +128,7 @@ async fn answers_that_nobody_asked_for_are_not_kept() {
     for _ in 0..300 {
         let mut stream = connection.open_uni().await.unwrap();
         stream.write_all(&header(Kind::Answer, 4 << 20).encode()).await.unwrap();
-        // The rest is never sent, and still the stream does not stay open at the victim.
+        // The payload is never sent. The receiver must close the stream anyway.
     }
 
     assert!(connection.close_reason().is_none());
@@ -138,7 +138,7 @@ async fn answers_that_nobody_asked_for_are_not_kept() {
 async fn a_burst_of_handshakes_does_not_keep_a_peer_out() {
     let (first, second) = (node(1), node(2));
     let address = second.local_address().unwrap();
-    // More at once than are let in without proof of their address.
+    // Start more concurrent handshakes than the node admits without address validation.
     let mut crowd = Vec::new();
     for number in 10..74 {
         let dialler = node(number);

@@ -1,4 +1,5 @@
-//! What all connections of a node share: its seams, its peers, and how to dial.
+//! Connection manager. It holds the state shared by all connections of a node, tracks peers, and
+//! dials them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,25 +27,26 @@ use super::verify::ANY_NODE;
 use crate::env::{Clock, Entropy, Monotonic, Tasks, timeout_at};
 use crate::types::NodeId;
 
-/// Addresses of nodes not known yet that are remembered for gossip; more are not dialled.
+/// Maximum number of gossip addresses with an unknown node id. Further addresses are not dialled.
 const STRANGERS_MAX: usize = 1_024;
-/// How often the same kind of failed handshake is logged.
+/// Minimum interval between two warnings of the same kind.
 const COMPLAINT_PAUSE: Duration = Duration::from_secs(60);
-/// How long a secret mismatch is reported after the dial that found it. Missing peers are dialled more often.
+/// Time for which a secret mismatch is reported after the dial that detected it. Missing peers are
+/// redialled at a shorter interval.
 const MISMATCH_LIFETIME: Duration = Duration::from_secs(30);
 
-/// A gossip message as it came: from whom, from where, and its bytes.
+/// A received gossip message and its sender.
 #[derive(Clone, Debug)]
 pub struct GossipPacket {
-    /// The proven sender.
+    /// The authenticated sender.
     pub peer: NodeId,
-    /// Where an answer reaches it.
+    /// The address to send a reply to.
     pub address: SocketAddr,
-    /// The message.
+    /// The encoded gossip message.
     pub message: Bytes,
 }
 
-/// What all connections share.
+/// State shared by all connections of a node.
 pub(super) struct Hub {
     pub(super) node: NodeId,
     pub(super) endpoint: Endpoint,
@@ -60,11 +62,12 @@ pub(super) struct Hub {
     pub(super) directory: Mutex<Directory>,
     pub(super) complaints: Complaints,
     pub(super) fallback_warnings: Complaints,
-    /// Addresses whose latest dial failed because the two nodes share no secret, with the time of that dial.
+    /// Addresses whose latest dial failed because the two nodes share no secret, with the time of
+    /// that dial.
     pub(super) mismatches: Mutex<BTreeMap<SocketAddr, Monotonic>>,
 }
 
-/// Who is reached where.
+/// Known peers and their addresses.
 #[derive(Default)]
 pub(super) struct Directory {
     peers: BTreeMap<NodeId, Arc<Peer>>,
@@ -73,20 +76,20 @@ pub(super) struct Directory {
 }
 
 impl Hub {
-    /// The entry of `node`, made if it is new. Nodes are proven or learned from such, so their
-    /// number is the cluster's.
+    /// Returns the entry for `node`, creating it if necessary. Node ids come only from
+    /// authenticated peers, so the cluster size bounds the table.
     pub(super) fn peer(&self, node: NodeId) -> Arc<Peer> {
         let mut directory = self.directory.lock();
         let make = || Arc::new(Peer::new(node, &self.limits));
         Arc::clone(directory.peers.entry(node).or_insert_with(make))
     }
 
-    /// The entry of `node`, if there is one.
+    /// Returns the entry for `node`, if it exists.
     pub(super) fn known(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.directory.lock().peers.get(&node).cloned()
     }
 
-    /// Notes where `node` is reached.
+    /// Records the address of `node`.
     pub(super) fn learn(&self, node: NodeId, address: SocketAddr) {
         let peer = self.peer(node);
         peer.name();
@@ -96,7 +99,7 @@ impl Hub {
         directory.strangers.remove(&address);
     }
 
-    /// A live control connection with the node at `address`, if there is one.
+    /// Returns an open control connection to the node at `address`, if one exists.
     pub(super) fn live_at(&self, address: SocketAddr) -> Option<Arc<Link>> {
         let peer = {
             let directory = self.directory.lock();
@@ -106,7 +109,8 @@ impl Hub {
         peer.route(Class::Control).live()
     }
 
-    /// The route to whoever is at `address`; `None` if too many strangers are remembered.
+    /// Returns the route to an address whose node id is unknown, or `None` if too many such
+    /// addresses are tracked.
     pub(super) fn stranger(&self, address: SocketAddr) -> Option<Arc<Route>> {
         let mut directory = self.directory.lock();
         if directory.strangers.len() >= STRANGERS_MAX && !directory.strangers.contains_key(&address)
@@ -117,7 +121,7 @@ impl Hub {
         Some(Arc::clone(directory.strangers.entry(address).or_insert_with(make)))
     }
 
-    /// Dials `target` and starts to serve the connection.
+    /// Dials `target` and starts serving the connection.
     pub(super) async fn dial(
         self: &Arc<Self>,
         target: Target,
@@ -144,7 +148,7 @@ impl Hub {
         match outcome {
             Some(Ok(connection)) => self.adopt(connection, class),
             Some(Err(error)) => Err(self.complain(address, &error)),
-            None => Err(format!("nobody answered at udp {address}")),
+            None => Err(format!("no response from UDP address {address}")),
         }
     }
 
@@ -158,15 +162,15 @@ impl Hub {
         self.mismatches.lock().remove(&address);
     }
 
-    /// Addresses that this node dialled recently and that share no secret with it. Incoming handshakes do not count,
-    /// because any host can send one.
+    /// Returns the recently dialled addresses that share no secret with this node. Incoming
+    /// handshakes are ignored, because any host can start one.
     pub(super) fn secret_mismatches(&self) -> Vec<SocketAddr> {
         let (mismatches, now) = (self.mismatches.lock(), self.clock.monotonic());
         let recent = mismatches.iter().filter(|(_, found)| now.since(**found) < MISMATCH_LIFETIME);
         recent.map(|(address, _)| *address).collect()
     }
 
-    /// Takes over a connection whose handshake is done.
+    /// Registers a connection that has completed its handshake and starts serving it.
     pub(super) fn adopt(
         self: &Arc<Self>,
         connection: Connection,
@@ -174,7 +178,7 @@ impl Hub {
     ) -> Result<Arc<Link>, String> {
         let Some(node) = proven_node(&connection) else {
             connection.close(code::VIOLATION, b"the certificate names no node");
-            return Err("the certificate names no node".to_owned());
+            return Err("the peer certificate contains no node id".to_owned());
         };
         let peer = self.peer(node);
         let remote = canonical(connection.remote_address());
@@ -198,21 +202,23 @@ impl Hub {
         Ok(link)
     }
 
-    /// Lets go of all peers. Peers hold their connections, and these hold them and the hub:
-    /// where the tasks that clean up are gone already, the socket must still be freed.
+    /// Drops all peers. Peers and connections reference each other, and connections reference this
+    /// manager. Breaking these cycles releases the socket even if the cleanup tasks have already
+    /// stopped.
     pub(super) fn forget_all(&self) {
         let directory = std::mem::take(&mut *self.directory.lock());
         directory.peers.values().for_each(|peer| peer.disconnect());
         directory.strangers.values().for_each(|route| route.disconnect());
     }
 
-    /// Cleans up after a connection.
+    /// Cleans up after a connection has closed.
     pub(super) fn ended(&self, link: &Link) {
         link.end();
         link.peer.route(link.class).sweep();
         let remote = canonical(link.connection.remote_address());
-        // A peer that dialled from another port than it listens on leaves no trace. Nor does a node without
-        // a folder, which asks who it was under a new id at each start.
+        // Remove the address if the peer dialled from a port other than its listen port. Also
+        // remove peers that were never registered, such as a node with an empty data directory,
+        // which uses a new id on each start to look up its previous identity.
         let is_stranger = link.peer.is_stranger();
         if is_stranger || link.peer.address() != Some(remote) {
             let mut directory = self.directory.lock();
@@ -224,35 +230,39 @@ impl Hub {
             }
         }
         let reason = link.connection.close_reason().map(|reason| reason.to_string());
-        tracing::debug!(peer = %link.node(), address = %remote, reason, "connection ended");
+        tracing::debug!(peer = %link.node(), address = %remote, reason, "peer connection closed");
     }
 
-    /// Says why a handshake failed, and logs it, rarely, if a person has to act.
+    /// Describes a failed handshake. Failures that need operator action are also logged, subject to
+    /// a rate limit.
     pub(super) fn complain(&self, address: SocketAddr, error: &ConnectionError) -> String {
         let reason = match failed_handshake(error) {
             Some(Failure::Strangers) => {
                 format!(
-                    "the handshake with udp {address} failed (another cluster secret?): {error}"
+                    "TLS handshake with UDP address {address} failed: {error}; check that both \
+                     nodes use the same cluster secret"
                 )
             }
-            Some(Failure::AnotherNode) => format!("another node answers at udp {address}"),
-            None => return format!("udp {address}: {error}"),
+            Some(Failure::AnotherNode) => {
+                format!("UDP address {address} belongs to a different node")
+            }
+            None => return format!("cannot connect to UDP address {address}: {error}"),
         };
         figures::refused("handshake");
         if self.complaints.due(self.clock.monotonic()) {
-            tracing::warn!(%address, %reason, "a peer was refused");
+            tracing::warn!(%address, %reason, "peer connection rejected");
         }
         reason
     }
 }
 
-/// How the two sides of a handshake do not fit.
+/// Cause of a failed TLS handshake.
 enum Failure {
     Strangers,
     AnotherNode,
 }
 
-/// What a failed handshake means, if TLS failed it.
+/// Classifies a connection error. Returns `None` unless it is a TLS failure.
 fn failed_handshake(error: &ConnectionError) -> Option<Failure> {
     let (number, text) = match error {
         ConnectionError::TransportError(error) => (u64::from(error.code), error.reason.clone()),
@@ -261,7 +271,7 @@ fn failed_handshake(error: &ConnectionError) -> Option<Failure> {
         }
         _ => return None,
     };
-    // QUIC carries TLS alerts as 0x100 + alert (RFC 9001 §4.8).
+    // QUIC encodes a TLS alert as 0x100 + alert (RFC 9001 §4.8).
     if !(0x100..0x200).contains(&number) {
         return None;
     }
@@ -271,10 +281,11 @@ fn failed_handshake(error: &ConnectionError) -> Option<Failure> {
     Some(Failure::Strangers)
 }
 
-/// A peer's address as the rest of the cluster writes it: a socket that is bound to `[::]` tells
-/// 10.0.0.2 as `::ffff:10.0.0.2`. To dial, quinn turns it back by itself.
+/// Converts an IPv4-mapped address to plain IPv4, the form that the rest of the cluster uses. A
+/// socket bound to `[::]` reports 10.0.0.2 as `::ffff:10.0.0.2`. Quinn converts the address back
+/// when it dials.
 pub(super) fn canonical(mut address: SocketAddr) -> SocketAddr {
-    // Only the IP is replaced: a link-local address is not reached without its scope.
+    // Replace only the IP, because a link-local address is unreachable without its scope id.
     address.set_ip(address.ip().to_canonical());
     address
 }
@@ -284,7 +295,7 @@ fn proven_node(connection: &Connection) -> Option<NodeId> {
     node_of(chain.first()?)
 }
 
-/// Keeps one kind of warning from filling the log.
+/// Rate limiter for one kind of warning.
 #[derive(Default)]
 pub(super) struct Complaints {
     last: Mutex<Option<Monotonic>>,

@@ -1,11 +1,13 @@
-//! What a node proves to its peers: a certificate that only the cluster secret can sign.
+//! Peer identity: a TLS certificate that can be signed only with the cluster secret.
 //!
-//! Every node derives the same certificate authority from the secret and signs its own leaf
-//! with it, so nothing has to be issued, copied or renewed. The leaf names its node.
+//! Every node derives the same certificate authority (CA) from the secret and signs its own leaf
+//! certificate, so certificates never have to be issued, distributed or renewed. The leaf contains
+//! the node id.
 //!
-//! During a rotation a node has two secrets. It trusts both authorities and presents two leaves for one key: first the
-//! leaf from the previous authority, which is the only one that older releases check, then the leaf from the current
-//! one. The key is derived from both secrets, so the previous secret alone cannot use the second leaf.
+//! During a secret rotation, a node has two secrets. It trusts both CAs and presents two leaves for
+//! the same key. The leaf from the previous CA comes first, because older releases check only the
+//! first leaf. The key is derived from both secrets, so a holder of only the previous secret cannot
+//! use the second leaf.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,38 +23,39 @@ use super::error::NetError;
 use super::secret::ClusterSecret;
 use crate::types::NodeId;
 
-/// What follows a node's id in the name of its certificate.
+/// Suffix appended to the node id to form the certificate's DNS name.
 const NAME_SUFFIX: &str = ".node.quorate";
 
-/// The DER of an Ed25519 private key in PKCS#8 (RFC 8410), up to its 32-byte seed.
+/// DER prefix of a PKCS#8 Ed25519 private key (RFC 8410). The 32-byte seed follows it.
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// A node's certificate and key, and the authority that it asks of its peers.
+/// A node's certificate chain and private key, and the CAs that it trusts.
 #[derive(Clone)]
 pub struct PeerIdentity {
     pub(super) node: NodeId,
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: Arc<PrivateKeyDer<'static>>,
     pub(super) roots: Arc<RootCertStore>,
-    /// Keys the stateless resets of this node, equal in every boot of it, so that peers learn
-    /// of a restart at once.
+    /// Key for QUIC stateless resets. It is stable across restarts, so that peers detect a restart
+    /// immediately.
     pub(super) reset_seed: [u8; 32],
 }
 
 impl PeerIdentity {
-    /// The identity of `node` in the cluster that shares `secret`.
+    /// Derives the identity of `node` from the cluster secret.
     ///
     /// # Errors
-    /// [`NetError::Identity`] if the certificate library refuses the derived keys: a bug.
+    /// Returns [`NetError::Identity`] if the certificate library rejects the derived keys, which
+    /// indicates a bug.
     pub fn derive(secret: &ClusterSecret, node: NodeId) -> Result<Self, NetError> {
         Self::derive_with_previous(secret, None, node)
     }
 
-    /// The identity of `node` towards peers that have `secret`, `previous` or both.
+    /// Derives an identity for `node` that peers accept if they have `secret`, `previous` or both.
     ///
     /// # Errors
-    /// As [`PeerIdentity::derive`].
+    /// Returns the same errors as [`PeerIdentity::derive`].
     pub fn derive_with_previous(
         secret: &ClusterSecret,
         previous: Option<&ClusterSecret>,
@@ -85,7 +88,7 @@ impl PeerIdentity {
         })
     }
 
-    /// The node that this identity names.
+    /// Returns the node id in the certificate.
     #[must_use]
     pub const fn node(&self) -> NodeId {
         self.node
@@ -98,12 +101,13 @@ impl fmt::Debug for PeerIdentity {
     }
 }
 
-/// The name in the certificate of `node`.
+/// Returns the DNS name in the certificate of `node`.
 pub(super) fn name_of(node: NodeId) -> String {
     format!("{node}{NAME_SUFFIX}")
 }
 
-/// The node that a certificate names; `None` if it names none or several.
+/// Extracts the node id from a certificate. Returns `None` unless it contains exactly one name, and
+/// that name is valid.
 pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut names = certificate.valid_dns_names();
@@ -120,7 +124,8 @@ fn key_pair(seed: [u8; 32]) -> Result<KeyPair, rcgen::Error> {
     KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)
 }
 
-/// Fixed in every field: each node must derive the same authority, in every year.
+/// Returns the CA parameters. Every field is constant, because all nodes must always derive the
+/// same CA.
 fn authority_params() -> CertificateParams {
     let mut params = base_params("quorate peer authority");
     params.serial_number = Some(SerialNumber::from_slice(&[1]));

@@ -1,7 +1,8 @@
-//! One connection with a proven peer: requests go out on its lanes, answers find their callers.
+//! A QUIC connection to an authenticated peer. It sends requests and matches responses to their
+//! callers.
 //!
-//! A lane is a long-lived stream that many callers share: its writer task takes what has queued
-//! up and writes it at once, because a stream per request costs four times the processor.
+//! A lane is a long-lived stream shared by many callers. Its writer task sends queued frames in
+//! batches. Opening one stream per request would cost four times as much CPU.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,19 +25,19 @@ use super::transport::{Message, PeerError, ServiceId};
 use crate::env::{Monotonic, timeout_at};
 use crate::types::NodeId;
 
-/// Lanes per connection: several, so that one lost packet does not stall all requests.
+/// Number of lanes per connection. With several lanes, one lost packet does not stall all requests.
 const LANES: usize = 3;
-/// Frames that wait for a lane's writer; callers beyond wait until their deadline.
+/// Capacity of a lane's send queue, in frames. When it is full, callers wait until their deadline.
 const LANE_QUEUE: usize = 128;
-/// Frames written at once.
+/// Maximum number of frames per write.
 const BATCH: usize = 64;
-/// Messages above this travel on a stream of their own.
+/// Maximum size of a message on a lane, in bytes. Larger messages use a dedicated stream.
 pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
 
-/// An answer as it came: its kind says how it is meant.
+/// A response and its frame type, which distinguishes success from errors.
 type Answer = (Kind, Message);
 
-/// One connection with a peer.
+/// A QUIC connection to a peer.
 pub(super) struct Link {
     pub(super) hub: Arc<Hub>,
     pub(super) peer: Arc<Peer>,
@@ -44,14 +45,14 @@ pub(super) struct Link {
     pub(super) class: Class,
     pub(super) pipes: Pipes,
     lanes: Vec<mpsc::Sender<Frame>>,
-    /// Who waits for which answer; `None` once the connection has ended.
+    /// Pending calls by request id. `None` after the connection has closed.
     waiting: Mutex<Option<BTreeMap<u64, oneshot::Sender<Answer>>>>,
     next_id: AtomicU64,
     _counted: figures::Counted,
 }
 
 impl Link {
-    /// Takes over `connection` and starts its lanes.
+    /// Wraps `connection` and starts its lanes.
     pub(super) fn start(
         hub: &Arc<Hub>,
         peer: Arc<Peer>,
@@ -82,7 +83,7 @@ impl Link {
         link
     }
 
-    /// Runs a task of this connection to its end.
+    /// Spawns a detached task on this connection's runtime.
     pub(super) fn spawn(
         &self,
         name: &'static str,
@@ -99,7 +100,7 @@ impl Link {
         self.connection.close_reason().is_none()
     }
 
-    /// Sends a small request among others and waits for its answer.
+    /// Sends a small request on a lane and waits for the response.
     pub(super) async fn call(
         &self,
         service: ServiceId,
@@ -112,12 +113,12 @@ impl Link {
         let clock = &*self.hub.clock;
         if let Err(refused) = lane.try_send(frame) {
             let mpsc::error::TrySendError::Full(frame) = refused else {
-                return Err(self.unreachable("the connection has ended"));
+                return Err(self.unreachable("the connection is closed"));
             };
             match timeout_at(clock, deadline, lane.send(frame)).await {
                 Some(Ok(())) => {}
-                Some(Err(_)) => return Err(self.unreachable("the connection has ended")),
-                None => return Err(self.unreachable("too many requests wait to be sent")),
+                Some(Err(_)) => return Err(self.unreachable("the connection is closed")),
+                None => return Err(self.unreachable("the send queue is full")),
             }
         }
         match timeout_at(clock, deadline, &mut waiter.answer).await {
@@ -127,7 +128,7 @@ impl Link {
         }
     }
 
-    /// Sends a large request on a stream of its own and waits for its answer there.
+    /// Sends a large request on a dedicated stream and waits for the response on that stream.
     pub(super) async fn call_alone(
         self: &Arc<Self>,
         service: ServiceId,
@@ -138,7 +139,8 @@ impl Link {
         let (mut outlet, mut inlet) = self.open_stream(deadline).await?;
         let frame = self.frame(Kind::Solo, service, 0, deadline, request);
         let exchange = Box::pin(async {
-            // A peer that refuses stops reading; its answer says why, so writing may fail.
+            // Ignore write errors. A peer that rejects the request stops reading, and its response
+            // contains the reason.
             let written = outlet.write(&mut pack([frame])).await;
             if written.is_ok() {
                 outlet.finish();
@@ -154,7 +156,7 @@ impl Link {
         }
     }
 
-    /// Opens a stream for one exchange; nothing is sent yet.
+    /// Opens a bidirectional stream without sending anything.
     pub(super) async fn open_stream(
         self: &Arc<Self>,
         deadline: Monotonic,
@@ -162,11 +164,11 @@ impl Link {
         match timeout_at(&*self.hub.clock, deadline, self.connection.open_bi()).await {
             Some(Ok((send, receive))) => Ok(halves(self, send, receive)),
             Some(Err(error)) => Err(self.unreachable(&error.to_string())),
-            None => Err(self.unreachable("too many transfers are open")),
+            None => Err(self.unreachable("too many open transfers")),
         }
     }
 
-    /// A frame for this peer, with this node's facts in its header.
+    /// Builds a frame whose header carries this node's layout version and HLC timestamp.
     pub(super) fn frame(
         &self,
         kind: Kind,
@@ -179,28 +181,28 @@ impl Link {
         frame_of(&self.hub, kind, service, id, patience, message)
     }
 
-    /// Takes in what a frame's header tells.
+    /// Counts an incoming frame and passes on the layout version and HLC timestamp in its header.
     pub(super) fn note(&self, header: &Header) {
         figures::received(header.payload_length());
         self.hub.facts.incoming(self.node(), header.layout_version, header.hybrid_time);
     }
 
-    /// Takes the caller that waits for answer `id` off the list, if it still waits. If it is
-    /// then dropped unanswered, its caller hears that the answer was lost.
+    /// Removes and returns the response channel of request `id`, if its caller is still waiting.
+    /// Dropping the channel reports the response as lost.
     pub(super) fn claim(&self, id: u64) -> Option<oneshot::Sender<Answer>> {
         self.waiting.lock().as_mut()?.remove(&id)
     }
 
-    /// Tells every caller that waits that no answer will come.
+    /// Fails all pending calls.
     pub(super) fn end(&self) {
         self.waiting.lock().take();
     }
 
-    /// Ends the connection because the peer does not speak the protocol.
+    /// Closes the connection because of a protocol violation by the peer.
     pub(super) fn violated(&self, error: &dyn std::fmt::Display) {
         figures::refused("violation");
         let (peer, address) = (self.node(), canonical(self.connection.remote_address()));
-        tracing::warn!(%peer, %address, %error, "peer broke the protocol, closing its connection");
+        tracing::warn!(%peer, %address, %error, "connection closed after a protocol violation by the peer");
         self.connection.close(code::VIOLATION, error.to_string().as_bytes());
     }
 
@@ -208,17 +210,17 @@ impl Link {
         PeerError::Unreachable { peer: self.node(), reason: reason.to_owned() }
     }
 
-    /// The error for a stream that broke after something was sent.
+    /// Returns the error for a stream that failed after data was sent.
     pub(super) fn lost(&self, reason: &str) -> PeerError {
         let reason = match self.connection.close_reason() {
             Some(closed) => closed.to_string(),
-            None if reason.is_empty() => "the stream ended".to_owned(),
+            None if reason.is_empty() => "the stream was closed".to_owned(),
             None => reason.to_owned(),
         };
         PeerError::Lost { peer: self.node(), reason }
     }
 
-    /// The error for an answer that could not be read.
+    /// Returns the error for an unreadable response. An invalid frame also closes the connection.
     pub(super) fn inlet_failed(&self, error: &InletError) -> PeerError {
         if let InletError::Frame(violation) = error {
             self.violated(violation);
@@ -231,7 +233,7 @@ impl Link {
         let (sender, answer) = oneshot::channel();
         match self.waiting.lock().as_mut() {
             Some(waiting) => waiting.insert(id, sender),
-            None => return Err(self.unreachable("the connection has ended")),
+            None => return Err(self.unreachable("the connection is closed")),
         };
         Ok(Waiter { link: self, id, answer })
     }
@@ -243,14 +245,14 @@ impl Link {
             Kind::Refused => Err(PeerError::Refused { peer: self.node(), reason: reason() }),
             Kind::Failed => Err(PeerError::Failed { peer: self.node(), reason: reason() }),
             Kind::Request | Kind::Solo | Kind::Bulk | Kind::Gossip => {
-                self.violated(&"an answer has the kind of a request");
-                Err(self.lost("the answer was none"))
+                self.violated(&"received a request frame instead of a response");
+                Err(self.lost("invalid response"))
             }
         }
     }
 }
 
-/// A frame with `hub`'s facts in its header.
+/// Builds a frame whose header carries the layout version and HLC timestamp from `hub`.
 pub(super) fn frame_of(
     hub: &Hub,
     kind: Kind,
@@ -260,7 +262,7 @@ pub(super) fn frame_of(
     message: Message,
 ) -> Frame {
     let (layout_version, hybrid_time) = hub.facts.outgoing();
-    // Callers refuse what is over the bound of 4 MiB, so both lengths fit.
+    // Callers reject messages over the 4 MiB limit, so both lengths fit in a u32.
     let length = |part: &Bytes| u32::try_from(part.len()).unwrap_or(u32::MAX);
     let header = Header {
         kind,
@@ -276,7 +278,7 @@ pub(super) fn frame_of(
     Frame { header, message }
 }
 
-/// A caller on the list of those who wait, for as long as it lives.
+/// A pending call. Dropping it removes the call from the connection's table.
 struct Waiter<'a> {
     link: &'a Link,
     id: u64,
@@ -291,12 +293,12 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// Serves one lane until the connection ends.
+/// Runs one lane until the connection closes.
 async fn run_lane(link: Arc<Link>, mut queue: mpsc::Receiver<Frame>) {
     let connection = link.connection.clone();
     let closed = std::pin::pin!(connection.closed());
     let lane = std::pin::pin!(async {
-        // The peer learns of a stream by its first bytes, so an unused lane costs nothing.
+        // The stream is opened for the first frame, so an unused lane costs the peer nothing.
         let Some(first) = queue.recv().await else { return };
         let Ok((send, receive)) = link.connection.open_bi().await else { return };
         let outlet = Outlet::new(send);
@@ -304,7 +306,8 @@ async fn run_lane(link: Arc<Link>, mut queue: mpsc::Receiver<Frame>) {
         let answers = read_answers(Arc::clone(&link), Inlet::new(receive));
         link.spawn("peer lane answers", answers);
         write_frames(Some(first), &mut queue, outlet).await;
-        // A lane that broke while its connection lives would swallow requests for ever.
+        // Close the connection, because a failed lane would otherwise discard requests
+        // indefinitely.
         link.connection.close(code::BROKEN, b"a lane broke");
     });
     futures_util::future::select(closed, lane).await;
@@ -322,7 +325,7 @@ async fn read_answers(link: Arc<Link>, mut inlet: Inlet) {
     link.connection.close(code::BROKEN, b"a lane broke");
 }
 
-/// Reads one answer; false at the end of the stream.
+/// Reads one response and delivers it to its caller. Returns false at the end of the stream.
 async fn read_answer(link: &Link, inlet: &mut Inlet) -> Result<bool, InletError> {
     let Some(header) = inlet.header().await? else {
         return Ok(false);
@@ -335,7 +338,7 @@ async fn read_answer(link: &Link, inlet: &mut Inlet) -> Result<bool, InletError>
     Ok(true)
 }
 
-/// Writes what queues up, many frames at once, until the queue closes or the stream breaks.
+/// Writes queued frames in batches until the queue closes or the stream fails.
 pub(super) async fn write_frames(
     first: Option<Frame>,
     queue: &mut mpsc::Receiver<Frame>,

@@ -1,18 +1,23 @@
-//! Calls whose request or answer no frame holds: they travel as bulk transfers, and are whole again
-//! before anybody looks at them.
+//! Large calls: RPCs whose request or response does not fit in one frame. They are sent as bulk
+//! transfers and fully reassembled before delivery.
 //!
-//! A frame is bounded, so that its receiver knows what it lets itself in for. But some values are
-//! merged whole or not at all, and nothing bounds what nodes that were apart make of one together.
+//! Frames have a size limit so that the receiver can bound its memory. However, some values can
+//! only be merged as a unit, and merging replicas that diverged during a network partition can
+//! produce a value of any size.
 //!
-//! # What can go wrong, and what answers it
-//! - *A peer announces too much, or sends something else than it announced.* It is refused before
-//!   anybody sees the request. Memory is taken as pieces come, not as they are announced.
-//! - *Many long requests come at once.* A few are taken in; the others are refused, for what nobody
-//!   reads takes the room of the connection's other transfers.
-//! - *A caller stops reading, or sending.* Its place is free again at its deadline.
-//! - *An answer turns out to be too long for a frame.* Then nothing is answered, which no encoded value is,
-//!   and the caller asks again by a transfer. So only requests that change nothing may have long answers.
-//! - *The peer is of a release that knows no long calls.* It refuses them, and nothing was done.
+//! # Failure cases
+//! - *A peer declares an excessive length, or sends a different amount than it declared.* The
+//!   request is rejected before it reaches a handler. Memory is allocated as pieces arrive, not
+//!   from the declared length.
+//! - *Many large requests arrive at once.* A few are admitted and the rest are rejected, because
+//!   unread streams would consume the flow control window that other transfers on the connection
+//!   need.
+//! - *A caller stops reading or sending.* Its permit is released at its deadline.
+//! - *A response does not fit in a frame.* The handler returns an empty message, which is never a
+//!   valid encoded value, and the caller repeats the request as a bulk transfer. Only read-only
+//!   requests may therefore have large responses.
+//! - *The peer runs a release without large calls.* It rejects the request, which then has no
+//!   effect.
 
 use std::sync::LazyLock;
 
@@ -29,24 +34,26 @@ use super::transport::{
 use crate::env::{Clock, Monotonic, metrics, timeout_at};
 use crate::types::NodeId;
 
-/// Body and attachment of a long request, or of its answer, together.
+/// Maximum combined size of the body and attachment of a large request or response, in bytes.
 pub const LONG_CALL_BYTES_MAX: usize = 64 << 20;
 
-/// Long requests, or long answers, that a node has in memory at once.
+/// Maximum number of large calls that a node serves concurrently.
 const TAKEN_IN_MAX: usize = 8;
 
 static LONG_CALLS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_peer_long_calls_total",
-        "Requests to peers that no frame held, or whose answer none did.",
+        "Number of peer requests sent as bulk transfers because the request or its response did \
+         not fit in one frame.",
     )
 });
 
-/// Sends `request` to `peer` and waits for its answer until `deadline`, though no frame may hold the
-/// one or the other. A request that fits is sent again if its answer does not: see [`short_answer`].
+/// Sends `request` to `peer` and waits for the response until `deadline`. Either message may exceed
+/// the frame size limit. If only the response exceeds it, the request is sent a second time: see
+/// [`short_answer`].
 ///
 /// # Errors
-/// As [`Transport::call`].
+/// Returns the same errors as [`Transport::call`].
 pub async fn call_at_length(
     transport: &dyn Transport,
     clock: &dyn Clock,
@@ -66,8 +73,9 @@ pub async fn call_at_length(
     answer.unwrap_or(Err(PeerError::TimedOut { peer }))
 }
 
-/// What a handler answers by frame: `answer`, or nothing if no frame holds it. For services whose
-/// callers ask by [`call_at_length`], and whose requests change nothing where answers are long.
+/// Returns `answer` if it fits in a frame, and an empty message otherwise. Use it only in services
+/// that are called with [`call_at_length`], and only if requests with large responses are
+/// read-only.
 #[must_use]
 pub fn short_answer(answer: Message) -> Message {
     if over_bound(&answer).is_none() { answer } else { Message::default() }
@@ -80,22 +88,22 @@ async fn transfer(
     deadline: Monotonic,
 ) -> Result<Message, PeerError> {
     let Some(lengths) = lengths_of(&request) else {
-        let reason = format!("a request is over {LONG_CALL_BYTES_MAX} bytes");
+        let reason = format!("the request exceeds {LONG_CALL_BYTES_MAX} bytes");
         return Err(PeerError::Unreachable { peer, reason });
     };
     let mut stream = transport.open(peer, service, lengths, deadline).await?;
     if let Err(error) = send(&mut *stream.sender, &request).await {
-        // Whoever refuses reads no further, and says why.
+        // A peer that rejects the request stops reading and sends the reason.
         return Err(stream.receiver.next().await.err().unwrap_or(error));
     }
     let Some(lengths) = stream.receiver.next().await? else {
-        let reason = "the transfer ended without an answer".to_owned();
+        let reason = "the transfer ended without a response".to_owned();
         return Err(PeerError::Lost { peer, reason });
     };
     receive(&mut *stream.receiver, peer, &lengths).await
 }
 
-/// The long calls that a node serves.
+/// Server side of large calls, which limits their concurrency.
 pub struct LongCalls {
     room: Semaphore,
 }
@@ -106,7 +114,7 @@ impl Default for LongCalls {
     }
 }
 
-/// Who waits for the answer to a long call.
+/// Handle for sending the response to a large call.
 pub struct LongCaller<'a> {
     clock: &'a dyn Clock,
     deadline: Monotonic,
@@ -115,10 +123,11 @@ pub struct LongCaller<'a> {
 }
 
 impl LongCalls {
-    /// Takes in the request of a transfer that [`call_at_length`] opened with this header.
+    /// Receives the request of a transfer that [`call_at_length`] opened with `header`.
     ///
     /// # Errors
-    /// [`HandlerError::Refused`] if there are too many, or if it does not come whole, and in time.
+    /// Returns [`HandlerError::Refused`] if too many large calls are in progress, or if the request
+    /// is incomplete or misses its deadline.
     pub async fn take_in<'a>(
         &'a self,
         clock: &'a dyn Clock,
@@ -132,21 +141,21 @@ impl LongCalls {
         let BulkStream { sender, mut receiver } = stream;
         let arriving = receive(&mut *receiver, peer, header);
         let arrived = timeout_at(clock, deadline, arriving).await;
-        let arrived = arrived.ok_or_else(|| refused("the request did not come in time"))?;
+        let arrived = arrived.ok_or_else(|| refused("timed out receiving the request"))?;
         let request = arrived.map_err(|error| refused(&error.to_string()))?;
         Ok((request, LongCaller { clock, deadline, sender, _place: place }))
     }
 }
 
 impl LongCaller<'_> {
-    /// Sends the answer. A caller that is gone needs none.
+    /// Sends the response. A disconnected caller is not an error.
     ///
     /// # Errors
-    /// [`HandlerError::Failed`] if it is too long even so.
+    /// Returns [`HandlerError::Failed`] if the response exceeds [`LONG_CALL_BYTES_MAX`].
     pub async fn answer(self, answer: Message) -> Result<(), HandlerError> {
         let Self { clock, deadline, mut sender, _place } = self;
         let Some(lengths) = lengths_of(&answer) else {
-            let reason = format!("its answer is over {LONG_CALL_BYTES_MAX} bytes");
+            let reason = format!("the response exceeds {LONG_CALL_BYTES_MAX} bytes");
             return Err(HandlerError::Failed(reason));
         };
         let sending = async {
@@ -154,13 +163,13 @@ impl LongCaller<'_> {
             send(&mut *sender, &answer).await
         };
         if let Some(Err(error)) = timeout_at(clock, deadline, sending).await {
-            tracing::debug!(%error, "a long answer did not reach its caller");
+            tracing::debug!(%error, "failed to send a large response");
         }
         Ok(())
     }
 }
 
-/// Body and attachment in bytes, as they are announced; `None` if that is too much.
+/// Encodes the lengths of the body and attachment. Returns `None` if the message is too large.
 fn lengths_of(message: &Message) -> Option<Bytes> {
     let length = message.body.len().checked_add(message.attachment.len())?;
     if length > LONG_CALL_BYTES_MAX {
@@ -171,7 +180,8 @@ fn lengths_of(message: &Message) -> Option<Bytes> {
     Some([body, attachment].concat().into())
 }
 
-/// What [`lengths_of`] announced; `None` if it is something else.
+/// Decodes the output of [`lengths_of`]. Returns `None` if the input is malformed or the lengths
+/// are too large.
 fn announced(lengths: &[u8]) -> Option<(usize, usize)> {
     let (body, attachment) = lengths.split_first_chunk::<4>()?;
     let body = u32::from_le_bytes(*body) as usize;
@@ -180,7 +190,7 @@ fn announced(lengths: &[u8]) -> Option<(usize, usize)> {
     (length <= LONG_CALL_BYTES_MAX).then_some((body, attachment))
 }
 
-/// Sends a message in pieces, to its end.
+/// Sends a message in pieces and finishes the stream.
 async fn send(sender: &mut dyn BulkSender, message: &Message) -> Result<(), PeerError> {
     for part in [&message.body, &message.attachment] {
         let mut rest = part.clone();
@@ -192,7 +202,7 @@ async fn send(sender: &mut dyn BulkSender, message: &Message) -> Result<(), Peer
     sender.finish().await
 }
 
-/// Puts the pieces of a message together, whose lengths were announced.
+/// Reassembles a message and checks it against the declared `lengths`.
 async fn receive(
     receiver: &mut dyn BulkReceiver,
     peer: NodeId,
@@ -200,17 +210,17 @@ async fn receive(
 ) -> Result<Message, PeerError> {
     let failed = |reason: &str| PeerError::Failed { peer, reason: reason.to_owned() };
     let Some((body, attachment)) = announced(lengths) else {
-        return Err(failed("it announces no message, or one that is too long"));
+        return Err(failed("the declared message length is invalid or too large"));
     };
     let mut bytes = BytesMut::new();
     while let Some(piece) = receiver.next().await? {
         if bytes.len() + piece.len() > body + attachment {
-            return Err(failed("it sends more than it announced"));
+            return Err(failed("the message is longer than its declared length"));
         }
         bytes.extend_from_slice(&piece);
     }
     if bytes.len() < body + attachment {
-        return Err(failed("it sends less than it announced"));
+        return Err(failed("the message is shorter than its declared length"));
     }
     let mut whole = bytes.freeze();
     let attachment = whole.split_off(body);
@@ -234,7 +244,7 @@ mod tests {
 
     const PEER: NodeId = NodeId::from_bytes([1; 16]);
 
-    /// Both ends of a transfer that arrives at once.
+    /// In-memory bulk stream that delivers pieces immediately.
     #[derive(Clone, Default)]
     struct Pipe(Arc<Mutex<VecDeque<Bytes>>>);
 

@@ -1,30 +1,37 @@
-//! A typed request to a peer and its answer, over QUIC; large writes take a pipe of TCP beside it where they can.
+//! Peer transport: request/response RPC and bulk transfers between nodes over QUIC. Large writes
+//! use a separate TCP connection when one is available.
 //!
 //! # Invariants
-//! 1. Both ends of a connection proved that they know the cluster secret, and a peer's node id
-//!    is the one in its certificate.
-//! 2. Nothing is sent again in silence: a caller learns whether a request may have arrived.
-//! 3. Frames, streams and bytes in flight are bounded; a frame over the bound ends its
-//!    connection with a logged reason. What no frame holds travels as a bulk transfer.
+//! 1. Both ends of a connection have proved that they know the cluster secret. A peer's node id is
+//!    taken from its certificate.
+//! 2. The transport never retries silently. Every error tells the caller whether the request may
+//!    have reached the peer.
+//! 3. Frames, streams and bytes in flight are bounded. An oversized frame closes its connection,
+//!    and the reason is logged. Data that does not fit in a frame is sent as a bulk transfer.
 //!
-//! This folder does not know what a message means.
+//! This module treats messages as opaque bytes.
 //!
-//! # What can go wrong
-//! - *Strangers at the port.* Anyone may send bytes. QUIC drops what is no packet; a handshake
-//!   without the cluster's certificate ends there, is counted, and logged once a minute.
-//! - *A peer that lies about lengths.* Lengths are checked before anything is allocated; large
-//!   requests are counted against 64 MiB per peer, and one too many is refused, never queued.
-//! - *A slow reader of bulk.* A connection's window is shared by its streams, so a stuck
-//!   transfer would stop control: the two have a connection each.
-//! - *A peer that dies without a word.* Its connections end after 5 s of silence; calls until
-//!   then time out, and those who can do without it ask sooner (`Transport::is_silent`). When it restarts it resets what its former boot left (the key of those
-//!   resets is derived, not drawn), so callers need not wait for the silence.
-//! - *Two nodes dial each other at once.* Both connections stay and both are served; each side
-//!   sends on the newest it has.
-//! - *A call dropped midway.* Streams are broken off unless they were finished on purpose,
-//!   because quinn would end them as if all had been sent.
-//! - *A dead peer slows the living.* One dial serves all who wait; after it failed, calls fail
-//!   at once until the pause (0.1 to 2 s, jittered) is over.
+//! # Failure cases
+//! - *Unauthenticated traffic.* Any host can send bytes to the port. QUIC drops invalid packets. A
+//!   handshake without a certificate of the cluster fails, is counted, and is logged at most once a
+//!   minute.
+//! - *A peer sends false lengths.* Lengths are checked before any allocation. Large requests count
+//!   against a budget of 64 MiB per peer. A request that exceeds the budget is rejected, never
+//!   queued.
+//! - *A slow bulk reader.* All streams of a connection share its flow control window, so a stalled
+//!   transfer would block control traffic. Bulk and control traffic therefore use separate
+//!   connections.
+//! - *A peer crashes.* Its connections close after 5 s of silence, and calls made before then time
+//!   out. Callers that can proceed without the peer detect the failure earlier with
+//!   `Transport::is_silent`. After a restart, the peer sends stateless resets for its old
+//!   connections, so callers do not have to wait for the idle timeout. This works because the reset
+//!   key is derived, not random.
+//! - *Two nodes dial each other at the same time.* Both connections stay open and are served. Each
+//!   side sends on its newest connection.
+//! - *A call is cancelled.* A stream is reset unless it was explicitly finished, because quinn
+//!   would otherwise end it as if all data had been sent.
+//! - *A dead peer slows down its callers.* All waiting callers share one dial. After a failed dial,
+//!   calls fail immediately until the backoff (0.1 to 2 s, with jitter) expires.
 
 mod transport;
 

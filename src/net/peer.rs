@@ -1,4 +1,4 @@
-//! The way to one peer: its address, its connections, and when to dial again.
+//! Per-peer state: the address, the connections and the dial backoff.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -19,39 +19,40 @@ use super::stream::code;
 use crate::env::{Monotonic, is_bulk, timeout_at};
 use crate::types::NodeId;
 
-/// The first pause after a failed dial; it doubles, with jitter, up to the longest.
+/// Initial backoff after a failed dial. It doubles, with jitter, up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// Connections of one class that a peer may hold beside the newest; two nodes that dial each
-/// other at once have one more each, and keep both.
+/// Maximum number of superseded connections per peer and class. When two nodes dial each other at
+/// the same time, each has one extra connection and retains both.
 const OLD_LINKS_MAX: usize = 2;
-/// Large requests of one peer that are assembled and served at once, in KiB.
+/// Memory budget for concurrent large requests from one peer, in KiB.
 const REQUEST_KIB_MAX: usize = 64 << 10;
 
-/// Bytes of messages and short transfers of this node that may share the connection for small requests. They take its
-/// windows, so more go among bulk.
+/// Budget for this node's medium-sized messages and short transfers on the control connection, in
+/// bytes. They consume its flow control windows, so any excess uses the bulk connection.
 const MIDDLING_BYTES_MAX: usize = 2 << 20;
 
-/// A dial under way: all who want the connection wait for the one dial.
+/// A dial in progress, shared by all callers that need the connection.
 type Dialing = Shared<BoxFuture<'static, Result<Arc<Link>, String>>>;
 
-/// What is known of one peer.
+/// State of one peer.
 pub(super) struct Peer {
     pub(super) node: NodeId,
     address: Mutex<Option<SocketAddr>>,
-    /// Whether anybody ever said where it is. Who only called is forgotten when it has left.
+    /// Whether an address was ever registered for the peer. A peer that only dialled in is removed
+    /// when it disconnects.
     is_named: AtomicBool,
     routes: [Arc<Route>; 2],
-    /// Small requests of this peer that may be served at once.
+    /// Permits for concurrent requests from this peer.
     pub(super) calls: Arc<Semaphore>,
-    /// Bulk transfers of this peer that may be served at once.
+    /// Permits for concurrent bulk transfers from this peer.
     pub(super) bulk: Arc<Semaphore>,
-    /// KiB of its large requests that may be in memory at once.
+    /// Memory budget for large requests from this peer, with one permit per KiB.
     pub(super) request_kib: Arc<Semaphore>,
     middling: Arc<Semaphore>,
-    /// Whether it fell silent.
+    /// Detector for an unresponsive peer.
     pub(super) silence: Silence,
-    /// Times that a pipe showed it alive.
+    /// Number of times that a bulk TCP connection showed the peer to be alive.
     heard_by_pipes: AtomicU64,
 }
 
@@ -75,7 +76,8 @@ impl Peer {
         &self.routes[class.index()]
     }
 
-    /// Room for so many bytes beside small requests, unless they are bulk, or there is none.
+    /// Reserves `bytes` on the control connection. Returns `None` if that size counts as bulk or
+    /// the budget is exhausted.
     pub(super) fn room_beside_small(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok().filter(|it| !is_bulk(Some(u64::from(*it))))?;
         Arc::clone(&self.middling).try_acquire_many_owned(bytes).ok()
@@ -85,7 +87,7 @@ impl Peer {
         *self.address.lock()
     }
 
-    /// Notes that it sent something through a pipe, or took something that had to wait.
+    /// Records that the peer sent data over TCP, or accepted data after the sender had blocked.
     pub(super) fn note_heard(&self) {
         self.heard_by_pipes.fetch_add(1, Ordering::Relaxed);
     }
@@ -94,30 +96,31 @@ impl Peer {
         self.heard_by_pipes.load(Ordering::Relaxed)
     }
 
-    /// Packets that arrived on the connections that are alive, and signs of life in pipes.
+    /// Returns the number of packets received on open connections, plus the TCP activity count.
     pub(super) fn packets_heard(&self) -> u64 {
         let links = self.routes.iter().filter_map(|route| route.live());
         let packets: u64 = links.map(|link| link.connection.stats().udp_rx.datagrams).sum();
         packets + self.heard_by_pipes()
     }
 
-    /// Notes that it is one of those that this node is to know.
+    /// Marks the peer as registered, so that its entry outlives its connections.
     pub(super) fn name(&self) {
         self.is_named.store(true, Ordering::Relaxed);
     }
 
-    /// Whether nothing is lost if it is forgotten.
+    /// Returns whether the entry can be removed: the peer is not registered and has no open
+    /// connection.
     pub(super) fn is_stranger(&self) -> bool {
         let is_gone = self.routes.iter().all(|route| route.live().is_none());
         is_gone && !self.is_named.load(Ordering::Relaxed)
     }
 
-    /// Lets go of all connections.
+    /// Drops all connections.
     pub(super) fn disconnect(&self) {
         self.routes.iter().for_each(|route| route.disconnect());
     }
 
-    /// Notes where the peer is reached; at a new address it may be dialled at once.
+    /// Records the peer's address. A changed address resets the dial backoff.
     pub(super) fn learn(&self, address: SocketAddr) {
         let before = self.address.lock().replace(address);
         if before != Some(address) {
@@ -126,7 +129,7 @@ impl Peer {
     }
 }
 
-/// Connections of one class with one peer, or with whoever is at an address.
+/// Connections of one class to a peer, or to an address whose node id is unknown.
 pub(super) struct Route {
     class: Class,
     state: Mutex<RouteState>,
@@ -135,7 +138,7 @@ pub(super) struct Route {
 #[derive(Default)]
 struct RouteState {
     link: Option<Arc<Link>>,
-    /// Connections that a newer one took over from. What runs on them goes on.
+    /// Superseded connections. Their in-flight requests continue.
     old: VecDeque<Arc<Link>>,
     dialing: Option<Dialing>,
     failures: u32,
@@ -143,7 +146,7 @@ struct RouteState {
     reason: String,
 }
 
-/// What a route can do for a caller now.
+/// Outcome of a request for a connection.
 enum Step {
     Ready(Arc<Link>),
     Wait(Dialing),
@@ -155,13 +158,13 @@ impl Route {
         Self { class, state: Mutex::new(RouteState::default()) }
     }
 
-    /// The newest connection, if it is alive.
+    /// Returns the newest connection, if it is open.
     pub(super) fn live(&self) -> Option<Arc<Link>> {
         self.state.lock().link.as_ref().filter(|link| link.is_alive()).cloned()
     }
 
-    /// A live connection, dialling `address` if need be. Fails at once while a failed dial is
-    /// recent, with its reason.
+    /// Returns an open connection, dialling `target` if necessary. During the backoff after a
+    /// failed dial, it immediately returns the error of that dial.
     pub(super) async fn link(
         self: &Arc<Self>,
         hub: &Arc<Hub>,
@@ -173,16 +176,17 @@ impl Route {
             Step::Fail(reason) => Err(reason),
             Step::Wait(dialing) => timeout_at(&*hub.clock, deadline, dialing)
                 .await
-                .unwrap_or_else(|| Err("it was not connected before the deadline".to_owned())),
+                .unwrap_or_else(|| Err("timed out waiting for a connection".to_owned())),
         }
     }
 
-    /// Begins to dial unless that is pointless now; for senders that must not wait.
+    /// Starts a dial without waiting for it, unless the route is connected, dialling or backing
+    /// off.
     pub(super) fn nudge(self: &Arc<Self>, hub: &Arc<Hub>, target: Target) {
         drop(self.step(hub, target));
     }
 
-    /// Makes `link` the one that is used from now on.
+    /// Makes `link` the connection for new requests.
     pub(super) fn install(&self, link: Arc<Link>) {
         let mut state = self.state.lock();
         state.failures = 0;
@@ -197,17 +201,18 @@ impl Route {
         }
     }
 
-    /// Lets go of connections that have ended.
+    /// Drops closed connections.
     pub(super) fn sweep(&self) {
         let mut state = self.state.lock();
         state.link.take_if(|link| !link.is_alive());
         state.old.retain(|old| old.is_alive());
     }
 
-    /// Lets go of all connections.
+    /// Drops all connections.
     pub(super) fn disconnect(&self) {
         let state = std::mem::take(&mut *self.state.lock());
-        // Dropped after the lock: the last holder of a link may drop its route too.
+        // Drop the state after releasing the lock, because dropping the last reference to a
+        // connection can drop its route.
         drop(state);
     }
 
@@ -233,8 +238,8 @@ impl Route {
         Step::Wait(dialing)
     }
 
-    /// Starts the one dial. It is a task of its own, so that a caller with a short deadline
-    /// does not break it off for the others.
+    /// Starts the shared dial in a separate task, so that a caller with a short deadline cannot
+    /// cancel it for other callers.
     fn dial(self: &Arc<Self>, hub: &Arc<Hub>, target: Target) -> Dialing {
         let (sender, receiver) = oneshot::channel();
         let (route, dialler) = (Arc::clone(self), Arc::clone(hub));
@@ -244,7 +249,7 @@ impl Route {
             drop(sender.send(result));
         };
         hub.tasks.spawn("peer dial", Box::pin(task)).detach();
-        let stopped = || Err("this node is stopping".to_owned());
+        let stopped = || Err("this node is shutting down".to_owned());
         receiver.map(move |result| result.unwrap_or_else(|_| stopped())).boxed().shared()
     }
 
@@ -270,12 +275,12 @@ impl Route {
     }
 }
 
-/// Whom to dial.
+/// Destination of a dial.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
-    /// A node, which must prove to be the one.
+    /// A specific node, whose certificate must contain this id.
     Node(NodeId, SocketAddr),
-    /// Whichever node of the cluster listens there.
+    /// Any node of the cluster that listens on this address.
     Anyone(SocketAddr),
 }
 

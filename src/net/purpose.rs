@@ -1,9 +1,10 @@
-//! What a connection is for, as far as that must be known before its handshake: quinn fixes its windows then, and
-//! starts its task.
+//! Connection purpose. It must be known before the handshake, when quinn fixes the flow control
+//! windows and spawns the driver task.
 //!
-//! Who dials says it in the first connection id, which is otherwise random (RFC 9000 §7.2). An id that says nothing is
-//! taken for that of small requests, whose windows do for bulk too. Anybody may send any id; no stream is read
-//! before its certificate is checked.
+//! The dialler encodes the purpose in the initial connection id, which is otherwise random (RFC
+//! 9000 §7.2). An id without a known prefix is treated as a control connection, whose windows also
+//! work for bulk data. The id is not authenticated, but no stream is read before the peer's
+//! certificate is verified.
 
 use std::time::Duration;
 
@@ -12,38 +13,40 @@ use quinn::ConnectionId;
 use super::endpoint::Class;
 use crate::env::Entropy;
 
-/// From this round trip on a peer is far: the windows of near ones would allow a transfer less than 8 Gbit/s.
+/// Minimum RTT of a far peer. Above it, the windows for near peers would limit a transfer to less
+/// than 8 Gbit/s.
 const FAR_FROM: Duration = Duration::from_millis(2);
 
-/// Whether a peer with that shortest round trip is far.
+/// Returns whether a peer with this minimum RTT counts as far.
 pub(super) fn is_far(round_trip: Duration) -> bool {
     round_trip >= FAR_FROM
 }
 
-/// What a connection is for.
+/// The kind of traffic that a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Small requests and gossip.
     Control,
-    /// Bulk within a site.
+    /// Bulk data within a data centre.
     NearBulk,
-    /// Bulk between sites.
+    /// Bulk data between data centres.
     FarBulk,
 }
 
-/// Bytes that may be on their way.
+/// Flow control windows, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
-    /// Of one stream, towards this node.
+    /// Receive window of one stream.
     pub(super) stream: u32,
-    /// Of all streams, towards the peer; they stay in memory until it has them.
+    /// Send window of the connection. Sent data stays in memory until the peer acknowledges it.
     pub(super) sent: u64,
 }
 
 impl Purpose {
     pub(super) const ALL: [Self; 3] = [Self::Control, Self::NearBulk, Self::FarBulk];
 
-    /// Of a connection to a peer whose shortest round trip was that, if any was measured.
+    /// Selects the purpose from the connection class and the peer's minimum RTT, if it has been
+    /// measured.
     pub(super) fn of(class: Class, round_trip: Option<Duration>) -> Self {
         match class {
             Class::Control => Self::Control,
@@ -61,14 +64,14 @@ impl Purpose {
 
     pub(super) const fn windows(self) -> Windows {
         match self {
-            // More would only wait in memory.
+            // Larger windows would only buffer more data in memory.
             Self::Control | Self::NearBulk => Windows { stream: 2 << 20, sent: 8 << 20 },
-            // At 30 ms that is 2 Gbit/s for one transfer, and 10 for all.
+            // At an RTT of 30 ms, this allows 2 Gbit/s per transfer and 10 Gbit/s in total.
             Self::FarBulk => Windows { stream: 8 << 20, sent: 40 << 20 },
         }
     }
 
-    /// How its first id begins. Part of the wire format.
+    /// Returns the prefix of the initial connection id. It is part of the wire format.
     const fn mark(self) -> [u8; 4] {
         match self {
             Self::Control => *b"Qctl",
@@ -77,12 +80,12 @@ impl Purpose {
         }
     }
 
-    /// The first id of a new connection.
+    /// Generates the initial id for a new connection.
     pub(super) fn first_id(self, entropy: &dyn Entropy) -> ConnectionId {
         ConnectionId::new(&[&self.mark()[..], &entropy.next_id()].concat())
     }
 
-    /// What the first id of a connection says.
+    /// Decodes the purpose from an initial connection id.
     pub(super) fn told_by(id: &ConnectionId) -> Self {
         Self::ALL.into_iter().find(|it| id.starts_with(&it.mark())).unwrap_or(Self::Control)
     }

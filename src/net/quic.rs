@@ -1,4 +1,4 @@
-//! The transport that peers really use.
+//! Production implementation of the peer transport, over QUIC.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,21 +28,22 @@ use super::transport::{BulkStream, Handler, LinkFacts, Message, PeerError, Servi
 use crate::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, timeout_at};
 use crate::types::{ByteCount, NodeId};
 
-/// Gossip messages that wait to be taken; more are dropped.
+/// Capacity of the incoming gossip queue, in messages. Further messages are dropped.
 const GOSSIP_QUEUE: usize = 1_024;
-/// Handshakes of strangers under way; more are refused.
+/// Maximum number of concurrent incoming handshakes. Further connections are refused.
 const HANDSHAKES_MAX: usize = 64;
-/// Stands in errors for a node that is not known yet.
+/// Placeholder in errors for a node whose id is not known yet.
 const NOBODY: NodeId = NodeId::from_bytes([0; 16]);
 
-/// Where and as whom to talk to peers.
+/// Configuration of the QUIC transport.
 #[derive(Clone, Debug)]
 pub struct QuicConfig {
-    /// The UDP address to listen on and to dial from; the same for TCP, if the limits allow pipes.
+    /// UDP address to listen on and dial from. Bulk TCP uses the same address, if `limits` enables
+    /// it.
     pub listen: SocketAddr,
     /// This node's certificate.
     pub identity: PeerIdentity,
-    /// Limits and patience.
+    /// Limits and timeouts.
     pub limits: QuicLimits,
 }
 
@@ -54,12 +55,12 @@ pub struct QuicTransport {
 }
 
 impl QuicTransport {
-    /// Listens on `config.listen` and accepts peers from now on. Call within a tokio runtime:
-    /// quinn drives its connections there.
+    /// Binds `config.listen` and starts accepting peers. It must be called within a Tokio runtime,
+    /// which quinn uses to drive its connections.
     ///
     /// # Errors
-    /// [`NetError::Listen`] names the address if it is taken; the others are bugs or limits out
-    /// of range.
+    /// Returns [`NetError::Listen`] if the address cannot be bound. Other errors indicate a bug or
+    /// a limit that is out of range.
     pub fn bind(
         config: QuicConfig,
         clock: Arc<dyn Clock>,
@@ -98,15 +99,16 @@ impl QuicTransport {
         }))
     }
 
-    /// The address listened on, with the port that the system chose if 0 was asked for.
+    /// Returns the bound address. If the configured port was 0, it contains the port that the
+    /// system assigned.
     ///
     /// # Errors
-    /// [`std::io::Error`] if the socket is gone.
+    /// Returns an error if the socket is closed.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
         self.hub.endpoint.local_addr()
     }
 
-    /// Says goodbye to all peers and waits until they were told, at most `patience`.
+    /// Closes all connections and waits up to `patience` for the peers to be notified.
     pub async fn close(&self, patience: Duration) {
         self.hub.endpoint.close(code::CLOSED, b"the node stops");
         let deadline = self.hub.clock.monotonic() + patience;
@@ -114,14 +116,14 @@ impl QuicTransport {
         self.accepting.lock().clear();
     }
 
-    /// Sends a gossip message to whoever listens at `address`. Never waits: without a
-    /// connection it begins to dial and drops the message, as the next round says the same.
+    /// Sends a gossip message to `address` without blocking. If there is no connection, it starts a
+    /// dial and drops the message, because the next gossip round repeats the information.
     pub fn send_gossip(&self, address: SocketAddr, message: Bytes) {
         if message.len() > GOSSIP_BYTES_MAX {
-            tracing::warn!(%address, length = message.len(), "gossip is too long, dropped");
+            tracing::warn!(%address, length = message.len(), "oversized gossip message dropped");
             return;
         }
-        // Connections are known by what is canonical, however a configured address is written.
+        // Connections are indexed by canonical address, which may differ from the configured form.
         let address = canonical(address);
         match self.hub.live_at(address) {
             Some(link) => gossip_on(&link, message),
@@ -129,7 +131,7 @@ impl QuicTransport {
         }
     }
 
-    /// The gossip messages of peers; `None` for all but the first caller.
+    /// Returns the receiver of incoming gossip messages on the first call, and `None` afterwards.
     pub fn take_gossip(&self) -> Option<mpsc::Receiver<GossipPacket>> {
         self.gossip.lock().take()
     }
@@ -148,7 +150,7 @@ impl QuicTransport {
     ) -> Result<Arc<Link>, PeerError> {
         let unreachable = |reason: &str| PeerError::Unreachable { peer, reason: reason.to_owned() };
         if peer == self.hub.node {
-            return Err(unreachable("it is this node itself"));
+            return Err(unreachable("a node cannot call itself"));
         }
         let Some(entry) = self.hub.known(peer) else {
             return Err(unreachable("its address is not known yet"));
@@ -157,15 +159,16 @@ impl QuicTransport {
         if let Some(link) = route.live() {
             return Ok(link);
         }
-        // Where it is met now comes before where it says that it is: it may have moved since, or sit behind
-        // a firewall that lets in only what it called for.
+        // Prefer the address of the open control connection to the advertised address. The peer may
+        // have moved, or may be behind a firewall that admits only replies to its outgoing traffic.
         let met = entry.route(Class::Control).live().map(|link| link.connection.remote_address());
         let Some(address) = met.map(canonical).or_else(|| entry.address()) else {
             return Err(unreachable("its address is not known yet"));
         };
         let target = Target::Node(peer, address);
         if class == Class::Bulk {
-            // The other connection tells how far the peer is.
+            // The RTT of the control connection determines the bulk windows, so that connection is
+            // needed first.
             let control = entry.route(Class::Control).link(&self.hub, target, deadline).await;
             control.map_err(|reason| unreachable(&reason))?;
         }
@@ -180,7 +183,8 @@ impl QuicTransport {
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
         if let Some(length) = over_bound(&request) {
-            let reason = format!("a request of {length} bytes is over {FRAME_BYTES_MAX}");
+            let reason =
+                format!("request of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes");
             return Err(PeerError::Unreachable { peer, reason });
         }
         let length = request.body.len() + request.attachment.len();
@@ -197,7 +201,8 @@ impl QuicTransport {
         self.hub.known(peer)?.room_beside_small(bytes)
     }
 
-    /// Opens a transfer: beside small requests if it has `room` there.
+    /// Opens a transfer on the control connection if `room` holds a permit, and on the bulk
+    /// connection otherwise.
     async fn open_with(
         &self,
         room: Option<OwnedSemaphorePermit>,
@@ -209,7 +214,9 @@ impl QuicTransport {
         let message = Message { body: header, attachment: Bytes::new() };
         let length = message.body.len();
         if length > SMALL_BYTES_MAX {
-            let reason = format!("a header of {length} bytes is over {SMALL_BYTES_MAX}");
+            let reason = format!(
+                "transfer header of {length} bytes exceeds the limit of {SMALL_BYTES_MAX} bytes"
+            );
             return Err(PeerError::Unreachable { peer, reason });
         }
         let link = self.link(peer, class_with(room.as_ref()), deadline).await?;
@@ -279,7 +286,7 @@ impl Transport for QuicTransport {
             Some(Ok(link)) => Ok(link.node()),
             Some(Err(reason)) => Err(PeerError::Unreachable { peer: NOBODY, reason }),
             None => {
-                let reason = format!("nobody answered at udp {address} in time");
+                let reason = format!("timed out connecting to UDP address {address}");
                 Err(PeerError::Unreachable { peer: NOBODY, reason })
             }
         }
@@ -322,7 +329,8 @@ fn gossip_on(link: &Arc<Link>, message: Bytes) {
     let fits = link.connection.max_datagram_size().is_some_and(|most| message.len() <= most);
     if fits {
         figures::sent(message.len());
-        // A connection that ends loses the message; the next round says the same.
+        // The message is lost if the connection closes, but the next gossip round repeats the
+        // information.
         drop(link.connection.send_datagram(message));
         return;
     }
@@ -343,22 +351,22 @@ fn gossip_on(link: &Arc<Link>, message: Bytes) {
     hub.tasks.spawn("peer gossip", Box::pin(sending)).detach();
 }
 
-/// Listens for pipes if it can: the node does without them.
+/// Starts the bulk TCP listener if possible. Without it, the node receives all data over QUIC.
 fn accept_pipes(hub: &Arc<Hub>) -> Option<TaskHandle> {
     let address = hub.endpoint.local_addr().ok().filter(|_| hub.limits.pipes > 0)?;
     let listener = pipe::listen(address).inspect_err(|error| {
-        tracing::warn!(%address, %error, "bulk from peers comes by QUIC, which takes more processor time: \
-            free this TCP port and start the node again, or set peer.tcp = false");
+        tracing::warn!(%address, %error, "failed to bind the bulk TCP port; incoming bulk data will use QUIC, which needs \
+             more CPU; free the port and restart the node, or set peer.tcp = false");
     });
     Some(hub.tasks.spawn("pipe accept", Box::pin(pipe::accept(Arc::clone(hub), listener.ok()?))))
 }
 
-/// Accepts peers until the endpoint closes.
+/// Accepts connections until the endpoint closes.
 async fn accept(hub: Arc<Hub>) {
     let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     while let Some(incoming) = hub.endpoint.accept().await {
-        // Under load a dialler first proves that its address is its own, so that forged packets
-        // cannot take all the places.
+        // Under load, require address validation first, so that spoofed packets cannot use up all
+        // handshake permits.
         if room.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
             drop(incoming.retry());
             continue;
@@ -399,6 +407,6 @@ async fn welcome(hub: Arc<Hub>, incoming: Incoming) {
         return;
     };
     if let Err(reason) = hub.adopt(connection, class) {
-        tracing::warn!(%address, %reason, "a peer was refused");
+        tracing::warn!(%address, %reason, "peer connection rejected");
     }
 }

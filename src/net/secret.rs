@@ -1,35 +1,37 @@
-//! The one secret that all nodes of a cluster share, and the keys derived from it.
+//! The cluster secret, which all nodes share, and key derivation from it.
 
 use std::fmt;
 
 use ring::{digest, hkdf};
 
-/// The shortest text that is taken for a secret, in bytes.
+/// Minimum length of a cluster secret, in bytes.
 pub const SECRET_BYTES_MIN: usize = 16;
 
-/// A text too short to be a secret.
+/// Error for a cluster secret that is too short.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster secret has {length} bytes, and needs at least {SECRET_BYTES_MIN}: \
-     draw one with `openssl rand -hex 32` and give it to every node"
+    "the cluster secret is too short (length {length}, minimum {SECRET_BYTES_MIN} bytes); \
+     generate one with `openssl rand -hex 32` and configure it on every node"
 )]
 pub struct WeakSecret {
-    /// How long the text is.
+    /// Length of the rejected secret, in bytes.
     pub length: usize,
 }
 
-/// The secret of a cluster: who knows it is a node of it. Never shown, not even by `Debug`.
+/// The cluster secret. Any process that knows it can authenticate as a node. It is never printed,
+/// not even by `Debug`.
 #[derive(Clone)]
 pub struct ClusterSecret {
     key: [u8; 32],
 }
 
 impl ClusterSecret {
-    /// The secret that `text` stands for: 64 hexadecimal digits are the key itself, any other
-    /// text is stretched to one. Space around it is cut off, so a file may end in a newline.
+    /// Parses a secret. A string of 64 hexadecimal digits is used directly as the key, and any
+    /// other string is passed through HKDF. Surrounding whitespace is trimmed, so a secret file may
+    /// end with a newline.
     ///
     /// # Errors
-    /// [`WeakSecret`] if the text is shorter than [`SECRET_BYTES_MIN`].
+    /// Returns [`WeakSecret`] if the text is shorter than [`SECRET_BYTES_MIN`].
     pub fn parse(text: &str) -> Result<Self, WeakSecret> {
         let text = text.trim();
         if text.len() < SECRET_BYTES_MIN {
@@ -42,8 +44,8 @@ impl ClusterSecret {
         Ok(Self { key })
     }
 
-    /// A key of its own for the purpose that `label` names. Equal on all nodes; no key tells
-    /// anything of another or of the secret.
+    /// Derives the key for the purpose named by `label`. All nodes derive the same key. A derived
+    /// key reveals nothing about the secret or about other derived keys.
     #[must_use]
     pub fn derive(&self, label: &str) -> [u8; 32] {
         expand(b"quorate derived key", &self.key, label)
@@ -56,15 +58,18 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// HKDF-SHA256 (RFC 5869), one block.
+/// Derives one block with HKDF-SHA256 (RFC 5869).
 fn expand(salt: &[u8], secret: &[u8], label: &str) -> [u8; 32] {
     let pseudorandom = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(secret);
     let info = [label.as_bytes()];
     let mut key = [0; 32];
     let filled =
         pseudorandom.expand(&info, hkdf::HKDF_SHA256).and_then(|output| output.fill(&mut key));
-    // One block is always within HKDF's bound of 255.
-    assert!(filled.is_ok() && key.len() == digest::SHA256_OUTPUT_LEN, "HKDF refused one block");
+    // One block is always within HKDF's limit of 255 blocks.
+    assert!(
+        filled.is_ok() && key.len() == digest::SHA256_OUTPUT_LEN,
+        "HKDF failed to derive a single block"
+    );
     key
 }
 

@@ -1,4 +1,5 @@
-//! The answering side of a connection.
+//! Server side of a peer connection. It reads requests, dispatches them to the handler and sends
+//! the responses.
 
 use std::sync::Arc;
 
@@ -13,16 +14,17 @@ use super::link::{LANE_BYTES_MAX, Link, frame_of, write_frames};
 use super::stream::{Frame, Inlet, InletError, Outlet, code, halves, over_bound, pack};
 use super::transport::{HandlerError, Message, RequestContext};
 
-/// Answers that wait for a lane's writer; handlers beyond wait, holding their permits.
+/// Capacity of a lane's response queue. When it is full, handlers wait while holding their permits.
 const ANSWER_QUEUE: usize = 128;
-/// Requests above this come alone and are counted against the peer's memory.
+/// Maximum size of a small request, in bytes. Larger requests need a dedicated stream and count
+/// against the peer's memory budget.
 pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
-/// The longest gossip message.
+/// Maximum size of a gossip message, in bytes.
 pub(super) const GOSSIP_BYTES_MAX: usize = 64 << 10;
-/// A reason that is longer is cut.
+/// Maximum size of an error message, in bytes. Longer messages are truncated.
 const REASON_BYTES_MAX: usize = 1_024;
 
-/// Serves a connection until it ends.
+/// Serves a connection until it closes.
 pub(super) async fn serve_link(link: Arc<Link>) {
     futures_util::future::join3(accept_bidi(&link), accept_uni(&link), accept_datagrams(&link))
         .await;
@@ -52,18 +54,18 @@ async fn accept_datagrams(link: &Arc<Link>) {
 fn receive_gossip(link: &Link, message: Bytes) {
     figures::received(message.len());
     let (peer, address) = (link.node(), canonical(link.connection.remote_address()));
-    // Gossip that does not fit is dropped: the next round says the same.
+    // Drop the message if the queue is full. The next gossip round repeats the information.
     if link.hub.gossip.try_send(GossipPacket { peer, address, message }).is_err() {
         figures::refused("gossip");
     }
 }
 
-/// A one-way stream brings a large answer or a large gossip message.
+/// Serves a unidirectional stream, which carries a large response or a large gossip message.
 async fn serve_uni(link: Arc<Link>, mut inlet: Inlet) {
     match read_uni(&link, &mut inlet).await {
         Ok(()) => {}
         Err(InletError::Frame(error)) => link.violated(&error),
-        // The caller learns by its deadline, or by the end of the connection.
+        // The waiting caller fails at its deadline or when the connection closes.
         Err(InletError::Cut | InletError::Stream(_) | InletError::Pipe(_)) => {}
     }
 }
@@ -79,12 +81,12 @@ async fn read_uni(link: &Link, inlet: &mut Inlet) -> Result<(), InletError> {
             receive_gossip(link, message.body);
         }
         Kind::Answer => {
-            // An answer that nobody waits for any more is not worth its memory.
+            // Do not read the payload if the caller has stopped waiting.
             if let Some(waiter) = link.claim(header.id) {
                 drop(waiter.send((header.kind, inlet.message(&header).await?)));
             }
         }
-        _ => link.violated(&"a one-way stream begins with the wrong kind of frame"),
+        _ => link.violated(&"unexpected frame type at the start of a unidirectional stream"),
     }
     Ok(())
 }
@@ -112,7 +114,7 @@ async fn serve_first(
         Kind::Solo => serve_solo(link, header, outlet, inlet).await,
         Kind::Bulk => serve_bulk(link, header, outlet, inlet).await,
         Kind::Answer | Kind::Refused | Kind::Failed | Kind::Gossip => {
-            link.violated(&"a stream begins with the wrong kind of frame");
+            link.violated(&"unexpected frame type at the start of a stream");
             Ok(())
         }
     }
@@ -130,7 +132,7 @@ async fn serve_lane(
     link.spawn("peer lane writer", writer);
     loop {
         if header.kind != Kind::Request || header.payload_length() > SMALL_BYTES_MAX {
-            link.violated(&"a lane carries something else than small requests");
+            link.violated(&"a lane received a frame that is not a small request");
             return Ok(());
         }
         let request = inlet.message(&header).await?;
@@ -157,7 +159,8 @@ async fn serve_solo(
         match Arc::clone(&link.peer.request_kib).try_acquire_many_owned(kib) {
             Ok(permit) => room = Some(permit),
             Err(_) => {
-                // Waiting here would let one peer's large requests starve each other.
+                // Reject instead of waiting, because a peer's large requests could otherwise starve
+                // each other.
                 inlet.stop(code::REFUSED);
                 refuse(link, &header, "busy", Responder::Solo(outlet)).await;
                 return Ok(());
@@ -169,13 +172,13 @@ async fn serve_solo(
     Ok(())
 }
 
-/// Where an answer goes.
+/// Destination of a response.
 enum Responder {
     Lane(mpsc::Sender<Frame>),
     Solo(Outlet),
 }
 
-/// Lets the handler answer in a task of its own, or refuses at once.
+/// Runs the handler in a new task, or rejects the request immediately.
 async fn respond(
     link: &Arc<Link>,
     header: Header,
@@ -219,7 +222,9 @@ async fn answer(
         Ok(message) => match over_bound(&message) {
             None => (Kind::Answer, message),
             Some(length) => {
-                let reason = format!("its answer of {length} bytes is over {FRAME_BYTES_MAX}");
+                let reason = format!(
+                    "response of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes"
+                );
                 (Kind::Failed, reason.into_bytes().into())
             }
         },
@@ -228,7 +233,7 @@ async fn answer(
     };
     let large = message.body.len() + message.attachment.len() > LANE_BYTES_MAX;
     let frame = frame_of(&link.hub, kind, header.service, header.id, header.patience, message);
-    // A caller that cannot be reached any more learns from the end of its connection.
+    // Ignore send errors. The caller is notified when its connection closes.
     match responder {
         Responder::Lane(_) if large => {
             if let Ok(send) = link.connection.open_uni().await {
@@ -240,14 +245,14 @@ async fn answer(
     }
 }
 
-/// Writes one frame and ends the stream.
+/// Writes one frame and finishes the stream.
 pub(super) async fn write_whole(mut outlet: Outlet, frame: Frame) {
     if outlet.write(&mut pack([frame])).await.is_ok() {
         outlet.finish();
     }
 }
 
-/// An error's text, as long as a frame for it may be.
+/// Converts an error message to a frame payload, truncating it to `REASON_BYTES_MAX`.
 pub(super) fn reason_of(reason: &str) -> Message {
     let end = reason.floor_char_boundary(reason.len().min(REASON_BYTES_MAX));
     reason.as_bytes()[..end].to_vec().into()

@@ -1,4 +1,4 @@
-//! Whether a peer has fallen silent, for those who wait while it is sent something.
+//! Fast detection of unresponsive peers, for callers that are waiting on a transfer or request.
 
 use std::time::Duration;
 
@@ -6,15 +6,16 @@ use parking_lot::Mutex;
 
 use crate::env::Monotonic;
 
-/// A peer of which nothing arrives for so long is silent. One that is only slow, and takes no more for now, still
-/// answers what keeps its connections alive: once a second (`QuicLimits::keep_alive`).
+/// Time without incoming packets after which a peer counts as silent. A peer that is merely slow
+/// and applies backpressure still acknowledges keep-alive packets once a second
+/// (`QuicLimits::keep_alive`).
 const SILENT_AFTER: Duration = Duration::from_millis(1_200);
 
-/// Those who wait for a peer ask at least so often. Questions further apart say nothing of the time between:
-/// nothing may have been sent then.
+/// Interval at which waiting callers must poll the detector. A longer gap between polls is not
+/// evidence of silence, because nothing may have been sent to the peer during the gap.
 pub const SILENCE_ASKED_EVERY: Duration = Duration::from_millis(200);
 
-/// What was seen of one peer.
+/// Silence detector for one peer.
 #[derive(Debug, Default)]
 pub struct Silence(Mutex<Option<Watch>>);
 
@@ -27,8 +28,8 @@ struct Watch {
 }
 
 impl Silence {
-    /// Whether the peer is silent `now`, where `heard` grows with every packet that arrives from it. Once it is,
-    /// it stays so until something arrives.
+    /// Returns whether the peer is silent at `now`. `heard` is a counter of the packets received
+    /// from the peer. A silent peer remains silent until that counter changes.
     pub fn judge(&self, heard: u64, now: Monotonic) -> bool {
         let mut watch = self.0.lock();
         let fresh = Watch { heard, since: now, asked: now, is_silent: false };
@@ -61,7 +62,7 @@ mod tests {
         let judged: Vec<bool> = (0..8).map(|step| silence.judge(7, at(step * 200))).collect();
 
         assert_eq!(judged, [false, false, false, false, false, false, true, true]);
-        assert!(silence.judge(7, at(60_000)), "until something arrives");
+        assert!(silence.judge(7, at(60_000)), "the peer stays silent until a packet arrives");
         assert!(!silence.judge(8, at(60_200)));
     }
 
@@ -70,6 +71,6 @@ mod tests {
         let silence = Silence::default();
 
         assert!(!silence.judge(7, at(0)));
-        assert!(!silence.judge(7, at(900)), "nothing may have been sent to it");
+        assert!(!silence.judge(7, at(900)), "a gap between polls does not count as silence");
     }
 }

@@ -1,4 +1,4 @@
-//! The two halves of a QUIC stream, cut into frames.
+//! Framed reader and writer for the two halves of a QUIC stream.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -12,38 +12,39 @@ use super::link::Link;
 use super::pipe::{DIVERSION_BYTES, PipeError, PipeInlet, PipeOutlet, SPARE_BYTES, diverted_to};
 use super::transport::Message;
 
-/// Error codes of streams and connections. Part of the wire format.
+/// Application error codes for streams and connections. They are part of the wire format.
 pub(super) mod code {
     use quinn::VarInt;
 
-    /// Nothing is wrong: the node stops, or a newer connection took over.
+    /// Normal closure: the node is stopping, or a newer connection replaced this one.
     pub(in crate::net) const CLOSED: VarInt = VarInt::from_u32(0);
-    /// The transfer was broken off.
+    /// The transfer was aborted.
     pub(in crate::net) const BROKEN: VarInt = VarInt::from_u32(1);
-    /// Refused before anything was done.
+    /// The request was rejected and had no effect.
     pub(in crate::net) const REFUSED: VarInt = VarInt::from_u32(2);
-    /// What came is not the protocol.
+    /// The peer violated the protocol.
     pub(in crate::net) const VIOLATION: VarInt = VarInt::from_u32(3);
-    /// All of a diverted stream was read: its pipe is idle again.
+    /// A redirected stream was read completely, and its TCP connection is idle again.
     pub(in crate::net) const DRAINED: VarInt = VarInt::from_u32(4);
 }
 
-/// One frame on its way out.
+/// An outgoing frame.
 pub(super) struct Frame {
     pub(super) header: Header,
     pub(super) message: Message,
 }
 
-/// Whether `message` may be sent at all; else how long it is.
+/// Returns the size of `message` if it exceeds the frame size limit, and `None` if it fits.
 pub(super) fn over_bound(message: &Message) -> Option<usize> {
     let length = message.body.len().saturating_add(message.attachment.len());
     (length > FRAME_BYTES_MAX).then_some(length)
 }
 
-/// Parts up to this size are copied together; longer ones travel as they are.
+/// Maximum size of a part that is copied into a shared buffer, in bytes. Larger parts are sent
+/// without copying.
 const COPY_BYTES_MAX: usize = 4 << 10;
 
-/// Bytes for one write, in as few chunks as is cheap.
+/// Buffer for one vectored write. It coalesces small parts to reduce the number of chunks.
 #[derive(Default)]
 pub(super) struct Packed {
     chunks: Vec<Bytes>,
@@ -51,12 +52,12 @@ pub(super) struct Packed {
 }
 
 impl Packed {
-    /// Adds a few bytes.
+    /// Appends a small part by copying it.
     pub(super) fn copy(&mut self, part: &[u8]) {
         self.small.extend_from_slice(part);
     }
 
-    /// Adds any number of them.
+    /// Appends a part of any size.
     pub(super) fn add(&mut self, part: Bytes) {
         if part.len() <= COPY_BYTES_MAX {
             return self.copy(&part);
@@ -72,7 +73,7 @@ impl Packed {
     }
 }
 
-/// The bytes of `frames`.
+/// Encodes `frames` as chunks for one write.
 pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
     let mut packed = Packed::default();
     for Frame { header, message } in frames {
@@ -83,11 +84,11 @@ pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
     packed.into_chunks()
 }
 
-/// The sending half. Dropped before it was finished, it tells the peer that the stream was
-/// broken off (quinn's own would say that it ended well).
+/// Sending half of a stream. Dropping it before it is finished resets the stream, whereas dropping
+/// quinn's `SendStream` would report a clean end.
 pub(super) struct Outlet {
     way: WayOut,
-    /// The connection whose pipes it may be diverted to.
+    /// The connection whose TCP pool this stream may be redirected to.
     piping: Option<Arc<Link>>,
 }
 
@@ -98,13 +99,13 @@ enum WayOut {
 }
 
 impl Outlet {
-    /// One that stays with QUIC.
+    /// Creates a writer that always uses QUIC.
     pub(super) const fn new(stream: SendStream) -> Self {
         Self { way: WayOut::Quic(stream), piping: None }
     }
 
-    /// Writes `chunks`, which are whole frames or pieces, waiting while the peer's window is full. A call that was
-    /// dropped midway leaves the stream cut: it must then be dropped too.
+    /// Writes `chunks`, which must contain complete frames or pieces, and waits while the peer's
+    /// window is full. It is not cancel-safe: after a cancelled call, the writer must be dropped.
     pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), PipeError> {
         if let WayOut::Quic(stream) = &mut self.way {
             let chosen = |link| Some((link, PipeOutlet::choose(link, chunks)?));
@@ -125,15 +126,15 @@ impl Outlet {
         Ok(())
     }
 
-    /// Prefers this stream over others of its connection.
+    /// Gives this stream priority over the other streams of its connection.
     pub(super) fn prefer(&self) {
         if let WayOut::Quic(stream) = &self.way {
-            // A stream that is closed already needs no preference.
+            // The call fails only if the stream is already closed.
             drop(stream.set_priority(1));
         }
     }
 
-    /// Ends the stream well.
+    /// Ends the stream cleanly.
     pub(super) fn finish(mut self) {
         match replace(&mut self.way, WayOut::Ended) {
             WayOut::Quic(mut stream) => drop(stream.finish()),
@@ -151,34 +152,35 @@ impl Drop for Outlet {
     }
 }
 
-/// The halves of a stream of `link` for one exchange. Among bulk either may be diverted to a pipe.
+/// Wraps both halves of a stream of `link`. On a bulk connection, either half may be redirected to
+/// TCP.
 pub(super) fn halves(link: &Arc<Link>, send: SendStream, receive: RecvStream) -> (Outlet, Inlet) {
     let piping = (link.class == Class::Bulk).then(|| Arc::clone(link));
     let outlet = Outlet { way: WayOut::Quic(send), piping: piping.clone() };
     (outlet, Inlet { piping, ..Inlet::new(receive) })
 }
 
-/// Why no frame could be read.
+/// Error from reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InletError {
-    /// The bytes are not the protocol: the connection must end.
+    /// The frame is invalid, and the connection must be closed.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// The stream ended within a frame.
-    #[error("the stream ended within a frame")]
+    /// The stream ended in the middle of a frame.
+    #[error("the stream ended in the middle of a frame")]
     Cut,
-    /// The stream or its connection broke.
+    /// The QUIC stream or connection failed.
     #[error(transparent)]
     Stream(#[from] ReadError),
-    /// The pipe that it was diverted to broke.
+    /// The TCP connection that the stream was redirected to failed.
     #[error(transparent)]
     Pipe(#[from] PipeError),
 }
 
-/// The receiving half.
+/// Receiving half of a stream.
 pub(super) struct Inlet {
     way: WayIn,
-    /// The connection whose pipes it may be diverted to.
+    /// The connection whose TCP pool this stream may be redirected to.
     piping: Option<Arc<Link>>,
     chunk: Bytes,
     partial: BytesMut,
@@ -191,7 +193,7 @@ enum WayIn {
 }
 
 impl Inlet {
-    /// One that stays with QUIC.
+    /// Creates a reader that always uses QUIC.
     pub(super) fn new(stream: RecvStream) -> Self {
         Self {
             way: WayIn::Quic(stream),
@@ -201,7 +203,7 @@ impl Inlet {
         }
     }
 
-    /// The next header; `None` if the peer finished the stream.
+    /// Reads the next header. Returns `None` if the peer finished the stream.
     pub(super) async fn header(&mut self) -> Result<Option<Header>, InletError> {
         let Some(bytes) = self.begin(HEADER_BYTES).await? else {
             return Ok(None);
@@ -211,9 +213,9 @@ impl Inlet {
         Ok(Some(Header::decode(&fixed)?))
     }
 
-    /// What follows `header`.
+    /// Reads the payload that follows `header`.
     pub(super) async fn message(&mut self, header: &Header) -> Result<Message, InletError> {
-        // `decode` has bounded the length.
+        // `decode` has already checked the length.
         let length = header.payload_length();
         if length == 0 {
             return Ok(Message::default());
@@ -223,7 +225,8 @@ impl Inlet {
         Ok(Message { body, attachment })
     }
 
-    /// As [`Inlet::take`], for the first bytes of a frame or a piece: a diversion may stand before them.
+    /// Reads the first bytes of a frame or piece. It works like [`Inlet::take`], but first follows
+    /// a redirect marker if one is present.
     pub(super) async fn begin(&mut self, length: usize) -> Result<Option<Bytes>, InletError> {
         if let (WayIn::Quic(stream), Some(link)) = (&mut self.way, &self.piping)
             && self.partial.is_empty()
@@ -247,8 +250,8 @@ impl Inlet {
         self.take(length).await
     }
 
-    /// Exactly `length` bytes in a buffer of their own; `None` if the stream ended before the
-    /// first. What was read is kept if the call is dropped: call again with the same length.
+    /// Reads exactly `length` bytes into a new buffer. Returns `None` if the stream ends before the
+    /// first byte. It is cancel-safe as long as the next call uses the same length.
     pub(super) async fn take(&mut self, length: usize) -> Result<Option<Bytes>, InletError> {
         if self.partial.is_empty() {
             let spare = if matches!(self.way, WayIn::Pipe(_)) { SPARE_BYTES } else { 0 };
@@ -258,14 +261,16 @@ impl Inlet {
             if self.chunk.is_empty() && !self.read_more(length - self.partial.len()).await? {
                 return if self.partial.is_empty() { Ok(None) } else { Err(InletError::Cut) };
             }
-            // A copy, because a slice would keep whole datagrams alive as long as its value.
+            // Copy the bytes, because a slice would retain entire datagrams for the lifetime of the
+            // value.
             let step = self.chunk.len().min(length - self.partial.len());
             self.partial.extend_from_slice(&self.chunk.split_to(step));
         }
         Ok(Some(std::mem::take(&mut self.partial).freeze()))
     }
 
-    /// Reads the next chunk, or up to `wanted` bytes straight to where they are wanted; false at the end.
+    /// Reads the next chunk, or up to `wanted` bytes directly into the destination buffer. Returns
+    /// false at the end of the stream.
     async fn read_more(&mut self, wanted: usize) -> Result<bool, InletError> {
         match &mut self.way {
             WayIn::Quic(stream) => match stream.read_chunk(usize::MAX, true).await? {
@@ -282,7 +287,7 @@ impl Inlet {
         Ok(true)
     }
 
-    /// Tells the peer that nothing more is read.
+    /// Tells the peer to stop sending.
     pub(super) fn stop(self, code: VarInt) {
         match self.way {
             WayIn::Quic(mut stream) => drop(stream.stop(code)),

@@ -1,4 +1,4 @@
-//! The seam between nodes.
+//! Transport interface between nodes. QUIC and the simulated network both implement it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,16 +9,17 @@ use bytes::Bytes;
 use crate::env::Monotonic;
 use crate::types::{ByteCount, NodeId};
 
-/// Which part of a node a request is for. The numbers are part of the wire format.
+/// Identifier of the service that handles a request. The values are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceId(pub u8);
 
-/// A request or an answer: a small encoded body and raw bytes that travel beside it uncopied.
+/// A request or response: a small encoded body and an optional raw attachment, which is sent
+/// without copying.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// An encoded value, small.
+    /// The encoded request or response.
     pub body: Bytes,
-    /// Raw bytes, up to a few MiB; empty for most messages.
+    /// Raw bytes, up to a few MiB. Most messages have no attachment.
     pub attachment: Bytes,
 }
 
@@ -28,113 +29,115 @@ impl From<Vec<u8>> for Message {
     }
 }
 
-/// Why a peer gave no answer.
+/// Error from a request to a peer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PeerError {
-    /// The request was never sent: it certainly did not happen there.
+    /// The request was never sent, so it had no effect.
     #[error("peer {peer} is unreachable: {reason}")]
     Unreachable {
-        /// The peer.
+        /// The destination of the request.
         peer: NodeId,
-        /// What failed.
+        /// The cause of the failure.
         reason: String,
     },
-    /// The request was sent and no answer came in time: it may have happened.
-    #[error("peer {peer} did not answer in time")]
+    /// No response arrived before the deadline. The request may have taken effect.
+    #[error("request to peer {peer} timed out")]
     TimedOut {
-        /// The peer.
+        /// The destination of the request.
         peer: NodeId,
     },
-    /// The connection ended after the request was sent: it may have happened.
-    #[error("the connection to peer {peer} ended: {reason}")]
+    /// The connection or stream failed after the request was sent. The request may have taken
+    /// effect.
+    #[error("lost the connection to peer {peer}: {reason}")]
     Lost {
-        /// The peer.
+        /// The destination of the request.
         peer: NodeId,
-        /// Why it ended.
+        /// The cause of the failure.
         reason: String,
     },
-    /// The peer's handler refused before doing anything: it certainly did not happen there.
-    #[error("peer {peer} refused: {reason}")]
+    /// The peer rejected the request, so it had no effect.
+    #[error("peer {peer} rejected the request: {reason}")]
     Refused {
-        /// The peer.
+        /// The destination of the request.
         peer: NodeId,
-        /// What the peer said.
+        /// The error message from the peer.
         reason: String,
     },
-    /// The peer's handler failed: it may have happened.
-    #[error("peer {peer} failed: {reason}")]
+    /// The peer's handler failed. The request may have taken effect.
+    #[error("request to peer {peer} failed: {reason}")]
     Failed {
-        /// The peer.
+        /// The destination of the request.
         peer: NodeId,
-        /// What the peer said.
+        /// The error message from the peer.
         reason: String,
     },
 }
 
 impl PeerError {
-    /// Whether the request certainly had no effect at the peer.
+    /// Returns whether the request is guaranteed to have had no effect on the peer.
     #[must_use]
     pub const fn certainly_not_done(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Refused { .. })
     }
 }
 
-/// What a handler says instead of an answer.
+/// Error returned by a request handler.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum HandlerError {
-    /// Refused before anything was done.
+    /// The request was rejected and had no effect.
     #[error("{0}")]
     Refused(String),
-    /// Failed; something may have been done.
+    /// The request failed and may have had an effect.
     #[error("{0}")]
     Failed(String),
 }
 
-/// What a handler knows of a request besides its bytes.
+/// Metadata of an incoming request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestContext {
-    /// The proven sender.
+    /// The authenticated sender.
     pub peer: NodeId,
-    /// When the sender stops waiting, on this node's clock.
+    /// The sender's deadline, converted to this node's clock.
     pub deadline: Monotonic,
 }
 
-/// One direction of a bulk transfer. Pieces arrive whole, in order, at most once.
+/// Sending half of a bulk transfer. Pieces are delivered intact, in order, and at most once.
 #[async_trait]
 pub trait BulkSender: Send {
-    /// Sends one piece (at most 1 MiB), waiting while the peer's window is full.
+    /// Sends one piece of at most 1 MiB, and waits while the peer's window is full.
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError>;
 
-    /// Sends two pieces, which may then share their packets.
+    /// Sends two pieces together, so that they can share packets.
     async fn send_both(&mut self, first: Bytes, second: Bytes) -> Result<(), PeerError> {
         self.send(first).await?;
         self.send(second).await
     }
 
-    /// Tells the peer that no more pieces come. Dropping the sender without this tells the peer
-    /// that the transfer was broken off.
+    /// Ends the transfer cleanly. Dropping the sender without calling this method aborts the
+    /// transfer.
     async fn finish(&mut self) -> Result<(), PeerError>;
 }
 
-/// The other direction.
+/// Receiving half of a bulk transfer.
 #[async_trait]
 pub trait BulkReceiver: Send {
-    /// The next piece; `None` after the peer finished; an error if it broke off.
+    /// Returns the next piece, `None` if the peer finished the transfer, or an error if the
+    /// transfer was aborted.
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError>;
 }
 
-/// A stream of its own for one bulk transfer.
+/// A bidirectional stream dedicated to one bulk transfer.
 pub struct BulkStream {
-    /// Towards the peer.
+    /// The half that sends to the peer.
     pub sender: Box<dyn BulkSender>,
-    /// From the peer.
+    /// The half that receives from the peer.
     pub receiver: Box<dyn BulkReceiver>,
 }
 
-/// Serves requests of peers.
+/// Handler for incoming peer requests.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// Answers one small request.
+    /// Handles a request that fits in one frame.
     async fn call(
         &self,
         context: RequestContext,
@@ -142,7 +145,7 @@ pub trait Handler: Send + Sync + 'static {
         request: Message,
     ) -> Result<Message, HandlerError>;
 
-    /// Serves one bulk transfer that began with `header`. An error breaks the stream off.
+    /// Handles a bulk transfer that was opened with `header`. Returning an error aborts the stream.
     async fn bulk(
         &self,
         context: RequestContext,
@@ -152,20 +155,20 @@ pub trait Handler: Send + Sync + 'static {
     ) -> Result<(), HandlerError>;
 }
 
-/// What rides in the header of every frame, both ways: how nodes keep their clocks and layouts
-/// together without messages of their own. Implemented above this folder.
+/// Source and sink of the metadata in every frame header. It lets nodes synchronize their hybrid
+/// logical clocks (HLC) and layout versions without extra messages. A higher layer implements it.
 pub trait LinkFacts: Send + Sync + 'static {
-    /// This node's (layout version, hybrid time), for an outgoing frame.
+    /// Returns this node's layout version and HLC timestamp for an outgoing frame.
     fn outgoing(&self) -> (u64, u64);
 
-    /// A peer's (layout version, hybrid time), from an incoming frame.
+    /// Processes a peer's layout version and HLC timestamp from an incoming frame.
     fn incoming(&self, peer: NodeId, layout_version: u64, hybrid_time: u64);
 }
 
-/// The way to peers.
+/// Client and server interface for communication with peers.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
-    /// Sends `request` to `peer` and waits for its answer until `deadline`.
+    /// Sends `request` to `peer` and waits for the response until `deadline`.
     async fn call(
         &self,
         peer: NodeId,
@@ -174,7 +177,7 @@ pub trait Transport: Send + Sync + 'static {
         deadline: Monotonic,
     ) -> Result<Message, PeerError>;
 
-    /// Opens a bulk transfer to `peer`; `deadline` bounds the opening, not the transfer.
+    /// Opens a bulk transfer to `peer`. `deadline` applies only to opening the transfer.
     async fn open(
         &self,
         peer: NodeId,
@@ -183,7 +186,8 @@ pub trait Transport: Send + Sync + 'static {
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError>;
 
-    /// As [`Transport::open`], for a transfer that brings so many bytes: one of a few need not wait among bulk.
+    /// Opens a transfer of a known size, like [`Transport::open`]. A small transfer may use the
+    /// control connection to avoid queueing behind bulk data.
     async fn open_for(
         &self,
         _bytes: ByteCount,
@@ -195,25 +199,28 @@ pub trait Transport: Send + Sync + 'static {
         self.open(peer, service, header, deadline).await
     }
 
-    /// Connects to whoever listens at `address` and returns its proven node id.
+    /// Connects to `address` and returns the authenticated id of the node there.
     async fn identify(&self, address: SocketAddr, deadline: Monotonic)
     -> Result<NodeId, PeerError>;
 
-    /// Notes where `peer` is reached.
+    /// Records the address of `peer`.
     fn learn(&self, peer: NodeId, address: SocketAddr);
 
-    /// Round-trip time to `peer`, if it was measured: for nearest-first reads.
+    /// Returns the round-trip time to `peer`, if it has been measured. Reads use it to try the
+    /// nearest replica first.
     fn round_trip(&self, peer: NodeId) -> Option<std::time::Duration>;
 
-    /// Whether nothing arrives from `peer` though it is sent something, as when it died, hangs or is cut off.
-    /// Those who wait for it ask every [`SILENCE_ASKED_EVERY`](super::SILENCE_ASKED_EVERY).
+    /// Returns whether `peer` has stopped acknowledging packets, for example because it crashed,
+    /// hangs or is partitioned away. Waiting callers must poll every
+    /// [`SILENCE_ASKED_EVERY`](super::SILENCE_ASKED_EVERY).
     fn is_silent(&self, peer: NodeId) -> bool;
 
-    /// Addresses of nodes that this node recently failed to connect to because they share no cluster secret with it.
+    /// Returns the addresses of nodes that this node recently failed to connect to because they
+    /// share no cluster secret with it.
     fn secret_mismatches(&self) -> Vec<SocketAddr> {
         Vec::new()
     }
 
-    /// Serves peers' requests with `handler` from now on.
+    /// Installs `handler` for all subsequent peer requests.
     fn serve(&self, handler: Arc<dyn Handler>);
 }

@@ -16,11 +16,11 @@ use rustls::{
 use super::identity::node_of;
 use crate::types::NodeId;
 
-/// The name to dial with when the node at an address is not known yet. Its certificate must
-/// still be the cluster's and name a node; which one is read from it afterwards.
+/// Server name used when the id of the dialled node is unknown. The certificate must still be
+/// signed by the cluster's CA and contain a node id, which is read after the handshake.
 pub(super) const ANY_NODE: &str = "any.node.quorate";
 
-/// Accepts certificates of the cluster's authority that name the node that was dialled.
+/// Verifier that accepts a server certificate signed by the cluster's CA for the dialled node.
 #[derive(Debug)]
 pub(super) struct PeerVerifier {
     roots: Arc<RootCertStore>,
@@ -28,16 +28,17 @@ pub(super) struct PeerVerifier {
 }
 
 impl PeerVerifier {
-    /// A verifier that trusts `roots` alone.
+    /// Creates a verifier that trusts only `roots`.
     pub(super) fn new(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Self {
         Self { roots, algorithms: provider.signature_verification_algorithms }
     }
 }
 
-/// Runs `verify` on the first certificate and, if that fails, on the second one of a peer that has two secrets.
+/// Runs `verify` on the first certificate. If that fails and the peer has two secrets, runs it on
+/// the second certificate.
 ///
-/// The handshake proves the key of the first certificate, and the node id is read from it. The second one therefore
-/// counts only if it has the same key and names the same node.
+/// The handshake authenticates only the key of the first certificate, which also supplies the node
+/// id. The second certificate is therefore accepted only if it has the same key and node id.
 fn verify_either_leaf<T>(
     first: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
@@ -51,7 +52,7 @@ fn verify_either_leaf<T>(
     })
 }
 
-/// The node and the public key that a certificate binds together.
+/// Returns the node id and public key in a certificate.
 fn subject_of(certificate: &CertificateDer<'_>) -> Option<(NodeId, Vec<u8>)> {
     let key = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
     Some((node_of(certificate)?, key.to_vec()))
@@ -92,7 +93,7 @@ impl ServerCertVerifier for PeerVerifier {
         _certificate: &CertificateDer<'_>,
         _signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("peers talk TLS 1.3 only".to_owned()))
+        Err(Error::General("peers support only TLS 1.3".to_owned()))
     }
 
     fn verify_tls13_signature(
@@ -109,7 +110,7 @@ impl ServerCertVerifier for PeerVerifier {
     }
 }
 
-/// Accepts a dialling peer if the wrapped verifier accepts either of its leaves.
+/// Verifier that accepts a client if the wrapped verifier accepts either of its leaf certificates.
 #[derive(Debug)]
 pub(super) struct DiallerVerifier(pub(super) Arc<dyn ClientCertVerifier>);
 

@@ -1,5 +1,6 @@
-//! The records of a diverted stream that the peer's kernel has not acknowledged yet. If TCP fails, the sender
-//! resends them over QUIC. Pure.
+//! Retransmission buffer for a redirected stream. It holds the records that the peer's kernel has
+//! not acknowledged, so that the sender can resend them over QUIC if TCP fails. The module performs
+//! no I/O.
 
 use std::collections::VecDeque;
 
@@ -7,23 +8,24 @@ use bytes::Bytes;
 
 use super::record::SPARE_BYTES;
 
-/// Plaintext of unacknowledged records. It shares memory with the caller's chunks, and the socket buffers bound it.
+/// Plaintext of the unacknowledged records. It shares memory with the caller's chunks, and the
+/// socket buffers bound its size.
 #[derive(Default)]
 pub(super) struct Backlog {
     records: VecDeque<Bytes>,
-    /// Plaintext bytes before the first record.
+    /// Plaintext offset of the first record.
     offset: u64,
-    /// Bytes on the wire before the first record.
+    /// Wire offset of the first record, including record headers and tags.
     wire_offset: u64,
 }
 
 impl Backlog {
-    /// Adds the plaintext of the next record.
+    /// Appends the plaintext of the next record.
     pub(super) fn push(&mut self, record: Bytes) {
         self.records.push_back(record);
     }
 
-    /// Drops the records that are stored entirely within the first `wire_bytes` bytes on the wire.
+    /// Drops the records that end within the first `wire_bytes` bytes on the wire.
     pub(super) fn acknowledge(&mut self, wire_bytes: u64) {
         while let Some(first) = self.records.front() {
             let end = self.wire_offset + (first.len() + SPARE_BYTES) as u64;
@@ -36,12 +38,13 @@ impl Backlog {
         }
     }
 
-    /// The plaintext offset of the first record. The peer's kernel has every byte before it.
+    /// Returns the plaintext offset of the first record. The peer's kernel has received all earlier
+    /// bytes.
     pub(super) const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The plaintext from [`Backlog::offset`] on.
+    /// Returns the plaintext that starts at [`Backlog::offset`].
     pub(super) fn into_records(self) -> impl Iterator<Item = Bytes> {
         self.records.into_iter()
     }

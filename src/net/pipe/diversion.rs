@@ -1,34 +1,36 @@
-//! What a stream says when it goes on in a pipe, and how that can fail.
+//! Markers that redirect a QUIC stream to TCP and back, and the errors of a redirected stream.
 
 use quinn::WriteError;
 
 use super::greeting::PipeNumber;
 use super::record::RecordError;
 
-/// How long a diversion is: `T`, the pipe's number, 255. No frame begins so, and no piece has such a length.
+/// Size of a redirect marker: `T`, the TCP connection id, and the byte 255. The marker cannot be
+/// confused with the start of a frame or the length prefix of a piece.
 pub(in crate::net) const DIVERSION_BYTES: usize = 4;
 
-/// The length of a resumption: `R`, then the plaintext offset since the diversion as a little-endian u64.
+/// Size of a resume marker: `R`, followed by the plaintext offset since the redirect as a
+/// little-endian u64.
 pub(super) const RESUMPTION_BYTES: usize = 9;
 
-/// Why nothing more passes.
+/// Error on a redirected stream.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::net) enum PipeError {
-    /// The stream takes no more, or its connection has ended.
+    /// The peer stopped the QUIC stream, or the QUIC connection closed.
     #[error(transparent)]
     Stopped(#[from] WriteError),
-    /// The stream or the pipe ended before the last record.
-    #[error("the peer broke the transfer off")]
+    /// The stream or the TCP connection ended before the final record.
+    #[error("the peer aborted the transfer")]
     BrokenOff,
-    /// The pipe was closed before it delivered bytes that the sender no longer has.
-    #[error("the TCP connection was closed, and bytes that it had acknowledged were lost")]
+    /// The TCP connection closed before it delivered bytes that the sender has already discarded.
+    #[error("the bulk TCP connection closed, and acknowledged data was lost")]
     Closed,
-    /// What came is not what the peer sent.
-    #[error("its pipe: {0}")]
+    /// A record could not be encrypted, or failed validation.
+    #[error("bulk TCP connection failed: {0}")]
     Record(#[from] RecordError),
 }
 
-/// The pipe that these bytes divert a stream to, if they begin with a diversion.
+/// Returns the TCP connection id if `bytes` starts with a redirect marker.
 pub(in crate::net) fn diverted_to(bytes: &[u8]) -> Option<PipeNumber> {
     match *bytes {
         [b'T', low, high, 255, ..] => Some(PipeNumber(u16::from_le_bytes([low, high]))),
@@ -36,20 +38,20 @@ pub(in crate::net) fn diverted_to(bytes: &[u8]) -> Option<PipeNumber> {
     }
 }
 
-/// The diversion to that pipe.
+/// Encodes a redirect marker for the given TCP connection.
 pub(super) const fn diversion_to(number: PipeNumber) -> [u8; DIVERSION_BYTES] {
     let [low, high] = number.0.to_le_bytes();
     [b'T', low, high, 255]
 }
 
-/// The marker after which a diverted stream carries its plaintext from `offset` on.
+/// Encodes a resume marker. The plaintext from `offset` follows it on the QUIC stream.
 pub(super) fn resumption_at(offset: u64) -> [u8; RESUMPTION_BYTES] {
     let mut bytes = [b'R'; RESUMPTION_BYTES];
     bytes[1..].copy_from_slice(&offset.to_le_bytes());
     bytes
 }
 
-/// The offset in a resumption; `None` if `bytes` are not one.
+/// Decodes the offset in a resume marker. Returns `None` if `bytes` is not a valid marker.
 pub(super) fn resumed_at(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.strip_prefix(b"R")?.try_into().ok()?))
 }

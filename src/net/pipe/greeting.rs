@@ -1,14 +1,15 @@
-//! How a TCP connection becomes a pipe of one QUIC connection.
+//! Handshake that binds a TCP connection to a QUIC connection.
 //!
 //! ```text
-//! dialler  -> "Qpi1" | name of the connection, 16 | its random bytes, 16
-//! acceptor -> its random bytes, 16
-//! dialler  -> the first record: the pipe's number u16, and zeros
-//! acceptor -> proof, 16
+//! dialler  -> "Qpi1" | QUIC session id (16 bytes) | dialler's random value (16 bytes)
+//! acceptor -> acceptor's random value (16 bytes)
+//! dialler  -> first record: TCP connection id (u16), padded with zeros
+//! acceptor -> proof (16 bytes)
 //! ```
-//! Name, key and proof come from the exporter of the connection's TLS (RFC 8446 §7.5), which only its two ends have.
-//! Key and proof depend on both random parts, so that nothing can be replayed, and on who dials, so that nothing can be
-//! reflected. The first record proves the dialler.
+//! The session id, key and proof come from the TLS exporter of the QUIC connection (RFC 8446 §7.5),
+//! which only its two endpoints can compute. The key and proof depend on both random values, which
+//! prevents replay attacks, and on the dialler's node id, which prevents reflection attacks. The
+//! first record authenticates the dialler.
 
 use std::array::from_fn;
 use std::io;
@@ -22,48 +23,49 @@ use crate::types::NodeId;
 const MAGIC: [u8; 4] = *b"Qpi1";
 const NAME_LABEL: &[u8] = b"EXPORTER-quorate-pipe-name";
 const KEY_LABEL: &[u8] = b"EXPORTER-quorate-pipe-key";
-/// The text of the first record fills several of the largest packets that networks have.
+/// Plaintext size of the first record. It spans several packets of the largest MTU in use.
 const FIRST_TEXT_BYTES: usize = 32 << 10;
 
-/// What both ends of a QUIC connection call it. It is no secret.
+/// Identifier of a QUIC connection, equal at both endpoints. It is not secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name([u8; 16]);
 
-/// Tells a pipe from the others that the same end of a connection dialled.
+/// Identifier of a TCP connection, unique among those that one endpoint dialled for a QUIC
+/// connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::net) struct PipeNumber(pub(super) u16);
 
-/// Bytes that one end draws for one pipe.
+/// Random value that each endpoint generates for one handshake.
 pub(super) type Random = [u8; 16];
 
-/// What an end brings to a greeting.
+/// One endpoint's inputs to the handshake.
 pub(super) struct Party<'a> {
     pub(super) connection: &'a Connection,
-    /// The node that dials.
+    /// The node that dialled the TCP connection.
     pub(super) dialler: NodeId,
     pub(super) random: Random,
 }
 
-/// What a dialler says first.
+/// The dialler's first message.
 pub(super) struct Hello {
     pub(super) name: Name,
     random: Random,
 }
 
-/// A dialler that has proved itself.
+/// Result of authenticating a dialler.
 pub(super) struct Proven {
     pub(super) number: PipeNumber,
     pub(super) records: Records,
-    /// To be sent once the pipe can be found by its number.
+    /// The acceptor's proof. It must be sent only after the connection is registered under its id.
     pub(super) proof: [u8; 16],
 }
 
-/// The name of a connection.
+/// Derives the session id of a QUIC connection.
 pub(super) fn name_of(connection: &Connection) -> io::Result<Name> {
     exported(connection, NAME_LABEL, &[]).map(Name)
 }
 
-/// Greets as the dialler; the records are those that are sealed from now on.
+/// Runs the dialler's side of the handshake and returns the cipher for subsequent records.
 pub(super) async fn greet(
     socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
     party: Party<'_>,
@@ -75,22 +77,24 @@ pub(super) async fn greet(
     text[..2].copy_from_slice(&number.0.to_le_bytes());
     records.seal(&text, &mut first).map_err(io::Error::other)?;
     socket.write_all(&first).await?;
-    // A proof is tried once, so the time that comparing takes tells nothing.
+    // Each proof is checked only once, so the comparison does not need to run in constant time.
     match read(socket).await? == proof {
         true => Ok(records),
-        false => Err(io::Error::other("who answers there is not that node")),
+        false => {
+            Err(io::Error::other("the remote endpoint failed to authenticate as the expected node"))
+        }
     }
 }
 
-/// Reads which connection a dialler means.
+/// Reads the dialler's first message, which identifies the QUIC connection.
 pub(super) async fn hello(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
     if read(socket).await? != MAGIC {
-        return Err(io::Error::other("it is no node"));
+        return Err(io::Error::other("invalid handshake magic: the client is not a Quorate node"));
     }
     Ok(Hello { name: Name(read(socket).await?), random: read(socket).await? })
 }
 
-/// Has a dialler prove that it is the other end of the connection that it named.
+/// Verifies that the dialler is the other endpoint of the QUIC connection that it named.
 pub(super) async fn examine(
     socket: &mut (impl AsyncRead + AsyncWrite + Unpin),
     party: Party<'_>,
@@ -106,7 +110,8 @@ pub(super) async fn examine(
 }
 
 impl Party<'_> {
-    /// Key and proof of the pipe that has these random bytes, the dialler's first.
+    /// Derives the record cipher and the proof from both random values. The dialler's value comes
+    /// first.
     fn secrets(&self, random: [Random; 2]) -> io::Result<(Records, [u8; 16])> {
         let context = [&self.dialler.as_bytes()[..], random.as_flattened()].concat();
         let all: [u8; 44] = exported(self.connection, KEY_LABEL, &context)?;
@@ -122,7 +127,8 @@ fn exported<const N: usize>(
 ) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     let done = from.export_keying_material(&mut bytes, label, context);
-    done.map(|()| bytes).map_err(|_| io::Error::other("the connection has no keys"))
+    done.map(|()| bytes)
+        .map_err(|_| io::Error::other("cannot export keying material from the QUIC connection"))
 }
 
 async fn read<const N: usize>(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<[u8; N]> {

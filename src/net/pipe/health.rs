@@ -1,7 +1,9 @@
-//! The kernel's view of a TCP connection: how many bytes the peer has not acknowledged, and whether it still answers.
+//! TCP health checks. They query the kernel for the number of unacknowledged bytes and for whether
+//! the peer still responds.
 //!
-//! A receiver that reads slowly closes its window but acknowledges every probe. A path that drops packets leaves
-//! retransmissions and window probes unanswered. Only the kernel can tell the two apart.
+//! A slow receiver closes its window but acknowledges every probe. On a path that drops packets,
+//! retransmissions and window probes are not acknowledged. Only the kernel can distinguish the two
+//! cases.
 
 use std::os::fd::AsRawFd;
 
@@ -9,10 +11,12 @@ use tokio::net::TcpStream;
 
 /// `TCP_ESTABLISHED` in Linux's `include/net/tcp_states.h`.
 const ESTABLISHED: u8 = 1;
-/// Consecutive retransmission timeouts or window probes without a response after which a path counts as dead. Two
-/// take about 600 ms at the minimum timeout of 200 ms. One can be a single lost packet.
+/// Number of consecutive unacknowledged retransmissions or window probes after which a path counts
+/// as dead. Two take about 600 ms at the minimum timeout of 200 ms. A single one can be caused by
+/// ordinary packet loss.
 const UNANSWERED_MAX: u8 = 2;
-/// The kernel counts neither of those while the peer's window has shrunk to zero, so silence is bounded as well.
+/// Maximum time without an acknowledgement. This limit is needed because the kernel counts neither
+/// retransmissions nor probes after the peer's window has shrunk to zero.
 const SILENCE_MAX_MS: u32 = 1_500;
 
 /// The state of the path to the peer.
@@ -26,7 +30,8 @@ pub(super) enum PathState {
     Closed,
 }
 
-/// The number of bytes written to `socket` that the peer has not acknowledged (`SIOCOUTQ`, tcp(7)).
+/// Returns the number of bytes written to `socket` that the peer has not acknowledged (`SIOCOUTQ`,
+/// tcp(7)).
 #[expect(unsafe_code, reason = "no dependency wraps this ioctl")]
 pub(super) fn unacknowledged(socket: &TcpStream) -> Option<u64> {
     let mut bytes: libc::c_int = 0;
@@ -35,7 +40,7 @@ pub(super) fn unacknowledged(socket: &TcpStream) -> Option<u64> {
     u64::try_from(bytes).ok().filter(|_| status == 0)
 }
 
-/// The state of the path of `socket` (`TCP_INFO`, tcp(7)).
+/// Returns the state of the network path of `socket` (`TCP_INFO`, tcp(7)).
 #[expect(unsafe_code, reason = "no dependency wraps this socket option")]
 pub(super) fn path_state(socket: &TcpStream) -> PathState {
     // SAFETY: `tcp_info` consists of integers, for which zero is valid.

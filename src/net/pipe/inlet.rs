@@ -1,4 +1,4 @@
-//! The receiving end of a stream that was diverted into a pipe, and that may resume over QUIC.
+//! Reader for a stream that was redirected to TCP and may resume over QUIC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,16 @@ use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::stream::code;
 
-/// Who has read all that it wants waits so long for the end, in order to keep the pipe.
+/// Time that a dropped reader waits for the final record, so that the TCP connection can be reused.
 const END_AWAITED: Duration = Duration::from_secs(1);
-/// How long the receiver waits for TCP bytes that the sender saw acknowledged before it resumed over QUIC.
+/// Time that the reader waits for TCP data that was acknowledged before the sender resumed over
+/// QUIC.
 const BUFFERED_AWAITED: Duration = Duration::from_secs(2);
 
-/// The receiving end.
+/// Receiving half of a redirected stream.
 pub(in crate::net) struct PipeInlet {
     link: Arc<Link>,
-    /// `None` after the end, and after an error.
+    /// `None` after the stream has ended or failed.
     reading: Option<Reading>,
     has_ended_well: bool,
 }
@@ -34,36 +35,38 @@ struct Reading {
     quic: QuicRoute,
     /// `None` once the connection has failed or is no longer needed.
     tcp: Option<TcpRoute>,
-    /// Plaintext bytes returned since the diversion.
+    /// Number of plaintext bytes returned since the redirect.
     delivered: u64,
 }
 
-/// The stream after its diversion. It carries either nothing, or a resumption and the remaining plaintext.
+/// The QUIC stream after the redirect. It carries either nothing, or a resume marker and the
+/// remaining plaintext.
 struct QuicRoute {
     stream: RecvStream,
     /// Bytes that were read from the stream and not consumed yet.
     buffered: Bytes,
-    /// The plaintext offset of the next byte, once the resumption was read.
+    /// Plaintext offset of the next byte. It is set once the resume marker has been read.
     offset: Option<u64>,
 }
 
 struct TcpRoute {
     pipe: Pipe,
-    /// What has come of the next header.
+    /// The bytes of the next record header received so far.
     header: Vec<u8>,
-    /// What has come behind it, once it is whole.
+    /// The ciphertext received so far. It is set once the header is complete.
     sealed: Option<BytesMut>,
 }
 
 impl PipeInlet {
-    /// Goes on with `stream`, on which a diversion to that pipe was read, followed by the bytes in `buffered`.
+    /// Takes over `stream` after a redirect marker for TCP connection `to`. `buffered` holds the
+    /// bytes read after the marker.
     pub(in crate::net) fn new(
         link: Arc<Link>,
         stream: RecvStream,
         to: PipeNumber,
         buffered: Bytes,
     ) -> Self {
-        // If the pipe is already closed, the sender notices that and resumes over QUIC.
+        // If the TCP connection is already closed, the sender detects this and resumes over QUIC.
         let tcp = link.pipes.take_inward(to).map(|mut pipe| {
             pipe.records.begin(stream.id().into());
             TcpRoute { pipe, header: Vec::new(), sealed: None }
@@ -73,8 +76,11 @@ impl PipeInlet {
         Self { link, reading: Some(reading), has_ended_well: false }
     }
 
-    /// The text of the next record; `None` after the last. If it is no longer than `wanted`, and `buffer` has room for
-    /// it and [`SPARE_BYTES`], it lies there, ready for `unsplit`. Nothing is lost if the call is dropped.
+    /// Returns the plaintext of the next record, or `None` after the final record. It is
+    /// cancel-safe.
+    ///
+    /// If the plaintext is at most `wanted` bytes and `buffer` has capacity for it plus
+    /// [`SPARE_BYTES`], the result uses the spare capacity of `buffer`, so `unsplit` does not copy.
     pub(in crate::net) async fn next(
         &mut self,
         buffer: &mut BytesMut,
@@ -98,7 +104,7 @@ impl PipeInlet {
         Ok(None)
     }
 
-    /// Tells the peer that nothing more is read.
+    /// Tells the peer to stop sending.
     pub(in crate::net) fn stop(mut self, code: VarInt) {
         if let Some(mut reading) = self.reading.take() {
             let _ended_already = reading.quic.stream.stop(code);
@@ -107,7 +113,8 @@ impl PipeInlet {
 }
 
 impl Drop for PipeInlet {
-    /// Most readers know by what they have read that nothing follows, and do not ask for the end.
+    /// Reads the final record in the background. Most callers know the length of the data and never
+    /// read to the end of the stream.
     fn drop(&mut self) {
         let Some(mut reading) = self.reading.take().filter(|it| it.tcp.is_some()) else { return };
         let link = Arc::clone(&self.link);
@@ -124,7 +131,7 @@ impl Drop for PipeInlet {
 }
 
 impl Reading {
-    /// The next plaintext from either route. It is empty at a clean end.
+    /// Returns the next plaintext from TCP or QUIC. An empty result marks a clean end.
     async fn text(&mut self, buffer: &mut BytesMut, wanted: usize) -> Result<BytesMut, PipeError> {
         loop {
             let is_resumed = self.quic.offset.is_some();
@@ -134,7 +141,8 @@ impl Reading {
                 self.delivered += text.len() as u64;
                 return Ok(text);
             }
-            // This kernel has acknowledged every byte before the offset of a resumption, so they are in the socket.
+            // The local kernel acknowledged every byte before the resume offset, so those bytes are
+            // in the socket buffer.
             let record = match &mut self.tcp {
                 None if is_resumed => return Err(PipeError::Closed),
                 None => {
@@ -166,17 +174,18 @@ impl Reading {
         }
     }
 
-    /// The pipe is idle here before the peer hears so, and uses it again.
+    /// Returns the TCP connection to the pool and then notifies the peer. The order matters because
+    /// the peer may reuse the connection immediately.
     fn drained(mut self, link: &Link) {
         let Some(tcp) = self.tcp else { return };
         link.pipes.keep_inward(tcp.pipe, link.hub.clock.monotonic());
-        // If the stream has ended, the peer has closed the pipe.
+        // If the stream has already ended, the peer has closed the TCP connection.
         drop(self.quic.stream.stop(code::DRAINED));
     }
 }
 
 impl QuicRoute {
-    /// Waits for a resumption. Any other event on the stream aborts the transfer.
+    /// Waits for a resume marker. Any other event on the stream aborts the transfer.
     async fn read_resumption(&mut self) -> Result<(), PipeError> {
         while self.buffered.len() < RESUMPTION_BYTES {
             let more = self.read().await?.ok_or(PipeError::BrokenOff)?;
@@ -187,7 +196,8 @@ impl QuicRoute {
         Ok(())
     }
 
-    /// The next plaintext at offset `wanted`, skipping bytes that TCP delivered as well. It is empty at a clean end.
+    /// Returns the plaintext at offset `wanted`, skipping bytes that TCP already delivered. An
+    /// empty result marks a clean end.
     async fn text_from(&mut self, wanted: u64) -> Result<BytesMut, PipeError> {
         loop {
             let start = self.offset.unwrap_or(wanted);
@@ -214,7 +224,7 @@ impl QuicRoute {
 }
 
 impl TcpRoute {
-    /// The plaintext of the next record; `None` if the connection was closed or has failed.
+    /// Returns the plaintext of the next record, or `None` if the connection closed or failed.
     async fn record(
         &mut self,
         buffer: &mut BytesMut,
@@ -252,7 +262,7 @@ impl TcpRoute {
     }
 }
 
-/// Reads some bytes; false if the connection was closed or has failed.
+/// Reads the available bytes. Returns false if the connection closed or failed.
 async fn read(pipe: &mut Pipe, mut into: impl BufMut) -> bool {
     pipe.socket.read_buf(&mut into).await.is_ok_and(|length| length > 0)
 }

@@ -1,33 +1,47 @@
-//! Pipes: TCP connections that carry the large writes of a QUIC stream, for a part of the processor time.
+//! Bulk TCP transport. It carries the large writes of a QUIC stream over TCP, which uses much less
+//! CPU.
 //!
-//! QUIC does its work for every packet, in this process; TCP leaves it to the kernel and the network card. But QUIC
-//! still decides all else. A pipe belongs to one connection for bulk, has its key from it, and ends with it. It carries
-//! one direction of one stream at a time, from who dialled it:
+//! QUIC processes every packet in user space, whereas TCP offloads that work to the kernel and the
+//! network card. QUIC still controls the transfer. Each TCP connection belongs to one QUIC bulk
+//! connection, derives its key from it, and closes with it. A TCP connection carries one direction
+//! of one stream at a time, always from the dialler to the acceptor:
 //!
-//! 1. The sender takes an idle pipe, and writes a *diversion* on the stream: the rest comes by that pipe.
-//! 2. Sealed records follow there; an empty one says that the stream has ended well.
-//! 3. The receiver stops the stream with `DRAINED`. Then both have the pipe idle again.
+//! 1. The sender takes an idle TCP connection and writes a *redirect marker* on the QUIC stream.
+//!    The marker identifies the TCP connection that carries the rest of the stream.
+//! 2. The sender writes encrypted records over TCP. An empty record marks the clean end of the
+//!    stream.
+//! 3. The receiver stops the QUIC stream with `DRAINED`. The TCP connection is then idle on both
+//!    sides.
 //!
-//! Any other end of the stream, on either side, closes the pipe.
+//! If either side ends the stream in any other way, the TCP connection is closed.
 //!
-//! If the pipe fails, the sender writes a *resumption* on the stream: the offset up to which TCP acknowledged the
-//! plaintext, followed by the plaintext from there on. The receiver reads the pipe up to that offset and skips
-//! duplicates. A receiver of an older release treats a resumption as an aborted transfer.
+//! If the TCP connection fails, the sender writes a *resume marker* on the QUIC stream. The marker
+//! contains the plaintext offset that TCP has acknowledged, and is followed by the plaintext from
+//! that offset. The receiver reads from TCP up to that offset and skips duplicates. A receiver from
+//! an older release treats the marker as an aborted transfer.
 //!
 //! # Invariants
-//! 1. Nobody waits for a pipe. Who finds none idle writes to QUIC, while one is dialled for the next write.
-//! 2. A stream has ended well only if its sealed end was read, or if it was finished after a resumption.
-//! 3. No two pipes have the same key, and no record can be opened in another place than its own, or for another stream.
+//! 1. A sender never waits for a TCP connection. If none is idle, it writes to QUIC, and a
+//!    connection is dialled in the background for the next write.
+//! 2. A stream ends cleanly only if its encrypted final record was read, or if it was finished
+//!    after a resume marker.
+//! 3. Every TCP connection has a unique key. A record can be decrypted only at its original
+//!    position in its original stream.
 //!
-//! # What can go wrong
-//! - *The TCP port is closed, or the peer is of a release without pipes.* Dials fail, ever more seldom.
-//! - *Large packets get lost and small ones do not.* The greeting is many packets long, so no such pipe is used.
-//! - *Somebody changes or repeats what passes.* The transfer breaks, as it does when a peer dies.
-//! - *Strangers at the port.* A few greetings are awaited at once, for a short time; others are turned away.
-//! - *TCP stops passing while UDP does.* The kernel reports unanswered retransmissions within a second (`health.rs`).
-//!   Each affected transfer resumes over QUIC, and the first one closes all idle pipes.
-//! - *A TCP proxy acknowledges bytes and loses them.* The transfer fails. After a stall of some seconds it closes all
-//!   idle pipes, and new transfers use QUIC.
+//! # Failure cases
+//! - *The TCP port is closed, or the peer's release does not support bulk TCP.* Dials fail and back
+//!   off exponentially.
+//! - *The path drops large packets but not small ones.* The handshake spans many full-size packets,
+//!   so it fails and the connection is never used.
+//! - *An attacker modifies or replays data.* The transfer fails, as it would if the peer had
+//!   crashed.
+//! - *Unauthenticated connections.* Only a few handshakes run concurrently, each with a short
+//!   timeout. Further connections are closed.
+//! - *TCP is blocked while UDP still works.* The kernel reports unacknowledged retransmissions
+//!   within a second (`health.rs`). Each affected transfer resumes over QUIC, and the first one to
+//!   do so closes all idle TCP connections.
+//! - *A TCP proxy acknowledges bytes and then loses them.* The transfer fails. If it stalled for
+//!   several seconds, it closes all idle TCP connections, and new transfers use QUIC.
 
 mod backlog;
 mod diversion;

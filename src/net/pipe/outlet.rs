@@ -1,4 +1,4 @@
-//! The sending end of a stream that was diverted into a pipe. If TCP fails, the stream resumes over QUIC.
+//! Writer for a stream that was redirected to TCP. If TCP fails, the stream resumes over QUIC.
 
 use std::io::ErrorKind;
 use std::pin::pin;
@@ -22,50 +22,55 @@ use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::stream::code;
 
-/// A write of so many bytes is worth a diversion.
+/// Minimum size of a write that triggers a redirect to TCP, in bytes.
 const DIVERTED_FROM: usize = 128 << 10;
-/// The kernels of both ends take less than this, also for a peer that is dead or stands still.
+/// Upper bound on the bytes that both kernels buffer. They accept this data even if the peer
+/// process is dead or hung.
 const BUFFERED_MAX: u64 = 2 << 20;
-/// A pipe that is given up after nothing has moved for so long, or whose end is not drained by then, may be one of many
-/// through which nothing passes.
+/// Time without progress after which a TCP connection counts as stalled. If a stalled connection is
+/// dropped, or its final record is not read within this time, the idle connections are closed
+/// because they may be blocked too.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(4);
-/// A stream that was finished is broken off if the peer has not drained it in this time. Nobody waits as long for what
-/// comes of it.
+/// Time after which a finished stream is aborted if the peer has not read it to the end. It exceeds
+/// the deadline of every caller.
 const DRAINED_WITHIN: Duration = Duration::from_secs(60);
 /// The interval at which a waiting or idle sender checks the TCP path.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An idle pipe that a stream is about to be diverted to.
+/// An idle TCP connection reserved for a stream that is about to be redirected.
 pub(in crate::net) struct Chosen(Pipe);
 
 impl Chosen {
-    /// What is to be written on the stream.
+    /// Returns the redirect marker to write on the QUIC stream.
     pub(in crate::net) const fn diversion(&self) -> [u8; DIVERSION_BYTES] {
         diversion_to(self.0.number)
     }
 }
 
-/// The sending end. Dropping it breaks the stream off.
+/// Sending half of a redirected stream. Dropping it aborts the stream.
 pub(in crate::net) struct PipeOutlet {
     link: Arc<Link>,
     sender: Arc<Mutex<Sender>>,
-    /// Checks the path between writes: the caller may be waiting for a response to bytes that never arrived.
+    /// Task that checks the path between writes, because the caller may be waiting for a response
+    /// to data that never arrived.
     _watchdog: TaskHandle,
 }
 
-/// A diverted stream and its current route.
+/// A redirected stream and its current route.
 struct Sender {
     link: Arc<Link>,
-    /// Quinn finishes it when it is dropped. Before a resumption the peer takes that for a break. After a reset quinn
-    /// would remember for ever that `stopped` was awaited.
+    /// The QUIC stream. Quinn finishes it on drop, which the peer treats as an abort unless a
+    /// resume marker was sent. It is not reset in that case, because quinn would then leak the
+    /// state of the `stopped` future.
     stream: SendStream,
     /// `None` once the stream has resumed over QUIC or was drained.
     tcp: Option<TcpRoute>,
-    /// Set from the resumption until the stream is finished. The peer would then take a plain drop for a clean end.
+    /// Set from the resume marker until the stream is finished. During that time, the peer would
+    /// mistake a plain drop for a clean end.
     resets_on_drop: bool,
 }
 
-/// A stream's use of its pipe.
+/// State of a stream while it uses a TCP connection.
 struct TcpRoute {
     pipe: Pipe,
     stopped: BoxFuture<'static, WriteError>,
@@ -75,20 +80,20 @@ struct TcpRoute {
     progress: Progress,
 }
 
-/// Why a stream cannot continue in its pipe.
+/// Reason why a stream cannot continue over TCP.
 enum Interruption {
-    /// The path drops packets. The other pipes to this peer are probably affected too.
+    /// The path drops packets. Other TCP connections to this peer are probably affected too.
     Silent,
-    /// This one connection was closed.
+    /// Only this TCP connection was closed.
     Closed,
     /// The transfer itself has failed, so QUIC cannot continue it.
     Fatal(PipeError),
 }
 
-/// How far a stream has come in its pipe.
+/// Send progress of a stream over TCP.
 struct Progress {
     link: Arc<Link>,
-    /// Bytes handed to the kernel.
+    /// Number of bytes written to the socket.
     sent: u64,
     moved: Monotonic,
 }
@@ -102,13 +107,13 @@ impl Drop for Progress {
 }
 
 impl PipeOutlet {
-    /// A pipe for `chunks`, if they are worth one and one is idle.
+    /// Reserves a TCP connection if `chunks` are large enough and a connection is idle.
     pub(in crate::net) fn choose(link: &Arc<Link>, chunks: &[Bytes]) -> Option<Chosen> {
         let is_worth = chunks.iter().map(Bytes::len).sum::<usize>() >= DIVERTED_FROM;
         is_worth.then(|| Pipes::take_outward(link))?.map(Chosen)
     }
 
-    /// Goes on with `stream`, on which the diversion was written.
+    /// Takes over `stream` after the redirect marker was written on it.
     pub(in crate::net) fn new(
         link: Arc<Link>,
         stream: SendStream,
@@ -134,7 +139,7 @@ impl PipeOutlet {
         Self { _watchdog: link.hub.tasks.spawn_bulk("pipe watchdog", watching), link, sender }
     }
 
-    /// Writes `chunks`; after an error, or a call that was dropped, nothing more may be written.
+    /// Writes `chunks`. The writer must not be used after an error or a cancelled call.
     pub(in crate::net) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), PipeError> {
         let mut guard = self.sender.lock().await;
         let sender = &mut *guard;
@@ -147,11 +152,13 @@ impl PipeOutlet {
         }
     }
 
-    /// Ends the stream well, and keeps the pipe once the peer has drained it.
+    /// Ends the stream cleanly. The TCP connection returns to the pool after the peer has read all
+    /// data.
     pub(in crate::net) fn finish(self) {
         let link = Arc::clone(&self.link);
         let ending = async move {
-            // The whole outlet moves here, because the watchdog may be in the middle of a resumption.
+            // Move the entire writer into the task, because the watchdog may be resuming the stream
+            // over QUIC.
             let outlet = self;
             let clock = &*outlet.link.hub.clock;
             let mut end = pin!(async { outlet.sender.lock().await.end().await });
@@ -164,7 +171,7 @@ impl PipeOutlet {
     }
 }
 
-/// Resumes the stream over QUIC if its pipe fails while no write is in progress.
+/// Resumes the stream over QUIC if its TCP connection fails between writes.
 async fn watch_idle(sender: Weak<Mutex<Sender>>, clock: Arc<dyn Clock>) {
     loop {
         clock.sleep(CHECK_INTERVAL).await;
@@ -181,7 +188,8 @@ async fn watch_idle(sender: Weak<Mutex<Sender>>, clock: Arc<dyn Clock>) {
 }
 
 impl Sender {
-    /// Closes the pipe and resends its unacknowledged bytes on the QUIC stream, which carries the rest as well.
+    /// Closes the TCP connection and resends its unacknowledged bytes on the QUIC stream. All later
+    /// data also uses QUIC.
     async fn resume(&mut self, interruption: Interruption) -> Result<(), PipeError> {
         match interruption {
             Interruption::Fatal(error) => return Err(error),
@@ -224,12 +232,14 @@ fn records_of(chunks: &[Bytes]) -> impl Iterator<Item = Bytes> + Send + '_ {
 }
 
 impl TcpRoute {
-    /// Writes `chunks`. They are all in the backlog before the first byte is sent, so a resumption covers them.
+    /// Writes `chunks`. They are added to the backlog before the first byte is sent, so that all of
+    /// them can be resent over QUIC.
     async fn write(&mut self, chunks: &[Bytes]) -> Result<(), Interruption> {
         records_of(chunks).for_each(|text| self.backlog.push(text));
         let mut sealed = Vec::new();
         for text in records_of(chunks) {
-            // One long record at a time, so that it is in the processor's cache when the kernel copies it.
+            // Send one full record at a time, so that it is still in the CPU cache when the kernel
+            // copies it.
             if sealed.len() >= TEXT_BYTES_MAX {
                 self.send(&sealed).await?;
                 sealed.clear();
@@ -287,7 +297,8 @@ impl TcpRoute {
 
     /// Drops acknowledged records, and returns the acknowledged byte count.
     fn trim_backlog(&mut self) -> u64 {
-        // A kernel that does not report the count must not make the backlog grow without bound.
+        // If the kernel does not report the count, assume the maximum so that the backlog stays
+        // bounded.
         let pending = unacknowledged(&self.pipe.socket).unwrap_or(BUFFERED_MAX);
         let acknowledged = self.progress.sent.saturating_sub(pending);
         self.backlog.acknowledge(acknowledged);
@@ -325,7 +336,8 @@ impl TcpRoute {
                     WriteError::Stopped(code) if code == code::DRAINED => Ok(()),
                     other => Err(Interruption::Fatal(other.into())),
                 },
-                // The peer writes nothing, so the pipe is closed.
+                // The peer never writes on this connection, so a completed read means that it was
+                // closed.
                 _ = self.pipe.socket.read_u8() => return Err(Interruption::Closed),
                 () = interval => {}
             }
@@ -333,7 +345,7 @@ impl TcpRoute {
         }
     }
 
-    /// Returns a drained pipe to the pool.
+    /// Returns the TCP connection to the pool after the peer has read all data.
     fn release(mut self) {
         self.progress.moved = self.progress.link.hub.clock.monotonic();
         self.progress.link.pipes.keep_outward(self.pipe, self.progress.moved);

@@ -1,4 +1,5 @@
-//! The idle pipes of one connection, and when another is dialled.
+//! Pool of the idle TCP connections that belong to one QUIC connection. It dials new connections on
+//! demand.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,23 +22,27 @@ use crate::net::figures;
 use crate::net::link::Link;
 use crate::net::purpose::is_far;
 
-/// Pipes that one end of a connection may dial. Together they hold about as much unread as the connection itself may.
+/// Maximum number of outbound TCP connections per QUIC connection. Together they buffer about as
+/// much unread data as the QUIC connection can.
 const OUTWARD_MAX: usize = 64;
-/// Those that it accepts: some that their dialler has closed may still be read.
+/// Maximum number of inbound TCP connections. It is higher because connections that the dialler has
+/// closed may still be read.
 const INWARD_MAX: usize = OUTWARD_MAX * 2;
-/// The dialler closes a pipe that was idle so long.
+/// Idle time after which the dialler closes a connection.
 const IDLE_MAX: Duration = Duration::from_secs(20);
-/// The acceptor does so later, if it has not heard of that: a stream may have been diverted, and its reader be slow.
+/// Idle time after which the acceptor closes a connection. It is longer because a stream may
+/// already be redirected to the connection while its reader is slow.
 const INWARD_IDLE_MAX: Duration = Duration::from_secs(90);
-/// How often idle pipes are looked at.
+/// Interval between checks for expired idle connections.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
-/// The first pause after a failed dial; it doubles up to the longest.
+/// Initial backoff after a failed dial. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The log tells of so many failed dials in a row: fewer happen while a node starts or stops.
+/// Number of consecutive failed dials that triggers a warning. Fewer failures are normal while a
+/// node starts or stops.
 const FAILURES_TOLD: u32 = 4;
 
-/// One end of a pipe.
+/// One endpoint of a bulk TCP connection.
 pub(super) struct Pipe {
     pub(super) socket: TcpStream,
     pub(super) number: PipeNumber,
@@ -46,7 +51,7 @@ pub(super) struct Pipe {
     _counted: figures::Counted,
 }
 
-/// What a pipe takes of the bounds of its node and of its connection.
+/// Permits that a TCP connection holds against the per-node and per-QUIC-connection limits.
 pub(super) struct Place {
     _of_node: OwnedSemaphorePermit,
     _of_connection: OwnedSemaphorePermit,
@@ -69,7 +74,8 @@ struct Idle {
 }
 
 impl Idle {
-    /// Whether it was idle for less than that, and the other end has not closed it.
+    /// Returns whether the connection has been idle for less than `idle_max` and the peer has not
+    /// closed it.
     fn is_of_use(&self, now: Monotonic, idle_max: Duration) -> bool {
         let ready = self.pipe.socket.ready(Interest::READABLE).now_or_never();
         let is_closed = ready.is_some_and(|ready| ready.map_or(true, Ready::is_read_closed));
@@ -77,7 +83,7 @@ impl Idle {
     }
 }
 
-/// The pipes of one connection.
+/// Pool of the TCP connections that belong to one QUIC connection.
 pub(in crate::net) struct Pipes {
     outward_room: Arc<Semaphore>,
     inward_room: Arc<Semaphore>,
@@ -86,7 +92,7 @@ pub(in crate::net) struct Pipes {
 
 #[derive(Default)]
 struct State {
-    /// The last is used first, so that those that are not needed grow old.
+    /// Idle outbound connections, used in LIFO order so that surplus connections expire.
     outward: Vec<Idle>,
     inward: BTreeMap<PipeNumber, Idle>,
     last_number: PipeNumber,
@@ -104,7 +110,8 @@ impl Pipes {
         }
     }
 
-    /// An idle pipe to the peer of `link`. If there is none, one may be dialled for the next who asks.
+    /// Takes an idle connection to the peer of `link`. If there is none, it may start a dial for
+    /// later callers.
     pub(super) fn take_outward(link: &Arc<Link>) -> Option<Pipe> {
         let (pipes, now) = (&link.pipes, link.hub.clock.monotonic());
         let mut state = pipes.state.lock();
@@ -128,20 +135,21 @@ impl Pipes {
         None
     }
 
-    /// Takes back a pipe that the peer has drained.
+    /// Returns an outbound connection to the pool after the peer has read all data.
     pub(super) fn keep_outward(&self, pipe: Pipe, now: Monotonic) {
         if !pipe.records.is_worn() {
             self.state.lock().outward.push(Idle { pipe, since: now });
         }
     }
 
-    /// A place for one more pipe from the peer.
+    /// Acquires the permits for one more inbound connection.
     pub(super) fn place_inward(&self, of_node: OwnedSemaphorePermit) -> Option<Place> {
         let of_connection = Arc::clone(&self.inward_room).try_acquire_owned().ok()?;
         Some(Place { _of_node: of_node, _of_connection: of_connection })
     }
 
-    /// Ends the greeting of a pipe from the peer. Who reads `proof` may divert a stream at once, and it finds the pipe.
+    /// Sends `proof` and registers an inbound connection. Both happen under the lock, because the
+    /// peer may redirect a stream as soon as it reads the proof.
     pub(super) fn admit(&self, pipe: Pipe, proof: &[u8], now: Monotonic) -> io::Result<()> {
         let mut state = self.state.lock();
         if pipe.socket.try_write(proof)? < proof.len() {
@@ -151,39 +159,39 @@ impl Pipes {
         Ok(())
     }
 
-    /// The idle pipe from the peer that has this number.
+    /// Takes the idle inbound connection with the given id.
     pub(super) fn take_inward(&self, number: PipeNumber) -> Option<Pipe> {
         self.state.lock().inward.remove(&number).map(|idle| idle.pipe)
     }
 
-    /// Takes back a pipe that was drained.
+    /// Returns an inbound connection to the pool after its stream was read completely.
     pub(super) fn keep_inward(&self, pipe: Pipe, now: Monotonic) {
         self.state.lock().inward.insert(pipe.number, Idle { pipe, since: now });
     }
 
-    /// Closes those that were idle too long, or that the peer has closed.
+    /// Closes the connections that have expired or that the peer has closed.
     pub(super) fn sweep(&self, now: Monotonic) {
         let mut state = self.state.lock();
         state.outward.retain(|idle| idle.is_of_use(now, IDLE_MAX));
         state.inward.retain(|_, idle| idle.is_of_use(now, INWARD_IDLE_MAX));
     }
 
-    /// Closes the idle ones that this end dialled.
+    /// Closes all idle outbound connections.
     pub(super) fn close_outward(&self) {
         self.state.lock().outward.clear();
     }
 
-    /// Stops using TCP towards a peer that no longer acknowledges it, until a new connection succeeds.
+    /// Stops using TCP to a peer that no longer acknowledges it, until a new dial succeeds.
     pub(super) fn suspend(link: &Link) {
         figures::pipe_fell_back();
         link.pipes.close_outward();
         if link.hub.fallback_warnings.due(link.hub.clock.monotonic()) {
-            tracing::warn!(peer = %link.node(), "TCP to a peer stopped responding, and transfers resumed over \
-                QUIC; check the firewall rules for its peer port");
+            tracing::warn!(peer = %link.node(), "peer stopped responding over TCP, and transfers resumed over QUIC; check the \
+                 firewall rules for its peer port");
         }
     }
 
-    /// The numbers of those that are idle: outward, then inward.
+    /// Returns the ids of the idle outbound and inbound connections, in that order.
     #[cfg(test)]
     pub(super) fn idle(&self) -> [Vec<PipeNumber>; 2] {
         let state = self.state.lock();
@@ -191,7 +199,7 @@ impl Pipes {
         [outward.collect(), state.inward.keys().copied().collect()]
     }
 
-    /// Dials that failed since the last good one; `None` while one is under way.
+    /// Returns the number of consecutive failed dials, or `None` while a dial is in progress.
     #[cfg(test)]
     pub(super) fn failures(&self) -> Option<u32> {
         let state = self.state.lock();
@@ -200,10 +208,12 @@ impl Pipes {
 }
 
 async fn dial_one(link: Arc<Link>, number: PipeNumber, place: Place) {
-    // On a busy node all round trips among bulk may be long.
+    // Also use the RTT of the control connection, because on a busy node every RTT sample of the
+    // bulk connection may be inflated.
     let control = link.peer.route(Class::Control).live();
     let round_trip = control.map_or(Duration::MAX, |control| control.connection.min_rtt());
-    // To a far peer each pipe would have to find the pace of the link by itself, in a window that is too small.
+    // Skip TCP for far peers. Each TCP connection would have to probe the bandwidth separately, and
+    // its window would be too small.
     let dialled = match is_far(round_trip.min(link.connection.min_rtt())) {
         true => None,
         false => Some(dial(&link, number, place).await),
@@ -224,15 +234,16 @@ async fn dial_one(link: Arc<Link>, number: PipeNumber, place: Place) {
             state.retry_at = Some(now + pause.min(PAUSE_MAX));
             state.failures = state.failures.saturating_add(1);
             if state.failures == FAILURES_TOLD {
-                tracing::warn!(peer = %link.node(), %error, "bulk to a peer goes by QUIC, which takes more \
-                    processor time; unless that node is of an older release or has peer.tcp = false, let \
-                    TCP through to its peer port");
+                tracing::warn!(peer = %link.node(), %error, "failed to open a bulk TCP connection; bulk data to this peer will use QUIC, \
+                     which needs more CPU; allow TCP traffic to its peer port, unless it runs an \
+                     older release or has peer.tcp = false");
             }
         }
     }
 }
 
-/// Lets the peer dial pipes for a connection, and closes idle ones, until it ends.
+/// Registers `link` for inbound TCP connections and expires idle ones until the QUIC connection
+/// closes.
 pub(in crate::net) async fn tend(link: Arc<Link>) {
     let Ok(name) = name_of(&link.connection) else { return };
     let (clock, links) = (&link.hub.clock, &link.hub.port.links);

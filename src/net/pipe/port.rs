@@ -1,4 +1,4 @@
-//! The TCP port beside the UDP one: where pipes are dialled from, and accepted.
+//! TCP listener and dialler. They use the same port number as the QUIC endpoint.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,47 +18,48 @@ use crate::net::figures;
 use crate::net::hub::{Hub, canonical};
 use crate::net::link::Link;
 
-/// Greetings that are awaited at once; more connections are closed.
+/// Maximum number of concurrent incoming handshakes. Further connections are closed.
 const GREETINGS_MAX: usize = 32;
-/// Asked of the kernel for what a pipe has received and nobody has read; it takes twice as much, if
-/// `net.core.rmem_max` allows. Left to itself it would take many MiB for each.
+/// Requested receive buffer size. The kernel doubles it, subject to `net.core.rmem_max`. With
+/// auto-tuning, each connection would use many MiB.
 const UNREAD_BYTES: u32 = 512 << 10;
-/// The kernel takes no more of a sender while so much has not left (`TCP_NOTSENT_LOWAT`, tcp(7)).
+/// Amount of unsent data above which the kernel blocks the sender (`TCP_NOTSENT_LOWAT`, tcp(7)).
 const UNSENT_BYTES: u32 = 256 << 10;
-/// After `accept` failed, for want of descriptors or for a connection that died in the queue.
+/// Delay after `accept` fails, for example because file descriptors ran out or a queued connection
+/// was reset.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What all pipes of a node share.
+/// State shared by all bulk TCP connections of a node.
 pub(in crate::net) struct Port {
-    /// Where the node listens; it dials from there, too.
+    /// The node's listen address, which is also the source address of its dials.
     ip: IpAddr,
-    /// One for each pipe that may be open.
+    /// Permits for open TCP connections.
     pub(super) descriptors: Arc<Semaphore>,
-    /// The connections that peers may dial pipes for.
+    /// The QUIC connections for which peers may open TCP connections.
     pub(super) links: Mutex<BTreeMap<Name, Weak<Link>>>,
 }
 
 impl Port {
-    /// For a node that listens on `ip`, and may have so many pipes.
+    /// Creates the state for a node that listens on `ip` and allows up to `pipes` TCP connections.
     pub(in crate::net) fn new(ip: IpAddr, pipes: usize) -> Self {
         Self { ip, descriptors: Arc::new(Semaphore::new(pipes)), links: Mutex::default() }
     }
 }
 
-/// Listens on `address`.
+/// Binds a listener to `address`.
 pub(in crate::net) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = socket_for(address)?;
-    // What is accepted inherits it.
+    // Accepted sockets inherit the buffer size.
     socket.set_recv_buffer_size(UNREAD_BYTES)?;
     if address.is_ipv6() && address.ip().is_unspecified() {
-        // `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is set to.
+        // Make `[::]` accept IPv4 regardless of `net.ipv6.bindv6only`.
         SockRef::from(&socket).set_only_v6(false)?;
     }
     socket.bind(address)?;
     socket.listen(1_024)
 }
 
-/// Accepts pipes, for ever.
+/// Accepts TCP connections until the task is cancelled.
 pub(in crate::net) async fn accept(hub: Arc<Hub>, listener: TcpListener) {
     let greetings = Arc::new(Semaphore::new(GREETINGS_MAX));
     loop {
@@ -78,7 +79,7 @@ pub(in crate::net) async fn accept(hub: Arc<Hub>, listener: TcpListener) {
             let welcomed = timeout_at(&*hub.clock, deadline, welcome(hub, socket, descriptor));
             if let Err(error) = welcomed.await.unwrap_or(Err(io::ErrorKind::TimedOut.into())) {
                 figures::refused("pipe");
-                tracing::debug!(%address, %error, "a pipe was refused");
+                tracing::debug!(%address, %error, "bulk TCP connection rejected");
             }
         };
         hub.tasks.spawn("pipe greeting", Box::pin(task)).detach();
@@ -92,19 +93,21 @@ async fn welcome(
 ) -> io::Result<()> {
     let hello = hello(&mut socket).await?;
     let link = hub.port.links.lock().get(&hello.name).and_then(Weak::upgrade);
-    let link = link.ok_or_else(|| io::Error::other("it names no connection of this node"))?;
+    let link =
+        link.ok_or_else(|| io::Error::other("the handshake refers to an unknown QUIC connection"))?;
     let (connection, dialler) = (&link.connection, link.node());
     let party = Party { connection, dialler, random: hub.entropy.next_id() };
     let proven = examine(&mut socket, party, &hello).await?;
     link.pipes.sweep(hub.clock.monotonic());
     let place = link.pipes.place_inward(descriptor);
-    let place = place.ok_or_else(|| io::Error::other("it has enough pipes"))?;
+    let place =
+        place.ok_or_else(|| io::Error::other("the peer has too many bulk TCP connections"))?;
     socket.writable().await?;
     let pipe = Pipe::new(socket, proven.number, proven.records, place);
     link.pipes.admit(pipe, &proven.proof, hub.clock.monotonic())
 }
 
-/// Dials a pipe to the peer of `link`, at the port that has the number of its UDP one.
+/// Dials the peer of `link` on the TCP port with the same number as its UDP port.
 pub(super) async fn dial(link: &Link, number: PipeNumber, place: Place) -> io::Result<Pipe> {
     let hub = &link.hub;
     let address = link.peer.address().unwrap_or(canonical(link.connection.remote_address()));
@@ -116,7 +119,7 @@ pub(super) async fn dial(link: &Link, number: PipeNumber, place: Place) -> io::R
         let mut socket = socket.connect(address).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES)?;
-        // A close is a reset, which the peer sees though it has not read what came before.
+        // With zero linger, closing sends a reset, which the peer sees even if it has unread data.
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let (connection, random) = (&link.connection, hub.entropy.next_id());
         let party = Party { connection, dialler: hub.node, random };
@@ -126,10 +129,11 @@ pub(super) async fn dial(link: &Link, number: PipeNumber, place: Place) -> io::R
     let dialled =
         timeout_at(&*hub.clock, deadline_in(&*hub.clock, hub.limits.dial_timeout), dialling);
     let dialled = dialled.await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
-    dialled.map_err(|error: io::Error| io::Error::other(format!("tcp {address}: {error}")))
+    dialled.map_err(|error: io::Error| io::Error::other(format!("TCP address {address}: {error}")))
 }
 
-/// A node may listen on a port that a pipe dialled from, or was accepted at (`SO_REUSEADDR` on both, socket(7)).
+/// Creates a socket with `SO_REUSEADDR` (socket(7)), so that a node can listen on a port that
+/// another bulk TCP socket has used.
 fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true).map(|()| socket)

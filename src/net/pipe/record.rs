@@ -1,49 +1,53 @@
-//! Records: what passes through a pipe, sealed. Pure.
+//! Record layer, which encrypts the data on a bulk TCP connection. The module performs no I/O.
 //!
 //! ```text
-//! length u32, little-endian | so many bytes, encrypted | tag, 16 bytes
+//! length (u32, little-endian) | ciphertext (length bytes) | tag (16 bytes)
 //! ```
-//! As in TLS 1.3 (RFC 8446 §5.2, §5.3) the cipher is AES-128-GCM, and the nonce is a secret with the count of records
-//! mixed in. The additional data is the header and the id of the stream. Records are longer than those of TLS, so that a
-//! chunk is opened in the buffer that it was read into.
+//! As in TLS 1.3 (RFC 8446 §5.2, §5.3), the cipher is AES-128-GCM, and the nonce is a secret value
+//! XORed with the record sequence number. The additional authenticated data is the header and the
+//! stream id. Records are larger than TLS records, so that an entire chunk can be decrypted in the
+//! buffer that it was read into.
 
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
-/// How long a record's header is.
+/// Size of a record header, in bytes.
 pub(super) const HEADER_BYTES: usize = 4;
-/// How long its tag is.
+/// Size of an authentication tag, in bytes.
 pub(super) const TAG_BYTES: usize = 16;
-/// Room behind a text for its tag and the next header, which come with the same read.
+/// Extra buffer capacity after a record's data for its tag and the next header, which are received
+/// in the same read.
 pub(in crate::net) const SPARE_BYTES: usize = TAG_BYTES + HEADER_BYTES;
-/// The longest text of a record.
+/// Maximum plaintext size of a record, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 256 << 10;
 
-/// What one key may seal: RFC 8446 §5.5 allows 2^24.5 records of 2^14 bytes.
+/// Maximum number of bytes encrypted with one key. RFC 8446 §5.5 allows 2^24.5 records of 2^14
+/// bytes.
 const SEALED_BYTES_MAX: u64 = 1 << 38;
-/// A key that has sealed so much begins no other stream.
+/// Number of encrypted bytes after which a key is not used for new streams.
 const WORN_FROM: u64 = SEALED_BYTES_MAX / 4;
 
-/// The secret of one pipe.
+/// Key material of one TCP connection.
 pub(super) struct Secret {
     pub(super) key: [u8; 16],
     pub(super) nonce: [u8; NONCE_LEN],
 }
 
-/// What is not the next record of a pipe, or cannot become it.
+/// Error from encrypting or decrypting a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::net) enum RecordError {
-    /// Its header names more than a record holds.
-    #[error("a record of {0} bytes is over the bound of {TEXT_BYTES_MAX}")]
+    /// The record exceeds the size limit.
+    #[error("record of {0} bytes exceeds the limit of {TEXT_BYTES_MAX} bytes")]
     TooLong(usize),
-    /// It was changed, or belongs elsewhere.
-    #[error("a record does not match its tag")]
+    /// The record was modified, or belongs to a different position, stream or connection.
+    #[error("record authentication failed")]
     Forged,
-    /// The key may seal no more.
-    #[error("the key is used up")]
+    /// The key has reached its usage limit.
+    #[error("the encryption key has reached its usage limit")]
     UsedUp,
 }
 
-/// A key, and how far one end of a pipe has come with it. An end only seals, or only opens.
+/// Cipher state of one endpoint of a TCP connection. An endpoint either only encrypts or only
+/// decrypts.
 pub(super) struct Records {
     key: LessSafeKey,
     first_nonce: [u8; NONCE_LEN],
@@ -53,24 +57,24 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Before the first record, which belongs to no stream.
+    /// Creates the state for the handshake record, which belongs to no stream.
     pub(super) fn new(secret: &Secret) -> Result<Self, RecordError> {
         let key = UnboundKey::new(&AES_128_GCM, &secret.key).map_err(|_| RecordError::UsedUp)?;
         let (key, first_nonce) = (LessSafeKey::new(key), secret.nonce);
         Ok(Self { key, first_nonce, stream: u64::MAX, count: 0, bytes: 0 })
     }
 
-    /// The next records belong to the stream that has this id.
+    /// Binds subsequent records to the given stream id.
     pub(super) const fn begin(&mut self, stream: u64) {
         self.stream = stream;
     }
 
-    /// Whether it is time for another key.
+    /// Returns whether the key is too close to its usage limit for a new stream.
     pub(super) const fn is_worn(&self) -> bool {
         self.bytes >= WORN_FROM
     }
 
-    /// Adds the next record to `sealed`.
+    /// Encrypts the next record and appends it to `sealed`.
     pub(super) fn seal(&mut self, text: &[u8], sealed: &mut Vec<u8>) -> Result<(), RecordError> {
         let header = header_of(text.len())?;
         let nonce = self.next_nonce(text.len())?;
@@ -86,7 +90,8 @@ impl Records {
         Ok(())
     }
 
-    /// Opens what follows the next header, tag included, where it lies: it then begins with the text.
+    /// Decrypts the next record in place. `sealed` holds the ciphertext and tag, and starts with
+    /// the plaintext on return.
     pub(super) fn open(&mut self, sealed: &mut [u8]) -> Result<(), RecordError> {
         let length = sealed.len().checked_sub(TAG_BYTES).ok_or(RecordError::Forged)?;
         let (header, nonce) = (header_of(length)?, self.next_nonce(length)?);
@@ -117,7 +122,7 @@ impl Records {
     }
 }
 
-/// How long the text behind a header is; what is too long is refused before anything is allocated.
+/// Returns the plaintext length in a header. Oversized records are rejected before any allocation.
 pub(super) fn length_in(header: [u8; HEADER_BYTES]) -> Result<usize, RecordError> {
     let length = u32::from_le_bytes(header) as usize;
     header_of(length).map(|_| length)
@@ -161,11 +166,14 @@ mod tests {
 
         assert!(!two.windows(text.len()).any(|window| window == text));
         assert_eq!(opened(records(1), &[first, first].concat()), [text], "repeated");
-        assert!(opened(records(1), second).is_empty(), "one left out");
-        assert!(opened(records(2), &two).is_empty(), "another pipe");
+        assert!(opened(records(1), second).is_empty(), "a skipped record must be detected");
+        assert!(
+            opened(records(2), &two).is_empty(),
+            "a record from another connection must be rejected"
+        );
         let mut later = records(1);
         later.begin(4);
-        assert!(opened(later, &two).is_empty(), "another stream");
+        assert!(opened(later, &two).is_empty(), "a record from another stream must be rejected");
     }
 
     #[test]

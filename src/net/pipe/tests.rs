@@ -1,4 +1,4 @@
-//! Two nodes on loopback, with a relay in the way of their pipes that may do anything to what passes.
+//! Tests with two nodes on loopback and a fault-injecting relay on their bulk TCP connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const CHUNK: usize = 256 << 10;
 const LOOPBACK: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
-/// Echoes calls, and hands transfers to the test.
+/// Handler that echoes calls and passes transfers to the test.
 struct Serving(mpsc::Sender<BulkStream>);
 
 #[async_trait]
@@ -52,19 +52,19 @@ impl Handler for Serving {
         _: Bytes,
         stream: BulkStream,
     ) -> Result<(), HandlerError> {
-        self.0.send(stream).await.map_err(|_| HandlerError::Failed("the test is over".into()))
+        self.0.send(stream).await.map_err(|_| HandlerError::Failed("the test has ended".into()))
     }
 }
 
-/// What the relay does to the next bytes from the dialler.
+/// Fault that the relay applies to the next bytes from the dialler.
 #[derive(Clone, Copy, Default)]
 enum Deed {
     #[default]
     Pass,
     FlipOneBit,
-    /// Not even a close gets through.
+    /// Drops all data and does not forward a close.
     Swallow,
-    /// Only what one small packet holds gets through.
+    /// Forwards only reads that fit in one small packet.
     LoseLarge,
     Close,
 }
@@ -83,7 +83,7 @@ struct Pair {
     receiver: Arc<QuicTransport>,
     served: mpsc::Receiver<BulkStream>,
     relay: Arc<Mutex<Relay>>,
-    /// Where the receiver accepts pipes.
+    /// Address of the receiver's TCP listener.
     port: SocketAddr,
 }
 
@@ -135,13 +135,13 @@ fn pattern(length: usize, seed: usize) -> Bytes {
 }
 
 impl Pair {
-    /// They have their connections, and no pipe yet.
+    /// Creates a pair with QUIC connections but no TCP connection.
     async fn new(deed: Deed) -> Self {
         let (sender, receiver) = (node(1), node(2));
         let (serving, served) = mpsc::channel(1);
         receiver.serve(Arc::new(Serving(serving)));
         sender.learn(receiver.hub.node, receiver.local_address().unwrap());
-        // The number of its UDP port may be taken for TCP.
+        // Use a new port, because the TCP port with the UDP port's number may be in use.
         let listener = listen(LOOPBACK).unwrap();
         let (port, tasks) = (listener.local_addr().unwrap(), Arc::clone(&receiver.hub.tasks));
         tasks.spawn("accept", accept(Arc::clone(&receiver.hub), listener).boxed()).detach();
@@ -159,14 +159,14 @@ impl Pair {
         pair
     }
 
-    /// The sender has an idle pipe.
+    /// Creates a pair whose sender has an idle TCP connection.
     async fn piped() -> Self {
         let mut pair = Self::new(Deed::Pass).await;
         pair.transfer_until(|link| !link.pipes.idle()[0].is_empty()).await;
         pair
     }
 
-    /// The same without the relay, which has buffers of its own.
+    /// Like `piped`, but bypasses the relay, which adds its own buffering.
     async fn piped_directly() -> Self {
         let mut pair = Self::new(Deed::Pass).await;
         pair.sender.learn(pair.receiver.hub.node, pair.port);
@@ -179,10 +179,12 @@ impl Pair {
     }
 
     async fn in_time<T>(&self, future: impl Future<Output = T>) -> T {
-        timeout_at(&*self.sender.hub.clock, self.soon(), future).await.expect("it does not hang")
+        timeout_at(&*self.sender.hub.clock, self.soon(), future)
+            .await
+            .expect("the operation timed out")
     }
 
-    /// The sender's end of the connection for bulk, and the receiver's.
+    /// Returns the sender's and the receiver's end of the QUIC bulk connection.
     fn links(&self) -> [Arc<Link>; 2] {
         let link = |of: &QuicTransport, to: &QuicTransport| {
             of.hub.known(to.hub.node).unwrap().route(Class::Bulk).live().unwrap()
@@ -190,13 +192,13 @@ impl Pair {
         [link(&self.sender, &self.receiver), link(&self.receiver, &self.sender)]
     }
 
-    /// Both ends of a new transfer.
+    /// Opens a transfer and returns both ends.
     async fn open(&mut self) -> (BulkStream, BulkStream) {
         let opened = self.sender.open(self.receiver.hub.node, SERVICE, Bytes::new(), self.soon());
         (opened.await.unwrap(), self.served.recv().await.unwrap())
     }
 
-    /// Both ends of a transfer that a chunk has passed through.
+    /// Opens a transfer, sends one chunk, and returns both ends.
     async fn under_way(&mut self) -> (BulkStream, BulkStream) {
         let (mut from, mut to) = self.open().await;
         let (sent, got) = join(from.sender.send(pattern(CHUNK, 0)), to.receiver.next()).await;
@@ -204,7 +206,7 @@ impl Pair {
         (from, to)
     }
 
-    /// Sends pieces of these lengths to a reader that gives up each call that has to wait.
+    /// Sends pieces of the given lengths to a reader that cancels every call that would block.
     async fn transfer(&mut self, lengths: &[usize]) {
         let (mut from, mut to) = self.open().await;
         let pieces: Vec<Bytes> = lengths.iter().map(|length| pattern(*length, *length)).collect();
@@ -227,11 +229,15 @@ impl Pair {
         assert!(self.in_time(join(sending, receiving)).await.1 == pieces);
     }
 
-    /// Makes transfers, each when no dial is under way, until it is so.
+    /// Repeats transfers until the condition holds. It waits for any dial to complete after each
+    /// transfer.
     async fn transfer_until(&mut self, is_so: impl Fn(&Link) -> bool) {
         let until = self.soon();
         while !is_so(&self.links()[0]) {
-            assert!(self.sender.hub.clock.monotonic() < until, "it never comes to pass");
+            assert!(
+                self.sender.hub.clock.monotonic() < until,
+                "timed out waiting for the condition"
+            );
             self.transfer(&[CHUNK]).await;
             self.until(|| self.links()[0].pipes.failures().is_some()).await;
         }
@@ -254,7 +260,7 @@ impl Pair {
         self.relay.lock().seen.len()
     }
 
-    /// Sends until that fails.
+    /// Sends pieces until a send fails, and returns the error.
     async fn flood(&self, from: &mut BulkStream) -> PeerError {
         let flooding = async {
             loop {
@@ -298,7 +304,7 @@ async fn a_large_call_takes_a_pipe_and_gives_it_back_and_a_small_transfer_takes_
     let answer = pair.sender.call(pair.receiver.hub.node, SERVICE, request.clone(), pair.soon());
 
     assert!(answer.await.unwrap() == request);
-    assert!(pair.links()[1].peer.heard_by_pipes() > 0, "it is a sign of life");
+    assert!(pair.links()[1].peer.heard_by_pipes() > 0, "TCP data must count as peer activity");
     assert!(pair.relayed() - before > 1 << 20);
     pair.await_idle_pipe().await;
     assert_eq!(pair.links()[0].pipes.idle()[0], pipes);
@@ -312,8 +318,8 @@ async fn a_changed_bit_breaks_its_transfer_and_no_other() {
 
     let (_, got) = join(pair.flood(&mut from), pair.in_time(to.receiver.next())).await;
 
-    assert!(got.unwrap_err().to_string().contains("does not match its tag"));
-    assert!(to.receiver.next().await.is_err(), "nothing comes behind it");
+    assert!(got.unwrap_err().to_string().contains("record authentication failed"));
+    assert!(to.receiver.next().await.is_err(), "no data may follow a corrupt record");
     pair.transfer(&[CHUNK; 3]).await;
 }
 
@@ -328,7 +334,7 @@ async fn a_transfer_whose_pipe_is_closed_before_its_last_record_ends_over_quic()
     assert_eq!(pair.in_time(to.receiver.next()).await.unwrap(), None);
 }
 
-/// A transfer that has delivered one chunk by TCP, and whose connection was then reset.
+/// Returns a transfer that delivered one chunk over TCP before its connection was reset.
 async fn reset_midway() -> (Pair, BulkStream, BulkStream) {
     let mut pair = Pair::piped().await;
     let (from, to) = pair.under_way().await;
@@ -368,7 +374,7 @@ async fn bytes_that_a_proxy_acknowledged_and_lost_fail_the_transfer_instead_of_l
     let mut pair = Pair::piped().await;
     let (mut from, mut to) = pair.under_way().await;
     pair.relay.lock().deed = Deed::Swallow;
-    // The socket buffers hold less than this, so the relay acknowledges the first chunks.
+    // This exceeds the socket buffers, so the relay must acknowledge the first chunks.
     for seed in 0..40 {
         pair.in_time(from.sender.send(pattern(CHUNK, seed))).await.unwrap();
     }
@@ -416,7 +422,7 @@ async fn a_refusal_reaches_a_sender_that_took_a_pipe() {
 
     assert!(matches!(error, PeerError::Refused { .. }), "{error}");
     assert!(pair.served.try_recv().is_err());
-    // The pipe that nobody has read does not stay.
+    // The unread TCP connection must be closed.
     let [_, link] = pair.links();
     let began = link.hub.clock.monotonic();
     pair.until(|| {
@@ -463,7 +469,7 @@ async fn who_replays_a_greeting_or_sends_anything_else_gets_no_pipe() {
         drop(socket.write_all(said).await);
         drop(pair.in_time(socket.read_to_end(&mut answer)).await);
 
-        assert!(answer.len() <= answered, "it got a proof");
+        assert!(answer.len() <= answered, "the client must not receive a proof");
     }
 }
 
@@ -480,7 +486,8 @@ async fn an_idle_pipe_is_closed_by_its_dialler_first() {
     assert_eq!([0, 20, 90].map(idle_after), [[1, 1], [0, 1], [0, 0]]);
 }
 
-/// A transfer in a pipe that has stopped passing, and an idle pipe that has, too.
+/// Returns a pair with a transfer on a blocked TCP connection, and an idle TCP connection that is
+/// also blocked.
 async fn stalled() -> (Pair, BulkStream, BulkStream) {
     let mut pair = Pair::piped().await;
     let (mut from, to) = pair.under_way().await;
@@ -531,7 +538,7 @@ async fn who_was_called_sends_through_a_pipe_of_its_own() {
     })
     .await;
     one_more().await;
-    assert!(link.pipes.idle()[0].is_empty(), "it is in use");
+    assert!(link.pipes.idle()[0].is_empty(), "the connection must be in use");
     to.sender.finish().await.unwrap();
 
     assert_eq!(from.receiver.next().await.unwrap(), None);
