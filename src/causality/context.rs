@@ -1,8 +1,13 @@
-//! What a client has seen of a key, as it carries it from a read to a write: opaque to it.
+//! Causal context: an opaque token that records which writes of a key a client has seen. The client
+//! receives it from a read and sends it with its next write.
 //!
-//! The text is base64url without padding over: format (1 byte), the greatest time seen, the nodes,
-//! the vector's entries (node by its place, boot, stint, counter), all numbers as LEB128, and
-//! eight bytes of a checksum over all that and the key that the context belongs to.
+//! The token is unpadded base64url. It encodes these fields, with all integers in LEB128:
+//!
+//! 1. The format version (1 byte).
+//! 2. The highest HLC timestamp seen.
+//! 3. The list of node ids.
+//! 4. The version vector entries (node index, boot counter, actor epoch, counter).
+//! 5. An 8-byte checksum over the preceding fields and the key that the context belongs to.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,54 +19,55 @@ use super::dot::{Actor, Dot};
 use super::hybrid_clock::HybridTime;
 use super::vector::VersionVector;
 
-/// The longest context in its text form: it must fit into an HTTP header.
+/// Maximum length of an encoded context, in bytes. The context must fit in an HTTP header.
 pub const CONTEXT_TEXT_MAX: usize = 16 << 10;
 
-/// The format that is written.
+/// Format version that this release writes.
 const FORMAT: u8 = 1;
 const CHECKSUM_BYTES: usize = 8;
-/// Counters of a context lie below; a node never counts so far, and can always count on.
+/// Exclusive upper limit for counters in a context. Real counters never reach it, and it leaves
+/// room to increment without overflow.
 const COUNTER_MAX: u64 = 1 << 48;
 
 /// The writes of one key that a client has seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CausalContext {
-    /// The writes.
+    /// Version vector of the writes seen.
     pub seen: VersionVector,
-    /// A time not before any of them: what supersedes them is stamped above it.
+    /// Upper bound on the timestamps of those writes. A superseding write gets a higher timestamp.
     pub time: HybridTime,
 }
 
-/// Text that is no context of that key.
+/// Error from decoding a causal context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidContext {
-    /// Longer than any that was given out.
+    /// The context exceeds [`CONTEXT_TEXT_MAX`].
     #[error("the context is longer than {CONTEXT_TEXT_MAX} bytes")]
     TooLong,
-    /// Not what was given out, or given out for another key.
+    /// The context is malformed, or was issued for a different key.
     #[error(
-        "the context is damaged, or it belongs to another key: send it as it was received with \
-         this key"
+        "the context is corrupt or belongs to a different key; send it exactly as it was \
+         returned for this key"
     )]
     Foreign,
-    /// Given out by a newer release.
-    #[error("the context has format {0}, which this release does not read")]
+    /// The context was issued by a newer release.
+    #[error("the context has format {0}, which this release does not support")]
     Newer(u8),
 }
 
-/// A context of more actors than its text may name.
+/// Error for a context with too many actors to encode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the key was written by {actors} actors, which is more than a context can carry")]
+#[error("the key has writes from {actors} actors, which is too many to encode in a context")]
 pub struct ContextTooLong {
-    /// How many.
+    /// Number of actors in the version vector.
     pub actors: usize,
 }
 
 impl CausalContext {
-    /// The context's text for the key that `scope` names.
+    /// Encodes the context for the key identified by `scope`.
     ///
     /// # Errors
-    /// [`ContextTooLong`] if it would be longer than [`CONTEXT_TEXT_MAX`].
+    /// Returns [`ContextTooLong`] if the result would exceed [`CONTEXT_TEXT_MAX`].
     pub fn encode(&self, scope: &[u8]) -> Result<String, ContextTooLong> {
         let mut nodes: Vec<NodeId> = self.seen.iter().map(|(actor, _)| actor.node).collect();
         nodes.dedup();
@@ -88,10 +94,10 @@ impl CausalContext {
         Ok(text)
     }
 
-    /// The context of the key that `scope` names.
+    /// Decodes a context for the key identified by `scope`.
     ///
     /// # Errors
-    /// [`InvalidContext`] unless it is one that was given out for that key.
+    /// Returns [`InvalidContext`] if `text` is not a valid context for that key.
     pub fn decode(text: &str, scope: &[u8]) -> Result<Self, InvalidContext> {
         if text.len() > CONTEXT_TEXT_MAX {
             return Err(InvalidContext::TooLong);
@@ -220,7 +226,7 @@ mod tests {
         #[test]
         fn foreign_text_is_refused_without_a_panic(text: String, bytes: Vec<u8>) {
             prop_assert!(CausalContext::decode(&text, b"k").is_err());
-            // Whoever computes the checksum himself is still read with care.
+            // Malformed input with a valid checksum must not cause a panic either.
             let sealed = [&bytes[..], &checksum(b"k", &bytes)].concat();
             drop(CausalContext::decode(&URL_SAFE_NO_PAD.encode(sealed), b"k"));
         }

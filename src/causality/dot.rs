@@ -1,4 +1,4 @@
-//! The name of one write.
+//! Dots and actors, which together identify a write.
 
 use std::fmt;
 
@@ -6,20 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// Who mints dots: a node in one boot and one stint.
+/// An issuer of dots, identified by a node id, a boot counter and an actor epoch.
 ///
-/// The boot counter is fsynced at every start, so a node that lost its memory is another actor.
-/// A node that has no local record of a key starts a new stint for it, so a vector entry never
-/// covers a value that the minter had forgotten.
+/// The boot counter is fsynced on every start, so a node becomes a new actor when it loses its
+/// in-memory state. A node also starts a new epoch for a key that it has no local record of. A
+/// vector entry therefore never covers a value that its actor has forgotten.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Actor {
-    /// The node that mints.
+    /// The node that assigns the dots.
     #[serde(rename = "n")]
     pub node: NodeId,
-    /// How often it had been started.
+    /// Number of times that the node has been started.
     #[serde(rename = "b")]
     pub boot: u32,
-    /// Counts the keys that it met without a local record in this boot.
+    /// The actor epoch. It increases each time the node writes a key without a usable actor during
+    /// this boot.
     #[serde(rename = "s")]
     pub stint: u64,
 }
@@ -30,14 +31,14 @@ impl fmt::Debug for Actor {
     }
 }
 
-/// One write of one key: the actor that minted it and that actor's count for the key
-/// (Preguiça et al., "Dotted Version Vectors", 2012).
+/// Unique identifier of one write to a key: an actor and that actor's counter for the key (Preguiça
+/// et al., "Dotted Version Vectors", 2012).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dot {
-    /// Who minted it.
+    /// The actor that assigned the dot.
     #[serde(rename = "a")]
     pub actor: Actor,
-    /// The actor's count for this key, from 1.
+    /// The actor's counter for this key, starting at 1.
     #[serde(rename = "c")]
     pub counter: u64,
 }

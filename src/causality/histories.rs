@@ -1,10 +1,12 @@
-//! Siblings against a reference model: sets of writes, as in the definition of causal histories
-//! (Schwarz and Mattern, 1994), over thousands of random histories of one key.
+//! Model-based tests of sibling sets. They compare the implementation with explicit sets of writes,
+//! as in the definition of causal histories (Schwarz and Mattern, 1994), over thousands of random
+//! histories of one key.
 //!
-//! A history has replicas that mint, exchange and lose their records, restart with or without
-//! them, messages that arrive late or twice, and clients that write with what they have read. The
-//! model keeps, for each copy, the whole set of writes that it knows of and the subset that
-//! stands; nothing in it is compressed, so nothing in it can be wrong about what a vector covers.
+//! In a history, replicas accept writes, exchange records, lose records, and restart with or
+//! without their data. Messages are delayed or duplicated, and clients write with the context that
+//! they last read. For each replica, the model stores the full set of known writes and the subset
+//! that is not superseded. The model uses no compression, so it cannot share a bug with the version
+//! vectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,33 +15,33 @@ use proptest::prelude::*;
 use super::{Dot, Siblings, Stints, VersionVector};
 use crate::types::NodeId;
 
-/// The key's hash.
+/// Hash of the key under test.
 const KEY: u64 = 42;
 const REPLICAS: usize = 4;
 const CLIENTS: usize = 3;
 
 type Write = u32;
 
-/// One step of a history; numbers are taken modulo what there is.
+/// One step of a history. A step that refers to a missing message has no effect.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// A client writes with its context.
     Put { client: usize, replica: usize },
-    /// Somebody writes who has read nothing.
+    /// A client writes without a context.
     PutBlindly { replica: usize },
-    /// A client reads two copies, merged, and keeps the context.
+    /// A client reads two replicas, merges them and stores the context.
     Read { client: usize, replica: usize, other: usize },
-    /// One copy is merged into another.
+    /// One replica's record is merged into another's.
     Exchange { from: usize, to: usize },
-    /// A copy is on its way: a message, a hint, a backup.
+    /// A snapshot of a record is sent, for example as a message, hint or backup.
     Send { from: usize },
-    /// It arrives, perhaps not for the first time.
+    /// A snapshot is delivered, possibly as a duplicate.
     Arrive { message: usize, to: usize },
-    /// A record is removed while its node runs on.
+    /// A running node removes its record.
     Remove { replica: usize },
     /// A node restarts with its record.
     Restart { replica: usize },
-    /// A node restarts and has lost its record.
+    /// A node restarts without its record.
     RestartEmpty { replica: usize },
 }
 
@@ -59,7 +61,7 @@ fn steps() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A copy and what it is in the model.
+/// A replica's sibling set and the corresponding model state.
 #[derive(Clone, Debug, Default)]
 struct Copy {
     siblings: Siblings<Write>,
@@ -89,14 +91,14 @@ impl Copy {
     }
 }
 
-/// What a client has seen, and what it is in the model.
+/// A client's version vector and the corresponding model state.
 #[derive(Clone, Debug, Default)]
 struct Context {
     seen: VersionVector,
     known: BTreeSet<Write>,
 }
 
-/// A node: its record of the key, if it has one.
+/// A node and its record of the key, if it has one.
 struct Node {
     id: NodeId,
     boot: u32,
@@ -104,7 +106,7 @@ struct Node {
     copy: Option<Copy>,
 }
 
-/// Whether a node that loses its record forgets its actor, as it must.
+/// Whether a node starts a new actor epoch when it loses its record, which correctness requires.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Losing {
     EndsTheStint,
@@ -139,7 +141,7 @@ impl World {
             Step::Put { client, replica } => {
                 let context = self.clients[client].clone();
                 let copy = self.put(replica, &context)?;
-                // With siblings left the client has not seen them, so it gets no context.
+                // If siblings remain, the client has not seen them and receives no context.
                 if copy.siblings.len() == 1 {
                     self.clients[client] =
                         Context { seen: copy.siblings.seen().clone(), known: copy.known };
@@ -184,7 +186,8 @@ impl World {
         self.check()
     }
 
-    /// An owner mints, under the key's lock, with what it holds itself.
+    /// Assigns a dot from the replica's local record and applies the write, as a replica does under
+    /// the key lock.
     fn put(&mut self, replica: usize, context: &Context) -> Result<Copy, String> {
         let write = self.dots.len() as Write;
         let node = &mut self.nodes[replica];
@@ -193,7 +196,7 @@ impl World {
         let counter = seen.map_or(0, |seen| seen.counter(actor)) + 1;
         let dot = Dot { actor, counter };
         if let Some(earlier) = self.dots.insert(dot, write) {
-            return Err(format!("{dot:?} is write {earlier} and write {write}"));
+            return Err(format!("{dot:?} was assigned to both write {earlier} and write {write}"));
         }
         let copy = node.copy.get_or_insert_default();
         copy.write(context, dot, write);
@@ -211,7 +214,7 @@ impl World {
     fn check_copy(&self, copy: &Copy) -> Result<(), String> {
         let values: BTreeSet<Write> = copy.siblings.iter().map(|(_, write)| *write).collect();
         if values != copy.standing {
-            return Err(format!("{values:?} stand, {:?} should", copy.standing));
+            return Err(format!("live values are {values:?}, expected {:?}", copy.standing));
         }
         for (dot, write) in &self.dots {
             let (covered, known) =
@@ -223,7 +226,7 @@ impl World {
         Ok(())
     }
 
-    /// Everybody exchanges with everybody, in an order of its own for each of them.
+    /// Merges every replica into every other one, in a different order for each.
     fn converge(&mut self) -> Result<(), String> {
         for round in 0..REPLICAS {
             for to in 0..REPLICAS {
@@ -237,7 +240,7 @@ impl World {
         }
         let first = self.nodes[0].copy.as_ref().map(|copy| &copy.siblings);
         let same = |node: &Node| node.copy.as_ref().map(|copy| &copy.siblings) == first;
-        if self.nodes.iter().all(same) { Ok(()) } else { Err("copies differ at the end".into()) }
+        if self.nodes.iter().all(same) { Ok(()) } else { Err("replicas did not converge".into()) }
     }
 }
 
@@ -256,8 +259,8 @@ proptest! {
     }
 }
 
-/// Riak's kv679, second form: a record is removed, an older copy of it comes back, and the node
-/// counts on from there.
+/// Second form of Riak's kv679: a record is removed, an older version of it returns, and the node
+/// continues from the older counter.
 const LOST_AND_BACK: [Step; 7] = [
     Step::PutBlindly { replica: 0 },
     Step::Send { from: 0 },
@@ -277,7 +280,7 @@ fn a_replica_that_lost_its_record_never_mints_a_dot_that_an_old_vector_covers() 
     world.converge().unwrap();
 
     let standing = world.nodes[1].copy.as_ref().unwrap().siblings.len();
-    assert_eq!(standing, 3, "the write after the loss stands beside the two before it");
+    assert_eq!(standing, 3, "the write after the loss must be a sibling of the two earlier writes");
 }
 
 #[test]
@@ -286,5 +289,5 @@ fn the_model_notices_a_dot_that_is_minted_twice() {
 
     let ended: Result<(), String> = LOST_AND_BACK.into_iter().try_for_each(|step| world.take(step));
 
-    assert!(ended.unwrap_err().contains("is write 1 and write 2"));
+    assert!(ended.unwrap_err().contains("both write 1 and write 2"));
 }

@@ -1,4 +1,5 @@
-//! Hybrid logical clocks: stamps near wall time that respect causality (Kulkarni et al., 2014).
+//! Hybrid logical clock (HLC). Its timestamps respect causality and stay close to wall-clock time
+//! (Kulkarni et al., 2014).
 
 use std::fmt;
 use std::time::Duration;
@@ -7,19 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// A hybrid timestamp: 48 bits of Unix milliseconds, 16 bits that count within one.
+/// An HLC timestamp: 48 bits of Unix time in milliseconds, followed by a 16-bit logical counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct HybridTime(pub u64);
 
 impl HybridTime {
-    /// The first timestamp of a millisecond.
+    /// Returns the lowest timestamp in the given millisecond.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis << 16)
     }
 
-    /// Its wall-clock part: milliseconds since 1970-01-01 UTC.
+    /// Returns the physical part, in milliseconds since 1970-01-01 UTC.
     #[must_use]
     pub const fn millis(self) -> u64 {
         self.0 >> 16
@@ -32,27 +33,31 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// The order of writes that saw nothing of each other: time first, then the minting node, so
-/// that no two writes are equal.
+/// An HLC timestamp and a node id, which totally order concurrent writes. The node id breaks ties
+/// between equal timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp {
-    /// When the write was minted.
+    /// HLC timestamp of the write.
     #[serde(rename = "t")]
     pub time: HybridTime,
-    /// Where it was minted.
+    /// The node that assigned the timestamp.
     #[serde(rename = "n")]
     pub node: NodeId,
 }
 
-/// A peer's time lies too far ahead of this node's wall clock.
+/// Error for a peer timestamp that is too far ahead of this node's wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a peer's clock is {ahead:?} ahead of this node's: check the clocks (NTP) of both")]
+#[error(
+    "a peer's clock is {ahead:?} ahead of this node's clock; check time synchronization (NTP) on \
+     both nodes"
+)]
 pub struct ClockAhead {
-    /// How far ahead it lies.
+    /// Difference between the peer's timestamp and the local wall clock.
     pub ahead: Duration,
 }
 
-/// One node's hybrid clock. Wall time is an argument, so the clock is a pure state machine.
+/// A node's hybrid logical clock. It is a pure state machine that takes wall-clock time as an
+/// argument.
 #[derive(Debug)]
 pub struct HybridClock {
     last: HybridTime,
@@ -60,32 +65,34 @@ pub struct HybridClock {
 }
 
 impl HybridClock {
-    /// A clock that continues above `floor`, the highest stamp stored or reserved before, and
-    /// that follows peers at most `drift_max` ahead of the wall clock.
+    /// Creates a clock that continues above `floor`, the highest timestamp previously stored or
+    /// reserved. It accepts peer timestamps up to `drift_max` ahead of the wall clock.
     #[must_use]
     pub const fn new(floor: HybridTime, drift_max: Duration) -> Self {
         Self { last: floor, drift_max }
     }
 
-    /// A new timestamp, greater than every one given or accepted before.
+    /// Returns a timestamp greater than every timestamp that this clock has issued or accepted.
     pub fn tick(&mut self, wall_millis: u64) -> HybridTime {
         self.last =
             HybridTime::from_millis(wall_millis).max(HybridTime(self.last.0.saturating_add(1)));
         self.last
     }
 
-    /// A new timestamp that also lies above `seen`, a stamp that is already stored: the write
-    /// supersedes it, however far ahead its clock was.
+    /// Returns a new timestamp that is also greater than the stored timestamp `seen`. The new write
+    /// therefore supersedes the stored one, even if that came from a clock far in the future.
     pub fn tick_above(&mut self, wall_millis: u64, seen: HybridTime) -> HybridTime {
         let own = self.tick(wall_millis);
-        // The node-wide clock is not dragged along: only this key pays for a far stamp.
+        // Do not advance the node's clock to `seen`, so that a future timestamp affects only this
+        // key.
         own.max(HybridTime(seen.0.saturating_add(1)))
     }
 
-    /// Learns a peer's time.
+    /// Advances the clock to a peer's timestamp.
     ///
     /// # Errors
-    /// [`ClockAhead`] if it lies further ahead than allowed; the clock then stays as it is.
+    /// Returns [`ClockAhead`] and leaves the clock unchanged if the timestamp exceeds the allowed
+    /// drift.
     pub fn observe(&mut self, wall_millis: u64, remote: HybridTime) -> Result<(), ClockAhead> {
         let ahead = Duration::from_millis(remote.millis().saturating_sub(wall_millis));
         if ahead > self.drift_max {
@@ -95,7 +102,7 @@ impl HybridClock {
         Ok(())
     }
 
-    /// The last timestamp given or accepted.
+    /// Returns the highest timestamp issued or accepted.
     #[must_use]
     pub const fn last(&self) -> HybridTime {
         self.last

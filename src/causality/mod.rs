@@ -1,13 +1,18 @@
-//! Which write supersedes which (Dynamo §4.4). Pure: wall time comes in as an argument.
+//! Causality tracking (Dynamo §4.4): version vectors, siblings and hybrid logical clocks (HLC),
+//! which determine whether one write supersedes another. The module performs no I/O and takes
+//! wall-clock time as an argument.
 //!
 //! # Invariants
-//! 1. A [`Dot`] names one write for ever: an actor is a node in one boot and one stint.
-//! 2. A [`VersionVector`] entry covers only writes that its holder has seen (Riak's kv679).
-//! 3. Stamps of one [`HybridClock`] strictly grow, across restarts too, and a far peer cannot
-//!    push it more than the allowed drift ahead of the wall clock.
-//! 4. Merging vectors, and sets of siblings, is commutative, associative and idempotent.
-//! 5. A dot is minted once: a node that has lost its record of a key mints as another actor.
-//! 6. A context that a client brings is one that was given out for that very key, or is refused.
+//! 1. A [`Dot`] permanently identifies one write. Its actor combines a node id, a boot counter and
+//!    an actor epoch.
+//! 2. A [`VersionVector`] entry covers only writes that the holder of the vector has seen (Riak's
+//!    kv679).
+//! 3. The timestamps of a [`HybridClock`] strictly increase, even across restarts. A peer cannot
+//!    advance the clock beyond the wall clock by more than the allowed drift.
+//! 4. Merging version vectors or sibling sets is commutative, associative and idempotent.
+//! 5. A dot is assigned only once. A node that has lost its record of a key switches to a new
+//!    actor.
+//! 6. A client's causal context is accepted only for the key that it was issued for.
 
 mod context;
 mod dot;

@@ -1,24 +1,24 @@
-//! The values of one key that have not superseded one another (Dynamo §4.4), as a dotted version
-//! vector set (Preguiça et al., "Dotted Version Vectors", 2012; Almeida et al., "Scalable and
-//! Accurate Causality Tracking for Eventually Consistent Stores", 2014).
+//! Sibling sets: the concurrent values of a key (Dynamo §4.4), stored as a dotted version vector
+//! set (Preguiça et al., "Dotted Version Vectors", 2012; Almeida et al., "Scalable and Accurate
+//! Causality Tracking for Eventually Consistent Stores", 2014).
 //!
-//! A set is a vector of all writes that its holder has seen, and of these the ones whose values
-//! still stand. A write that the vector covers and that has no value here was superseded. So two
-//! copies are merged without asking anybody: a value that one copy lacks is kept if that copy has
-//! not seen its write, and dropped if it has.
+//! A set consists of a version vector of all writes seen, and the values that have not been
+//! superseded. A write that the vector covers but that has no value was superseded. Two sets can
+//! therefore be merged without coordination. If a value is missing from one set, it is dropped when
+//! that set's vector covers it, and retained otherwise.
 //!
 //! # Invariants
-//! 1. The vector covers every sibling's dot.
+//! 1. The vector covers the dot of every sibling.
 //! 2. Merging is commutative, associative and idempotent.
-//! 3. A value leaves the set only when a write whose context covers its dot is merged in.
-//! 4. The vector is never trimmed: an entry that was dropped would let superseded values return.
+//! 3. A value is removed only by merging a write whose context covers its dot.
+//! 4. The vector is never pruned, because dropping an entry would let superseded values reappear.
 
 use std::collections::BTreeMap;
 
 use super::dot::Dot;
 use super::vector::VersionVector;
 
-/// Concurrent values, each under the dot of its write, and all writes seen.
+/// The concurrent values of a key, indexed by dot, and the version vector of all writes seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Siblings<T> {
     values: BTreeMap<Dot, T>,
@@ -32,7 +32,7 @@ impl<T> Default for Siblings<T> {
 }
 
 impl<T> Siblings<T> {
-    /// The set of these values, whose holder has seen `seen` and, of course, their own writes.
+    /// Creates a set from `values` and `seen`. The dots of the values are added to the vector.
     #[must_use]
     pub fn new(values: impl IntoIterator<Item = (Dot, T)>, mut seen: VersionVector) -> Self {
         let values: BTreeMap<Dot, T> = values.into_iter().collect();
@@ -42,7 +42,7 @@ impl<T> Siblings<T> {
         Self { values, seen }
     }
 
-    /// Adds a write that supersedes what `context` covers, and nothing else.
+    /// Adds a write that supersedes exactly the values covered by `context`.
     pub fn write(&mut self, context: &VersionVector, dot: Dot, value: T) {
         self.values.retain(|standing, _| !context.contains(*standing));
         self.seen.merge(context);
@@ -50,7 +50,7 @@ impl<T> Siblings<T> {
         self.values.insert(dot, value);
     }
 
-    /// What two copies become. Of a write that both hold this one's value is kept.
+    /// Merges two sets. If both contain the same dot, the value from `self` is retained.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
         let Self { values: mine, seen: i_saw } = self;
@@ -60,7 +60,8 @@ impl<T> Siblings<T> {
         let mut kept: Vec<Dot> = Vec::new();
         kept.extend(mine.keys().filter(|dot| in_both(dot, &theirs) || !they_saw.contains(**dot)));
         kept.extend(theirs.keys().filter(|dot| !i_saw.contains(**dot)));
-        // One dot is one write. If its values differ, one copy lost something on its way.
+        // A dot identifies one write. Its two values differ only if one of them was truncated in
+        // transit.
         let mut all = theirs;
         all.extend(mine);
         for dot in kept {
@@ -71,30 +72,31 @@ impl<T> Siblings<T> {
         Self { values, seen }
     }
 
-    /// The values that stand, in the order of their dots.
+    /// Iterates over the current values in dot order.
     pub fn iter(&self) -> impl Iterator<Item = (Dot, &T)> {
         self.values.iter().map(|(dot, value)| (*dot, value))
     }
 
-    /// How many values stand.
+    /// Returns the number of siblings.
     #[must_use]
     pub fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether none stands.
+    /// Returns whether the set has no values.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// All writes seen: the context of whoever has read all values.
+    /// Returns the vector of all writes seen, which is the context for a client that has read every
+    /// sibling.
     #[must_use]
     pub const fn seen(&self) -> &VersionVector {
         &self.seen
     }
 
-    /// The values and the vector.
+    /// Returns the values and the version vector.
     #[must_use]
     pub fn into_parts(self) -> (BTreeMap<Dot, T>, VersionVector) {
         (self.values, self.seen)
@@ -123,8 +125,9 @@ mod tests {
         assert_eq!(set("whole").merge(set("cut")), set("whole"));
     }
 
-    /// Any set at all, also one that no history leads to: the laws hold for every pair of a
-    /// vector and values that it covers. One dot is one write, so its value follows from it.
+    /// Generates arbitrary sets, including unreachable ones, because the merge laws must hold for
+    /// any vector and values that it covers. Each value is derived from its dot, since a dot
+    /// identifies one write.
     fn sets() -> impl Strategy<Value = Siblings<(u8, u64)>> {
         let values = prop::collection::btree_set((0u8..4, 1u64..6), 0..5);
         let seen = prop::collection::vec((0u8..4, 1u64..6), 0..5);

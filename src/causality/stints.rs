@@ -1,17 +1,19 @@
-//! Which actor a node mints with, so that no dot is ever minted twice (Riak's kv679).
+//! Per-key actor epochs, which guarantee that no dot is assigned twice (Riak's kv679).
 //!
-//! A vector entry `(actor, 5)` covers the actor's first five writes of a key. It tells the truth
-//! only as long as the actor remembers what it has minted. A node that has lost its record of a
-//! key would begin again at one, and every old vector would cover the new write, which would then
-//! be dropped as one seen already. So such a node goes on as another actor: it begins a stint.
+//! The vector entry `(actor, 5)` covers the actor's first five writes of a key. This is correct
+//! only while the actor remembers the counters that it has used. A node that lost its record of a
+//! key would restart at 1. Every old vector would then cover the new write, and replicas would
+//! discard it as already seen. Such a node therefore starts a new epoch and writes as a new actor.
 //!
-//! # What can go wrong, and what answers it
-//! - *The node restarts.* Its boot counter is another, and its records tell which counters it used.
-//! - *Its record of a key is removed* (a tombstone purged, a guest copy handed over), *and an older
-//!   copy of the key arrives from a peer, or an old context from a client.* Both may name this
-//!   node's earlier actor with a counter that is behind: [`Stints::forget`] was called when the
-//!   record went, so that actor is never counted on again.
-//! - *A dot was sent out and its batch failed.* [`Stints::forget_all`] ends all stints.
+//! # Failure cases
+//! - *The node restarts.* Its boot counter changes, and its records show which counters it has
+//!   used.
+//! - *The node removes its record of a key and then receives an older version or context.* A record
+//!   is removed when a tombstone is purged or a hinted row is handed off. The older data may
+//!   contain this node's previous actor with an outdated counter. The removal called
+//!   [`Stints::forget`], so that actor is never used again.
+//! - *A dot was sent to a peer, but its local batch failed.* [`Stints::forget_all`] ends all
+//!   epochs.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,39 +23,39 @@ use crate::types::NodeId;
 use super::dot::Actor;
 use super::vector::VersionVector;
 
-/// Over how many slots keys are spread. A forgotten key ends the stints of all keys of its slot,
-/// which costs each of them one vector entry at its next write. A slot takes eight bytes.
+/// Number of 8-byte slots that keys are hashed to. Forgetting a key ends the epochs of all keys in
+/// its slot, which adds one vector entry to each of those keys on its next write.
 const SLOTS: usize = 1 << 20;
 
-/// Slots that are made together, when a key of one of them is forgotten for the first time: who
-/// forgets few keys needs little memory, and a simulation has many nodes.
+/// Number of slots per page. A page is allocated when one of its keys is first forgotten. This
+/// saves memory on nodes that forget few keys, which matters when a simulation runs many nodes.
 const PAGE_SLOTS: usize = 1 << 10;
 
-/// For each of its slots, the first stint that may still be counted on.
+/// The lowest usable epoch for each slot of a page.
 type Page = Box<[AtomicU64]>;
 
-/// The stints of one node in one boot.
+/// The actor epochs of one node during one boot.
 #[derive(Debug)]
 pub struct Stints {
     node: NodeId,
     boot: u32,
     next: AtomicU64,
-    /// The first stint of any key that may still be counted on.
+    /// The lowest usable epoch for all keys.
     since: AtomicU64,
-    /// The same for the keys of each slot, where that is later.
+    /// The lowest usable epoch per slot. It applies if it is higher than `since`.
     pages: Box<[OnceLock<Page>]>,
 }
 
 impl Stints {
-    /// The stints of `node`, which has been started `boot` times.
+    /// Creates the state for `node` with the boot counter `boot`.
     #[must_use]
     pub fn new(node: NodeId, boot: u32) -> Self {
         let pages = (0..SLOTS / PAGE_SLOTS).map(|_| OnceLock::new()).collect();
         Self { node, boot, next: AtomicU64::new(0), since: AtomicU64::new(0), pages }
     }
 
-    /// The actor that mints the next write of the key with that hash, given what this node's
-    /// record of it has seen. To be called under the key's lock.
+    /// Returns the actor for the next write to the key with hash `key`. `seen` is the version
+    /// vector of the local record. The caller must hold the key lock.
     #[must_use]
     pub fn actor(&self, key: u64, seen: Option<&VersionVector>) -> Actor {
         let since = self.since(key);
@@ -68,8 +70,8 @@ impl Stints {
         })
     }
 
-    /// This node's record of the key with that hash is being removed. To be called under the
-    /// key's lock; harmless if the removal then fails.
+    /// Ends the epoch of the key with hash `key` before its local record is removed. The caller
+    /// must hold the key lock. The call is harmless if the removal then fails.
     pub fn forget(&self, key: u64) {
         let next = self.next.load(Ordering::Acquire);
         let (page, slot) = place(key);
@@ -77,13 +79,13 @@ impl Stints {
         self.pages[page].get_or_init(new_page)[slot].fetch_max(next, Ordering::AcqRel);
     }
 
-    /// Records of any key may be lost.
+    /// Ends the epochs of all keys, for use when any record may have been lost.
     pub fn forget_all(&self) {
         let next = self.next.load(Ordering::Acquire);
         self.since.fetch_max(next, Ordering::AcqRel);
     }
 
-    /// The first stint that may still be counted on for the key with that hash.
+    /// Returns the lowest usable epoch for the key with hash `key`.
     fn since(&self, key: u64) -> u64 {
         let (page, slot) = place(key);
         let of_slot = self.pages[page].get().map_or(0, |page| page[slot].load(Ordering::Acquire));
@@ -91,9 +93,9 @@ impl Stints {
     }
 }
 
-/// The page of the key with that hash, and its slot there.
+/// Returns the page and slot index for a key hash.
 fn place(key: u64) -> (usize, usize) {
-    // The remainder is below the number of slots.
+    // The conversion cannot fail, because the remainder is less than `SLOTS`.
     let slot = usize::try_from(key % SLOTS as u64).unwrap_or_default();
     (slot / PAGE_SLOTS, slot % PAGE_SLOTS)
 }
@@ -142,12 +144,12 @@ mod tests {
         let (first, other) = (stints.actor(5, None), stints.actor(6, None));
 
         stints.forget(5);
-        // An older copy comes back from a peer.
+        // A peer sends back an older version of the record.
         let second = stints.actor(5, Some(&seen(first, 1)));
 
         assert_ne!(second, first);
         assert_eq!(stints.actor(5, Some(&seen(second, 1))), second);
-        assert_eq!(stints.actor(6, Some(&seen(other, 1))), other, "another key is not concerned");
+        assert_eq!(stints.actor(6, Some(&seen(other, 1))), other, "other keys must be unaffected");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! What a replica has seen of a key: a counter per actor (Dynamo §4.4).
+//! Version vectors (Dynamo §4.4). A vector records the writes of a key that a replica has seen, as
+//! one counter per actor.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dot::{Actor, Dot};
 
-/// The writes of one key that somebody has seen: for each actor, all counters up to one.
+/// The set of seen writes of one key. An entry covers all of an actor's writes up to its counter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<(Actor, u64)>", into = "Vec<(Actor, u64)>")]
 pub struct VersionVector {
@@ -30,19 +31,19 @@ impl From<VersionVector> for Vec<(Actor, u64)> {
 }
 
 impl VersionVector {
-    /// Whether `dot` is among the writes seen.
+    /// Returns whether the vector covers `dot`.
     #[must_use]
     pub fn contains(&self, dot: Dot) -> bool {
         self.counter(dot.actor) >= dot.counter
     }
 
-    /// The greatest counter seen of `actor`, 0 if none.
+    /// Returns the highest counter seen for `actor`, or 0 if there is none.
     #[must_use]
     pub fn counter(&self, actor: Actor) -> u64 {
         self.seen.get(&actor).copied().unwrap_or(0)
     }
 
-    /// Takes in `dot` and, with it, the actor's earlier writes.
+    /// Adds `dot`, and implicitly all earlier writes of its actor.
     pub fn add(&mut self, dot: Dot) {
         if dot.counter > 0 {
             let counter = self.seen.entry(dot.actor).or_insert(0);
@@ -50,25 +51,25 @@ impl VersionVector {
         }
     }
 
-    /// Takes in all that `other` has seen.
+    /// Adds all writes covered by `other`.
     pub fn merge(&mut self, other: &Self) {
         for (&actor, &counter) in &other.seen {
             self.add(Dot { actor, counter });
         }
     }
 
-    /// The actors and their counters, in the actors' order.
+    /// Iterates over the actors and their counters in actor order.
     pub fn iter(&self) -> impl Iterator<Item = (Actor, u64)> + '_ {
         self.seen.iter().map(|(&actor, &counter)| (actor, counter))
     }
 
-    /// The number of actors.
+    /// Returns the number of actors.
     #[must_use]
     pub fn len(&self) -> usize {
         self.seen.len()
     }
 
-    /// Whether nothing has been seen.
+    /// Returns whether the vector has no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty()
