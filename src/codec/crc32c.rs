@@ -1,25 +1,25 @@
-//! The checksum that travels with bytes from the gateway to the disk and back.
+//! End-to-end data checksum, which accompanies data from the gateway to the disk and back.
 
 use serde::{Deserialize, Serialize};
 
-/// A CRC-32C (Castagnoli, iSCSI polynomial) over some bytes.
+/// A CRC-32C checksum (Castagnoli, the iSCSI polynomial).
 ///
-/// Computed once, at the gateway, over each inline body and chunk; stored with the bytes and
-/// checked at every hop out of a disk.
+/// The gateway computes it once for each inline body and each chunk. It is stored with the data and
+/// verified at every hop after the data is read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Crc32c(pub u32);
 
 impl Crc32c {
-    /// The checksum of `bytes`.
+    /// Computes the checksum of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        // The algorithm yields 32 bits in a u64; the upper half is zero.
+        // The library returns the 32-bit checksum in a u64 whose upper half is zero.
         let sum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes);
         Self((sum & 0xffff_ffff) as u32)
     }
 
-    /// Whether `bytes` still have this checksum.
+    /// Returns whether `bytes` has this checksum.
     #[must_use]
     pub fn matches(self, bytes: &[u8]) -> bool {
         self == Self::of(bytes)

@@ -1,19 +1,21 @@
-//! Steps over MessagePack without decoding it. Serde's `IgnoredAny` and rmp's `MessageLen` take about twice as long.
+//! MessagePack scanner that skips values without decoding them. It is about twice as fast as
+//! serde's `IgnoredAny` and rmp's `MessageLen`.
 //!
-//! Markers and lengths are those of the specification (github.com/msgpack/msgpack, `spec.md`, "Formats").
+//! Markers and lengths follow the specification (github.com/msgpack/msgpack, `spec.md`, "Formats").
 
-/// One field of a named map.
+/// One field of a MessagePack map with string keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Named<'a> {
-    /// Its name.
+    /// The field name.
     pub name: &'a [u8],
-    /// Its value, encoded.
+    /// The encoded value.
     pub value: &'a [u8],
-    /// What follows that.
+    /// The input that follows the value.
     pub after: &'a [u8],
 }
 
-/// The fields of the map that `message` begins with, in order. `None` stands for what is no field, and is the last.
+/// Iterates over the fields of the map at the start of `message`. Malformed input yields one
+/// `None`, which ends the iteration.
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Option<Named<'_>>> {
     let is_map = matches!(message.first(), Some(0x80..=0x8f | 0xde | 0xdf));
     let (mut left, mut rest) = match front(message).filter(|_| is_map) {
@@ -38,10 +40,10 @@ fn first_field(bytes: &[u8]) -> Option<Named<'_>> {
     Some(Named { name, value: &rest[..rest.len() - after.len()], after })
 }
 
-/// What follows the first value; `None` if there is no whole one.
+/// Returns the input after the first value, or `None` if that value is incomplete or invalid.
 pub(super) fn behind_first(mut bytes: &[u8]) -> Option<&[u8]> {
     let mut left = 1_u64;
-    // Each turn takes a byte at least, whatever a map or array says that it holds.
+    // Each iteration consumes at least one byte, so a false element count cannot cause a long loop.
     while left > 0 {
         let Front { values, rest, .. } = front(bytes)?;
         (left, bytes) = ((left - 1).checked_add(values)?, rest);
@@ -49,11 +51,11 @@ pub(super) fn behind_first(mut bytes: &[u8]) -> Option<&[u8]> {
     Some(bytes)
 }
 
-/// A value but for the values within it.
+/// A parsed value, excluding its nested values.
 struct Front<'a> {
-    /// Its own bytes, behind its marker and length.
+    /// The payload after the marker and length.
     bytes: &'a [u8],
-    /// How many of the values that follow are within it.
+    /// Number of directly nested values that follow.
     values: u64,
     rest: &'a [u8],
 }
@@ -99,7 +101,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_value_of_any_kind_ends_where_serde_says(
-            // Many zeros, so that long lengths are small ones often enough.
+            // Bias towards zeros, so that multi-byte lengths are often small.
             tail in prop::collection::vec(prop_oneof![3 => Just(0), 2 => 0..4_u8, 1 => any::<u8>()], 0..48),
         ) {
             for marker in 0..=u8::MAX {

@@ -1,23 +1,23 @@
-//! One field of a stored value, apart from the others: it can be replaced without writing anew what
-//! this release may not know.
+//! Access to a single field of a stored value. Replacing one field this way preserves fields that
+//! are unknown to this release.
 
 use super::encoded::{Named, fields};
 use super::format::{Format, payload_of};
 
-/// A field of a stored value, and all that stands around it.
+/// A field of a stored value, with the bytes before and after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field<'a> {
-    /// What stands before the field's value, the format number included.
+    /// The bytes before the field's value, including the format number.
     pub before: &'a [u8],
-    /// The field's value, encoded.
+    /// The encoded value of the field.
     pub value: &'a [u8],
-    /// What follows it.
+    /// The bytes after the field's value.
     pub after: &'a [u8],
 }
 
 impl<'a> Field<'a> {
-    /// The field `name` of a stored `T`; `None` if that has none, or is in another format than this
-    /// release writes.
+    /// Finds the field `name` in a stored `T`. Returns `None` if the field is missing, or if the
+    /// value is in a format that this release does not write.
     #[must_use]
     pub fn of<T: Format>(stored: &'a [u8], name: &str) -> Option<Self> {
         let mut whole = fields(payload_of::<T>(stored)?).flatten();
@@ -25,7 +25,7 @@ impl<'a> Field<'a> {
         Some(Self { before: &stored[..stored.len() - value.len() - after.len()], value, after })
     }
 
-    /// The stored value with this one in the field's place.
+    /// Returns the stored value with this field replaced by `value`.
     #[must_use]
     pub fn with(&self, value: &[u8]) -> Vec<u8> {
         [self.before, value, self.after].concat()

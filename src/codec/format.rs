@@ -1,105 +1,111 @@
-//! Stored values: a format number in front, and a way up from every older number.
+//! Versioned storage formats. Each value starts with a format number, and every older format has an
+//! upgrade path.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::message::{DecodeError, EncodeError, decode_message, encode_behind};
 
-/// A value that is stored on disk and must stay readable for ever.
+/// A type that is stored on disk and must remain readable by all later releases.
 ///
-/// The first two bytes are [`Format::NUMBER`], little-endian; the rest is a named MessagePack
-/// map. Adding a field with `#[serde(default)]` keeps the number. Anything else takes a new
-/// number and an arm in [`Format::decode_older`]; `tests/upgrade.rs` keeps a fixture of each.
+/// The first two bytes are [`Format::NUMBER`] in little-endian order, followed by a MessagePack map
+/// with named fields. Adding a field with `#[serde(default)]` does not change the number. Any other
+/// change needs a new number and a case in [`Format::decode_older`]. `tests/upgrade.rs` checks a
+/// fixture for each format.
 pub trait Format: Serialize + DeserializeOwned {
-    /// The name that error messages use.
+    /// Name of the type in error messages.
     const NAME: &'static str;
-    /// The number that this release writes, unless [`Format::number`] says another.
+    /// Format number that this release writes, unless [`Format::number`] overrides it.
     const NUMBER: u16;
-    /// The greatest number that it writes. All from [`Format::NUMBER`] on are read alike.
+    /// Highest format number that this release writes. All numbers from [`Format::NUMBER`] to this
+    /// one share a decoder.
     const NEWEST: u16 = Self::NUMBER;
 
-    /// The number that this value is written with: a greater one where an older release would read it, and must not,
-    /// because it does not know a field that changes what the others mean.
+    /// Returns the format number for this value. A type returns a higher number to make older
+    /// releases reject a value, which is necessary when a new field changes the meaning of the
+    /// other fields.
     fn number(&self) -> u16 {
         Self::NUMBER
     }
 
-    /// Reads the payload of an older `number`.
+    /// Decodes a payload that was written in the older format `number`.
     ///
     /// # Errors
-    /// [`FormatError::Unknown`] if this release never knew that number.
+    /// Returns [`FormatError::Unknown`] if this release does not support that format.
     fn decode_older(number: u16, _payload: &[u8]) -> Result<Self, FormatError> {
         Err(FormatError::Unknown { name: Self::NAME, number, newest: Self::NUMBER })
     }
 }
 
-/// A stored value that cannot be read.
+/// Error from reading or writing a stored value.
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
-    /// Fewer bytes than a format number takes.
-    #[error("a stored {name} has {length} bytes, too few for a format number")]
+    /// The value is shorter than a format number.
+    #[error("stored {name} is too short to contain a format number (length {length})")]
     Short {
-        /// The kind of value.
+        /// The type name, from [`Format::NAME`].
         name: &'static str,
-        /// How many bytes there were.
+        /// Length of the value, in bytes.
         length: usize,
     },
-    /// Written by a newer release, or not by us at all.
+    /// The value was written by a newer release or by another program.
     #[error(
-        "a stored {name} has format {number}; this release reads up to {newest}: upgrade this node"
+        "stored {name} has format {number}, but this release supports formats up to {newest}; \
+         upgrade this node"
     )]
     Unknown {
-        /// The kind of value.
+        /// The type name, from [`Format::NAME`].
         name: &'static str,
-        /// The number found.
+        /// The format number in the value.
         number: u16,
-        /// The newest number this release knows.
+        /// The highest format number that this release supports.
         newest: u16,
     },
-    /// A value of ours that cannot be written: a bug in its type.
-    #[error("a {name} cannot be stored: {reason}")]
+    /// The value could not be encoded, which indicates a bug in its type.
+    #[error("cannot encode {name} for storage: {reason}")]
     Unwritable {
-        /// The kind of value.
+        /// The type name, from [`Format::NAME`].
         name: &'static str,
-        /// What the encoder said.
+        /// The error message from the encoder.
         reason: String,
     },
-    /// It can be read, and bytes within it do not match their checksum.
-    #[error("the bytes within a stored {name} do not match their checksum")]
+    /// The value was decoded, but its inline data failed checksum verification.
+    #[error("checksum mismatch in the data of a stored {name}")]
     Rotten {
-        /// The kind of value.
+        /// The type name, from [`Format::NAME`].
         name: &'static str,
     },
-    /// The payload is damaged.
-    #[error("a stored {name} is damaged: {source}")]
+    /// The payload is corrupt.
+    #[error("stored {name} is corrupt: {source}")]
     Damaged {
-        /// The kind of value.
+        /// The type name, from [`Format::NAME`].
         name: &'static str,
-        /// What the decoder said.
+        /// The error from the decoder.
         #[source]
         source: DecodeError,
     },
 }
 
-/// Encodes `value` with its format number in front.
+/// Encodes `value`, prefixed with its format number.
 ///
 /// # Errors
-/// Only if the type cannot be represented.
+/// Returns an error if the type cannot be represented in MessagePack.
 pub fn encode_format<T: Format>(value: &T) -> Result<Vec<u8>, EncodeError> {
     encode_behind(&value.number().to_le_bytes(), value)
 }
 
-/// What follows the format number of a stored `T`; `None` if that is another than this release writes.
+/// Returns the payload after the format number of a stored `T`, or `None` if this release does not
+/// write that format.
 #[must_use]
 pub fn payload_of<T: Format>(stored: &[u8]) -> Option<&[u8]> {
     let (number, payload) = stored.split_first_chunk::<2>()?;
     (T::NUMBER..=T::NEWEST).contains(&u16::from_le_bytes(*number)).then_some(payload)
 }
 
-/// Decodes a stored value of this or an older format.
+/// Decodes a stored value in the current format or an older one.
 ///
 /// # Errors
-/// [`FormatError`] names the kind of value and what is wrong with it.
+/// Returns [`FormatError`] if the value is truncated, corrupt or in an unknown format.
 pub fn decode_format<T: Format>(bytes: &[u8]) -> Result<T, FormatError> {
     if let Some(payload) = payload_of::<T>(bytes) {
         return decode_message(payload)

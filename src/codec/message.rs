@@ -1,59 +1,60 @@
-//! Messages between nodes: named MessagePack maps, so that releases N and N+1 can talk.
+//! Encoding of peer messages. Messages are MessagePack maps with named fields, so that releases N
+//! and N+1 can interoperate.
 //!
-//! A field added later carries `#[serde(default)]`; a field unknown to the reader is skipped.
+//! A new field must have `#[serde(default)]`. Decoders skip unknown fields.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::encoded::behind_first;
 
-/// Heads and the messages about them are shorter, so their buffers need not grow.
+/// Initial buffer capacity. Typical object records and messages fit without reallocation.
 const USUAL_BYTES_MAX: usize = 512;
 
-/// A value could not be written as MessagePack: a bug in the type, never in the input.
+/// Error from encoding a value as MessagePack. It indicates a bug in the type, not invalid input.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot encode {type_name}: {source}")]
 pub struct EncodeError {
-    /// The Rust type that was to be encoded.
+    /// The Rust type being encoded.
     pub type_name: &'static str,
-    /// What the serializer said.
+    /// The error from the serializer.
     #[source]
     pub source: rmp_serde::encode::Error,
 }
 
-/// Bytes that are not a value of the wanted type.
+/// Error from decoding a MessagePack value.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes are not MessagePack of this type.
-    #[error("cannot decode {type_name} from {length} bytes: {source}")]
+    /// The input is not a valid encoding of the type.
+    #[error("cannot decode {type_name} from {length}-byte input: {source}")]
     Malformed {
-        /// The Rust type that was expected.
+        /// The expected Rust type.
         type_name: &'static str,
-        /// How many bytes there were.
+        /// Length of the input, in bytes.
         length: usize,
-        /// What the deserializer said.
+        /// The error from the deserializer.
         #[source]
         source: rmp_serde::decode::Error,
     },
-    /// A value was decoded, and bytes were left over.
-    #[error("{trailing} bytes follow a complete {type_name}")]
+    /// The input continues after a complete value.
+    #[error("unexpected data after {type_name} (trailing bytes: {trailing})")]
     Trailing {
-        /// The Rust type that was expected.
+        /// The expected Rust type.
         type_name: &'static str,
-        /// How many bytes were left.
+        /// Number of trailing bytes.
         trailing: usize,
     },
 }
 
-/// Encodes `value` as a named MessagePack map.
+/// Encodes `value` as a MessagePack map with named fields.
 ///
 /// # Errors
-/// Only if the type cannot be represented.
+/// Returns an error if the type cannot be represented in MessagePack.
 pub fn encode_message<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
     encode_behind(&[], value)
 }
 
-/// As [`encode_message`], with `front` before it.
+/// Encodes `value` like [`encode_message`], prefixed with `front`.
 pub(super) fn encode_behind<T: Serialize>(front: &[u8], value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES_MAX);
     bytes.extend_from_slice(front);
@@ -65,16 +66,17 @@ pub(super) fn encode_behind<T: Serialize>(front: &[u8], value: &T) -> Result<Vec
 /// Decodes exactly one value from `bytes`.
 ///
 /// # Errors
-/// [`DecodeError`] if the bytes are malformed or longer than the value.
+/// Returns [`DecodeError`] if the input is malformed or has trailing bytes.
 pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    // Read in place: rmp-serde's reader of streams copies every string, names of fields too.
+    // Decode from the slice, because rmp-serde's stream reader copies every string, including field
+    // names.
     let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
     let value = T::deserialize(&mut reader).map_err(|source| DecodeError::Malformed {
         type_name: std::any::type_name::<T>(),
         length: bytes.len(),
         source,
     })?;
-    // rmp-serde accepts trailing bytes in silence. Only at the end does no next value begin.
+    // rmp-serde ignores trailing bytes. Reading another marker fails only at the end of the input.
     match u8::deserialize(&mut reader) {
         Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
         _ => Err(DecodeError::Trailing {
@@ -112,7 +114,7 @@ mod tests {
 
     #[test]
     fn trailing_bytes_are_refused() {
-        // A number, a list that lacks its one element, and a byte that begins nothing.
+        // An integer, an array without its single element, and an invalid marker.
         for trailing in [0, 0x91, 0xc1] {
             let mut bytes = encode_message(&Old { name: "n1".into() }).unwrap();
             bytes.push(trailing);

@@ -1,10 +1,10 @@
-//! Bytes to values and back: message encoding, numbered stored formats, checksums.
+//! Serialization and checksums: peer messages, versioned storage formats and hash functions.
 //!
 //! # Invariants
-//! 1. Every stored value starts with its format number; an unknown newer number is refused
-//!    with its name, never guessed at (`tests/upgrade.rs`).
-//! 2. Trailing bytes are an error: a value that decodes is the whole input.
-//! 3. Integers are little-endian, except where byte order must equal key order.
+//! 1. Every stored value starts with its format number. A newer, unknown number causes an error
+//!    that names the type, and is never decoded on a guess (`tests/upgrade.rs`).
+//! 2. Trailing bytes are an error, so a decoded value always spans the entire input.
+//! 3. Integers are little-endian, except in keys whose byte order must match their numeric order.
 
 mod crc32c;
 mod encoded;

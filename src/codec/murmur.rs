@@ -1,13 +1,16 @@
-//! MurmurHash3 (x64, 128 bits, seed 0) of bytes in memory. Index shards, trees and digests are made of it: it never changes.
+//! MurmurHash3 (x64, 128 bits, seed 0) for byte slices. Index shards, Merkle trees and digests
+//! depend on it, so its output must never change.
 //!
-//! The crate `murmur3`, which gives the ring's tokens, takes its input through `Read` and three to four times as long
-//! for a head. A page of a listing hashes thousands. The tests hold this to the crate's results.
+//! The `murmur3` crate, which computes the ring tokens, reads its input through `Read` and is three
+//! to four times slower on an object record. That matters because one listing page hashes thousands
+//! of records. The tests check this implementation against the crate.
+//!
 //! Source: Austin Appleby's `MurmurHash3_x64_128`, which is in the public domain.
 
 const C1: u64 = 0x87c3_7b91_1142_53d5;
 const C2: u64 = 0x4cf5_ad43_2745_937f;
 
-/// The hash of `bytes`.
+/// Computes the 128-bit hash of `bytes`.
 #[must_use]
 pub fn murmur128(bytes: &[u8]) -> u128 {
     let (blocks, tail) = bytes.as_chunks::<16>();

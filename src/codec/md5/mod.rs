@@ -1,4 +1,4 @@
-//! MD5 (RFC 1321). S3 wants it of every body, as its ETag.
+//! MD5 (RFC 1321), which S3 requires for the ETag of every request body.
 
 mod rounds;
 mod shared;
@@ -6,13 +6,13 @@ mod shared;
 use rounds::{BLOCK, FIRST_WORDS, Words, compress};
 pub use shared::SharedMd5;
 
-/// The MD5 of one text that comes in pieces.
+/// Incremental MD5 hasher for a single input.
 #[derive(Clone, Debug)]
 pub struct Md5 {
     words: Words,
-    /// Bytes that were taken in.
+    /// Total number of input bytes.
     length: u64,
-    /// It begins with those of them that fill no block yet.
+    /// Buffer for the incomplete last block.
     begun: [u8; BLOCK],
 }
 
@@ -23,7 +23,7 @@ impl Default for Md5 {
 }
 
 impl Md5 {
-    /// The digest of `bytes`.
+    /// Computes the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> [u8; 16] {
         let mut md5 = Self::default();
@@ -31,7 +31,7 @@ impl Md5 {
         md5.finish()
     }
 
-    /// Takes in the next bytes.
+    /// Appends `bytes` to the input.
     pub fn update(&mut self, bytes: &[u8]) {
         let filled = self.filled();
         let (first, rest) = bytes.split_at(self.lacking().min(bytes.len()));
@@ -45,7 +45,7 @@ impl Md5 {
         self.length += bytes.len() as u64;
     }
 
-    /// The digest of all that was taken in.
+    /// Returns the digest of the input.
     #[must_use]
     pub fn finish(mut self) -> [u8; 16] {
         let bits = self.length.wrapping_mul(8).to_le_bytes();
@@ -58,12 +58,12 @@ impl Md5 {
         digest
     }
 
-    /// Bytes of the block that was begun.
+    /// Returns the number of bytes in the incomplete block.
     const fn filled(&self) -> usize {
         (self.length % BLOCK as u64) as usize
     }
 
-    /// Bytes that this block lacks; none if no block was begun.
+    /// Returns the number of bytes needed to complete the block, or 0 at a block boundary.
     const fn lacking(&self) -> usize {
         (BLOCK - self.filled()) % BLOCK
     }

@@ -1,21 +1,22 @@
-//! MD5's compression function (RFC 1321, 3.4), for one text and for eight at once.
+//! MD5 compression function (RFC 1321, §3.4), in a scalar version and a SIMD version for eight
+//! inputs.
 //!
-//! Each step needs the result of the one before, so one text leaves most of a processor idle. In the lanes of vector
-//! registers eight texts take little longer than one.
+//! Each step depends on the previous one, so a single input leaves most of the CPU's execution
+//! units idle. Hashing eight inputs in SIMD lanes takes only slightly longer than hashing one.
 
-/// Bytes of a block.
+/// Size of a block, in bytes.
 pub(super) const BLOCK: usize = 64;
 
-/// Texts that are compressed at once.
+/// Number of inputs that are compressed in parallel.
 pub(super) const LANES: usize = 8;
 
-/// The four words that are carried from block to block.
+/// The four-word state that is carried between blocks.
 pub(super) type Words = [u32; 4];
 
-/// The words before the first block (3.3).
+/// The initial state (§3.3).
 pub(super) const FIRST_WORDS: Words = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
 
-/// The table T.
+/// The table T from §3.4.
 #[rustfmt::skip]
 const SINES: [u32; 64] = [
     0xd76a_a478, 0xe8c7_b756, 0x2420_70db, 0xc1bd_ceee, 0xf57c_0faf, 0x4787_c62a, 0xa830_4613, 0xfd46_9501,
@@ -28,17 +29,18 @@ const SINES: [u32; 64] = [
     0x6fa8_7e4f, 0xfe2c_e6e0, 0xa301_4314, 0x4e08_11a1, 0xf753_7e82, 0xbd3a_f235, 0x2ad7_d2bb, 0xeb86_d391,
 ];
 
-/// The table, hidden from the compiler. It adds what it knows to be constant last, where the next step waits for it.
+/// Returns the table through an optimization barrier. The compiler would otherwise add the
+/// constants last, which lengthens the dependency chain between steps.
 fn sines() -> &'static [u32; 64] {
     std::hint::black_box(&SINES)
 }
 
-/// The word of the block that a step takes.
+/// Returns the index of the block word that `step` uses.
 const fn word_of(step: usize) -> usize {
     [step, 5 * step + 1, 3 * step + 5, 7 * step][step / 16] % 16
 }
 
-/// The 64 steps on four variables, each by `$step!(a, b, c, d, round, number, shift)`.
+/// Expands to the 64 steps, each as `$step!(a, b, c, d, round, number, shift)`.
 macro_rules! steps {
     ($step:ident, $a:ident, $b:ident, $c:ident, $d:ident) => {
         steps!($step, $a, $b, $c, $d; 0, [0, 4, 8, 12], [7, 12, 17, 22]);
@@ -55,12 +57,12 @@ macro_rules! steps {
     )*};
 }
 
-/// Takes blocks of one text into its words.
+/// Compresses `blocks` of one input into its state.
 pub(super) fn compress(words: &mut Words, blocks: &[[u8; BLOCK]]) {
     let ([mut a, mut b, mut c, mut d], sines) = (*words, sines());
     for block in blocks {
         let (before, text) = ([a, b, c, d], block.as_chunks::<4>().0);
-        // `b` is the last to be known: each sum takes it in as late as it can.
+        // `b` is the result of the previous step, so each sum uses it as late as possible.
         macro_rules! step {
             ($a:ident, $b:ident, $c:ident, $d:ident, $round:literal, $step:expr, $shift:literal) => {
                 let word = u32::from_le_bytes(text[const { word_of($step) }]);
@@ -81,26 +83,27 @@ pub(super) fn compress(words: &mut Words, blocks: &[[u8; BLOCK]]) {
     *words = [a, b, c, d];
 }
 
-/// The blocks that each lane is to take in: equally many.
+/// The input blocks of each lane. All lanes must have the same number of blocks.
 pub(super) type Texts<'a> = [&'a [[u8; BLOCK]]; LANES];
 
-/// Takes blocks of all lanes into their words.
+/// Function that compresses the blocks of all lanes into their states.
 pub(super) type CompressLanes = fn(&mut [Words; LANES], Texts<'_>);
 
-/// How this processor compresses lanes, if it can.
+/// Returns the SIMD compression function, if this CPU supports one.
 #[cfg(not(target_arch = "x86_64"))]
 pub(super) fn way_for_lanes() -> Option<CompressLanes> {
     None
 }
 
-/// How this processor compresses lanes, if it can.
+/// Returns the SIMD compression function, if this CPU supports one.
 #[cfg(target_arch = "x86_64")]
 #[expect(
     unsafe_code,
-    reason = "nothing else calls what only some processors can run; eight texts take the time of one"
+    reason = "calling a target_feature function is unsafe, and AVX2 hashes eight inputs in the time \
+         of one"
 )]
 pub(super) fn way_for_lanes() -> Option<CompressLanes> {
-    // SAFETY: it is handed out only if the processor has what it is compiled for.
+    // SAFETY: the function is returned only if the CPU supports AVX2.
     let way: CompressLanes = |words, texts| unsafe { avx2::compress(words, texts) };
     is_x86_feature_detected!("avx2").then_some(way)
 }
@@ -144,7 +147,7 @@ mod avx2 {
         }
     }
 
-    /// The functions F, G, H and I.
+    /// Computes the round function F, G, H or I.
     #[inline]
     #[target_feature(enable = "avx2")]
     fn mixed<const ROUND: u8>(b: __m256i, c: __m256i, d: __m256i) -> __m256i {
@@ -158,7 +161,8 @@ mod avx2 {
         }
     }
 
-    /// The eight words of one `half` of a block, each from all lanes.
+    /// Loads the eight words of one `half` of a block. Each vector holds the same word from all
+    /// lanes.
     #[inline]
     #[target_feature(enable = "avx2")]
     fn across(texts: &Texts<'_>, block: usize, half: usize) -> [__m256i; 8] {
@@ -174,7 +178,7 @@ mod avx2 {
         [low(0), low(1), low(2), low(3), high(0), high(1), high(2), high(3)]
     }
 
-    /// Turns rows into columns, in each half of four words by itself.
+    /// Transposes the 4x4 word matrix in each 128-bit half.
     #[inline]
     #[target_feature(enable = "avx2")]
     fn transposed([a, b, c, d]: [__m256i; 4]) -> [__m256i; 4] {

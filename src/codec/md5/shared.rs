@@ -1,8 +1,9 @@
-//! The MD5 of texts that come at the same time, each for a part of its cost.
+//! Multi-buffer MD5, which reduces CPU cost by hashing concurrent inputs together in SIMD lanes.
 //!
-//! A text's pieces are left lying until they are many, or its digest is asked for. Whoever must hash then takes what lies
-//! of up to seven other texts along, in lanes that would be idle. No thread or timer is involved, and a text that is alone
-//! is hashed as it comes, as all are on processors without AVX2.
+//! Input is buffered until the buffer fills or the digest is requested. The thread that then has to
+//! hash also processes the buffered data of up to seven other inputs, in lanes that would otherwise
+//! be idle. No extra thread or timer is needed. Data is hashed immediately if there is only one
+//! input, or if the CPU lacks AVX2.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,22 +14,26 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Md5;
 use super::rounds::{BLOCK, CompressLanes, LANES, way_for_lanes};
 
-/// A text is not worth sharing before it is longer than this.
+/// Number of bytes that an input must exceed before it joins a group.
 const SHORT_BYTES: u64 = 16 << 10;
 
-/// What may lie of one text. Each piece may keep a larger buffer alive, so they are counted too.
+/// Maximum amount of buffered data per input. The number of pieces is limited too, because each
+/// piece may retain a larger allocation.
 const LYING_BYTES_MAX: usize = 1 << 20;
 const LYING_PIECES_MAX: usize = 64;
 
-/// A text that gets a piece leaves no more lying than its equal share of this, within its crowd.
+/// Buffer budget of a group. After an update, an input buffers at most an equal share of it.
 const CROWD_BYTES: usize = 16 << 20;
 
-/// Blocks of each text in one turn: half a millisecond, for which no other thread can hash these.
+/// Maximum number of blocks per input in one batch. A batch takes about 0.5 ms, during which other
+/// threads cannot hash these inputs.
 const TURN_BLOCKS: usize = 4096;
 
-/// The texts of this process that are being hashed. A digest does not depend on who else is among them.
+/// The process-wide group of active inputs. A digest does not depend on the other inputs in its
+/// group.
 static CROWD: Crowd = Crowd::new();
-/// Those of threads that the system may keep waiting. Whoever needs a text that such a thread hashes waits with it.
+/// Separate group for the low-priority bulk threads. The OS may deschedule such a thread, which
+/// blocks every thread that needs one of the inputs it has locked.
 static BULK_CROWD: Crowd = Crowd::new();
 
 #[derive(Debug)]
@@ -36,25 +41,27 @@ struct Crowd(Mutex<VecDeque<Arc<Text>>>);
 
 #[derive(Debug, Default)]
 struct Text {
-    /// Held by who hashes the text. Nobody waits for it while holding that of another one.
+    /// Locked by the thread that hashes this input. A thread never blocks on this lock while
+    /// holding the lock of another input.
     md5: Mutex<Md5>,
     lying: Mutex<Lying>,
 }
 
-/// Pieces that are not hashed yet, in order.
+/// Buffered pieces that have not been hashed yet, in input order.
 #[derive(Debug, Default)]
 struct Lying {
     pieces: VecDeque<Bytes>,
     bytes: usize,
 }
 
-/// The MD5 of a text that others may help to hash. It keeps its last pieces until then, up to 1 MiB.
+/// MD5 hasher whose input may be hashed by other threads, together with their own inputs. It
+/// buffers up to 1 MiB.
 #[derive(Debug)]
 pub struct SharedMd5 {
     text: Arc<Text>,
     length: u64,
     crowd: &'static Crowd,
-    /// Known once the text is in the crowd.
+    /// The SIMD compression function. It is set when the input joins its group.
     lanes: Option<CompressLanes>,
 }
 
@@ -65,7 +72,7 @@ impl Default for SharedMd5 {
 }
 
 impl SharedMd5 {
-    /// For a text that is hashed by threads for bulk: they share no work with the others.
+    /// Creates a hasher for use on the bulk threads, which do not share work with other threads.
     #[must_use]
     pub fn of_bulk() -> Self {
         Self::among(&BULK_CROWD)
@@ -75,7 +82,7 @@ impl SharedMd5 {
         Self { text: Arc::default(), length: 0, crowd, lanes: None }
     }
 
-    /// Takes in the next bytes.
+    /// Appends `piece` to the input.
     pub fn update(&mut self, piece: &Bytes) {
         self.length += piece.len() as u64;
         if self.lanes.is_none() && self.length > SHORT_BYTES {
@@ -90,14 +97,16 @@ impl SharedMd5 {
         while self.text.lying.lock().exceeds(share) && self.take_turn() {}
     }
 
-    /// The digest of all that was taken in. The later it is asked for, the more of the work others have done.
+    /// Returns the digest of the input. Calling it later gives other threads more time to hash the
+    /// buffered data.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
         while self.lanes.is_some() && self.take_turn() {}
         self.text.md5.lock().clone().finish()
     }
 
-    /// Hashes some of this text, and as much of others; false if all of it is hashed.
+    /// Hashes one batch of this input and of other inputs. Returns false when this input has no
+    /// buffered data left.
     fn take_turn(&self) -> bool {
         let others = self.crowd.beside(&self.text);
         let mut own = Lane::of(&self.text, self.text.md5.lock());
@@ -110,7 +119,7 @@ impl SharedMd5 {
             }
             others.retain_mut(Lane::has_block);
             if others.is_empty() && !was_alone && left < TURN_BLOCKS {
-                // The next turn may find others.
+                // End the batch, because the next one may find other inputs.
                 break;
             }
             let blocks = others.iter().chain([&own]).map(Lane::blocks).fold(left, Ord::min);
@@ -137,7 +146,7 @@ impl Crowd {
         Self(Mutex::new(VecDeque::new()))
     }
 
-    /// Bytes that may lie of each text. One that is alone has nobody to wait for.
+    /// Returns the buffer limit per input, in bytes. A single input gains nothing from buffering.
     fn share(&self) -> usize {
         match self.0.lock().len() {
             0 | 1 => 0,
@@ -145,7 +154,8 @@ impl Crowd {
         }
     }
 
-    /// Texts of which something lies and that nobody hashes, as many as there are lanes beside `own`. All get their turn.
+    /// Selects unlocked inputs with buffered data for the lanes that `own` does not use. The
+    /// selection is round-robin.
     fn beside(&self, own: &Arc<Text>) -> Vec<Arc<Text>> {
         let (mut texts, mut found) = (self.0.lock(), Vec::new());
         for _ in 0..texts.len() {
@@ -182,11 +192,11 @@ impl Lying {
     }
 }
 
-/// A text while it is hashed.
+/// An input that is locked for hashing.
 struct Lane<'a> {
     text: &'a Text,
     md5: MutexGuard<'a, Md5>,
-    /// What comes next; it goes back to the text before anybody else may hash that.
+    /// The piece being hashed. Its remainder is returned to the buffer before the lock is released.
     piece: Bytes,
 }
 
@@ -195,7 +205,8 @@ impl<'a> Lane<'a> {
         Self { text, md5, piece: Bytes::new() }
     }
 
-    /// Hashes odd bytes until a whole block comes next; false if nothing is left before that.
+    /// Hashes unaligned bytes until a full block is available. Returns false if the buffered data
+    /// runs out first.
     fn has_block(&mut self) -> bool {
         loop {
             self.hash_alone(self.md5.lacking().min(self.piece.len()));
@@ -226,7 +237,8 @@ impl Drop for Lane<'_> {
     }
 }
 
-/// Hashes the next `blocks` of all these. Lanes that are left over do the work of some once more, in vain.
+/// Hashes the next `blocks` blocks of each input. Unused lanes duplicate an input, and their
+/// results are discarded.
 fn hash_together<'a, 'b: 'a>(
     way: CompressLanes,
     lanes: impl Iterator<Item = &'a mut Lane<'b>>,
@@ -264,7 +276,7 @@ mod tests {
         bytes.into()
     }
 
-    /// A shared text beside the plain digest of the same.
+    /// A multi-buffer hasher and a reference hasher for the same input.
     struct Both(SharedMd5, md5::Md5);
 
     impl Both {
@@ -337,7 +349,7 @@ mod tests {
         let (crowd, noise) = (crowd(), noise(2));
         let [mut first, mut second, mut third] = [(); 3].map(|()| Both::among(crowd));
         first.update(&noise);
-        assert_eq!(first.lying(), 0, "it is alone");
+        assert_eq!(first.lying(), 0, "a single input must not be buffered");
 
         [&mut first, &mut second, &mut third].into_iter().for_each(|text| text.update(&noise));
         assert_eq!(third.lying(), way_for_lanes().map_or(0, |_| noise.len()));
