@@ -1,57 +1,60 @@
-//! A body on its way in: cut into blocks, each encrypted.
+//! Block-wise encryption of a body.
 
 use bytes::{Bytes, BytesMut};
 
 use super::keys::{BlockNumber, BodyCipher, CannotDecrypt, ObjectKey, Salt};
 
-/// Bytes of an encrypted block: it fills a stored chunk, so a range needs no more chunks than a clear one.
+/// Size of an encrypted block, in bytes. It equals the chunk size, so a range read needs no more
+/// chunks than it would without encryption.
 pub(super) const BLOCK_BYTES: usize = 256 * 1024;
-/// Bytes of the tag at the end of a block.
+/// Size of the authentication tag at the end of a block, in bytes.
 pub(super) const TAG_BYTES: usize = 16;
-/// Bytes of text in a block that is not the last.
+/// Plaintext size of every block except the last, in bytes.
 pub(super) const TEXT_BYTES: usize = BLOCK_BYTES - TAG_BYTES;
 
-/// The bytes of an encrypted body whose text has so many. No text has a block, too: that it is empty can be checked.
+/// Returns the encrypted size of a plaintext of `text` bytes. An empty plaintext also has one
+/// block, so that it can be authenticated.
 #[must_use]
 pub const fn stored_length(text: u64) -> u64 {
     text.saturating_add(blocks_of(text).saturating_mul(TAG_BYTES as u64))
 }
 
-/// The bytes of the longest text that takes no more than `stored` bytes once it is encrypted.
+/// Returns the size of the longest plaintext whose encrypted form fits in `stored` bytes.
 #[must_use]
 pub const fn text_room(stored: u64) -> u64 {
     let rest = (stored % BLOCK_BYTES as u64).saturating_sub(TAG_BYTES as u64);
     stored / BLOCK_BYTES as u64 * TEXT_BYTES as u64 + rest
 }
 
-/// How many blocks a text of so many bytes has.
+/// Returns the number of blocks for a plaintext of `text` bytes.
 pub(super) const fn blocks_of(text: u64) -> u64 {
     let blocks = text.div_ceil(TEXT_BYTES as u64);
     if blocks == 0 { 1 } else { blocks }
 }
 
-/// Encrypts a body as it comes.
+/// Streaming encryptor for one body.
 pub struct Encryptor {
     cipher: BodyCipher,
     next: u64,
-    /// Text that may be the last.
+    /// Buffered plaintext, which may turn out to be the last block.
     pending: BytesMut,
 }
 
 impl Encryptor {
-    /// Encrypts the body that has this salt, which no other has.
+    /// Creates an encryptor. `salt` must be unique to this body.
     ///
     /// # Errors
-    /// Never for the fixed lengths used here; the library's signature allows it.
+    /// Never fails in practice, because all lengths are fixed. The crypto library's API is
+    /// fallible.
     pub fn new(key: &ObjectKey, salt: Salt) -> Result<Self, CannotDecrypt> {
         Ok(Self { cipher: key.body(salt)?, next: 0, pending: BytesMut::new() })
     }
 
-    /// Takes from `text` as much as there is room for, and gives the next block once it is known not to be the
-    /// last. To be called until nothing is left of `text`.
+    /// Consumes up to one block from `text`. Returns an encrypted block once more input shows that
+    /// it is not the last one. Call it repeatedly until `text` is empty.
     ///
     /// # Errors
-    /// As [`Encryptor::new`].
+    /// Never fails in practice; see [`Encryptor::new`].
     pub fn push(&mut self, text: &mut Bytes) -> Result<Option<Bytes>, CannotDecrypt> {
         if text.is_empty() {
             return Ok(None);
@@ -68,10 +71,10 @@ impl Encryptor {
         Ok(block)
     }
 
-    /// The last block.
+    /// Encrypts and returns the last block.
     ///
     /// # Errors
-    /// As [`Encryptor::new`].
+    /// Never fails in practice; see [`Encryptor::new`].
     pub fn finish(mut self) -> Result<Bytes, CannotDecrypt> {
         self.encrypt(BlockNumber { number: self.next, is_last: true })
     }
@@ -85,10 +88,10 @@ impl Encryptor {
     }
 }
 
-/// Encrypts a body that is there whole.
+/// Encrypts a body that is entirely in memory.
 ///
 /// # Errors
-/// As [`Encryptor::new`].
+/// Never fails in practice; see [`Encryptor::new`].
 pub fn encrypt_whole(key: &ObjectKey, salt: Salt, text: &[u8]) -> Result<Bytes, CannotDecrypt> {
     let cipher = key.body(salt)?;
     let length = usize::try_from(stored_length(text.len() as u64)).map_err(|_| CannotDecrypt)?;
@@ -117,7 +120,8 @@ mod tests {
     use super::{BLOCK_BYTES, Encryptor, TEXT_BYTES, encrypt_whole, stored_length, text_room};
     use crate::cipher::{ObjectKey, Salt};
 
-    /// A failure here is a change of a stored format: what was stored before could not be read.
+    /// A failure of this test means that the storage format changed and existing data is
+    /// unreadable.
     #[test]
     fn bodies_are_encrypted_as_their_vectors_say() {
         let (key, salt) = (ObjectKey::new([5; 32]), Salt::new([7; 16]));

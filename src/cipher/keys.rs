@@ -1,4 +1,4 @@
-//! Keys of objects, and the keys under which these are wrapped.
+//! Object keys, and the wrapping keys that encrypt them.
 
 use std::fmt;
 
@@ -6,43 +6,44 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{self, HKDF_SHA256, KeyType};
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a salt.
+/// Size of a salt, in bytes.
 pub const SALT_BYTES: usize = 16;
-/// Bytes of a key.
+/// Size of a key, in bytes.
 const KEY_BYTES: usize = 32;
 
-/// By how many bytes what is wrapped is longer than its text.
+/// Number of bytes that wrapping adds to a plaintext.
 pub const WRAPPING_BYTES: u32 = (SALT_BYTES + super::blocks::TAG_BYTES) as u32;
 
-/// What a key is derived for: keys for one purpose tell nothing of those for another.
+/// HKDF labels. Keys derived for different purposes are independent.
 const FOR_WRAPPING: &[u8] = b"quorate wrapping 1";
 const FOR_A_BODY: &[u8] = b"quorate body 1";
 const FOR_A_TAG: &[u8] = b"quorate tag 1";
 const FOR_A_CONTEXT: &[u8] = b"quorate context 1";
 const FOR_AN_UPLOAD: &[u8] = b"quorate upload 1";
 
-/// Bytes that do not decrypt: under another key, or because they are damaged.
+/// Error for a failed decryption, caused by a wrong key or corrupt data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes do not decrypt: the key is another, or they are damaged")]
+#[error("decryption failed: the key is wrong or the data is corrupt")]
 pub struct CannotDecrypt;
 
-/// Random bits from which the key of one body, or of one wrapped text, is derived.
+/// Random input for deriving the key of one body or one wrapped value.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Salt(#[serde(with = "serde_bytes")] [u8; SALT_BYTES]);
 
 impl Salt {
-    /// A salt of these bytes, which must be random and never used again.
+    /// Creates a salt. The bytes must be random and must not be reused.
     #[must_use]
     pub const fn new(random: [u8; SALT_BYTES]) -> Self {
         Self(random)
     }
 
-    /// The salt with which [`WrappingKey::wrap`] produced `wrapped`. Wrapping the same plaintext under another key may
-    /// reuse it: no derived key then encrypts two plaintexts, and all replicas compute the same bytes.
+    /// Returns the salt that [`WrappingKey::wrap`] used for `wrapped`. It may be reused to wrap the
+    /// same plaintext with another key. No derived key then encrypts two plaintexts, and all
+    /// replicas compute the same bytes.
     ///
     /// # Errors
-    /// [`CannotDecrypt`] if `wrapped` is too short.
+    /// Returns [`CannotDecrypt`] if `wrapped` is too short.
     pub fn of_wrapped(wrapped: &[u8]) -> Result<Self, CannotDecrypt> {
         wrapped.first_chunk().copied().map(Self).ok_or(CannotDecrypt)
     }
@@ -54,7 +55,7 @@ impl fmt::Debug for Salt {
     }
 }
 
-/// A length that HKDF is to give.
+/// Output length for HKDF, in bytes.
 struct Length(usize);
 
 impl KeyType for Length {
@@ -84,27 +85,29 @@ fn cipher(
     UnboundKey::new(&AES_256_GCM, &key).map(LessSafeKey::new).map_err(|_| CannotDecrypt)
 }
 
-/// The key of one object, drawn for it.
+/// The random data key of one object.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ObjectKey([u8; KEY_BYTES]);
 
 impl ObjectKey {
-    /// A key of these random bytes.
+    /// Creates a key from random bytes.
     #[must_use]
     pub const fn new(random: [u8; KEY_BYTES]) -> Self {
         Self(random)
     }
 
-    /// The cipher of the body that has this salt.
+    /// Derives the cipher for the body with this salt.
     pub(super) fn body(&self, salt: Salt) -> Result<BodyCipher, CannotDecrypt> {
         cipher(&self.0, salt, FOR_A_BODY).map(BodyCipher)
     }
 
-    /// What stands for the MD5 of a body where that must not be told: nobody without the key can compute it. A part
-    /// that is sent twice has the same both times.
+    /// Derives a substitute for the MD5 of a body, for use where the MD5 must stay secret. It
+    /// cannot be computed without the key. It is deterministic, so a part that is uploaded twice
+    /// gets the same value.
     ///
     /// # Errors
-    /// Never for the fixed lengths used here; the library's signature allows it.
+    /// Never fails in practice, because all lengths are fixed. The crypto library's API is
+    /// fallible.
     pub fn tag(&self, md5: &[u8; 16]) -> Result<[u8; 16], CannotDecrypt> {
         let mut tag = [0; 16];
         derive(&self.0, Salt([0; SALT_BYTES]), &[FOR_A_TAG, md5], Length(tag.len()), &mut tag)?;
@@ -114,7 +117,7 @@ impl ObjectKey {
     /// Computes the MAC that binds an encryption context to this key.
     ///
     /// # Errors
-    /// As [`ObjectKey::tag`].
+    /// Never fails in practice; see [`ObjectKey::tag`].
     pub fn context_mac(&self, context: &[u8]) -> Result<[u8; 16], CannotDecrypt> {
         let mut mac = [0; 16];
         let purpose = [FOR_A_CONTEXT, context];
@@ -129,7 +132,7 @@ impl fmt::Debug for ObjectKey {
     }
 }
 
-/// A key under which others are wrapped.
+/// A key encryption key, which wraps other keys.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WrappingKey([u8; KEY_BYTES]);
 
@@ -140,17 +143,17 @@ impl fmt::Debug for WrappingKey {
 }
 
 impl WrappingKey {
-    /// A key of these bytes, which must be as good as random.
+    /// Creates a key. The bytes must be indistinguishable from random.
     #[must_use]
     pub const fn new(secret: [u8; KEY_BYTES]) -> Self {
         Self(secret)
     }
 
-    /// Encrypts a short text. It decrypts only for the same `subject`: what is wrapped for one object is worth
-    /// nothing beside another.
+    /// Encrypts a short plaintext. It can be decrypted only with the same `subject`, so a value
+    /// wrapped for one object cannot be used with another.
     ///
     /// # Errors
-    /// Only if the text is longer than the cipher allows (64 GiB).
+    /// Returns an error if the plaintext exceeds the cipher's limit of 64 GiB.
     pub fn wrap(&self, text: &[u8], subject: &[u8], salt: Salt) -> Result<Vec<u8>, CannotDecrypt> {
         let mut wrapped = Vec::with_capacity(text.len() + super::blocks::TAG_BYTES);
         wrapped.extend_from_slice(text);
@@ -160,10 +163,10 @@ impl WrappingKey {
         Ok([&salt.0[..], &wrapped].concat())
     }
 
-    /// The text that [`WrappingKey::wrap`] made this of.
+    /// Decrypts the output of [`WrappingKey::wrap`].
     ///
     /// # Errors
-    /// [`CannotDecrypt`] if the key, the subject or the bytes are others.
+    /// Returns [`CannotDecrypt`] if the key or subject is wrong, or the data is corrupt.
     pub fn unwrap(&self, wrapped: &[u8], subject: &[u8]) -> Result<Vec<u8>, CannotDecrypt> {
         let (salt, wrapped) = wrapped.split_first_chunk::<SALT_BYTES>().ok_or(CannotDecrypt)?;
         let mut text = wrapped.to_vec();
@@ -175,20 +178,21 @@ impl WrappingKey {
         Ok(text)
     }
 
-    /// Derives an object key from a seed. Nodes that use the same seed and subject get the same key.
+    /// Derives an object key from a seed. Nodes that use the same seed and subject get the same
+    /// key.
     ///
     /// # Errors
-    /// As [`ObjectKey::tag`].
+    /// Never fails in practice; see [`ObjectKey::tag`].
     pub fn derive_key(&self, seed: Salt, subject: &[u8]) -> Result<ObjectKey, CannotDecrypt> {
         let mut key = [0; KEY_BYTES];
         derive(&self.0, seed, &[FOR_AN_UPLOAD, subject], Length(KEY_BYTES), &mut key)?;
         Ok(ObjectKey(key))
     }
 
-    /// Wraps the key of an object.
+    /// Wraps an object key.
     ///
     /// # Errors
-    /// As [`WrappingKey::wrap`].
+    /// Returns the same errors as [`WrappingKey::wrap`].
     pub fn wrap_key(
         &self,
         key: &ObjectKey,
@@ -198,26 +202,26 @@ impl WrappingKey {
         self.wrap(&key.0, subject, salt)
     }
 
-    /// The key of an object that was wrapped.
+    /// Unwraps an object key.
     ///
     /// # Errors
-    /// As [`WrappingKey::unwrap`].
+    /// Returns the same errors as [`WrappingKey::unwrap`].
     pub fn unwrap_key(&self, wrapped: &[u8], subject: &[u8]) -> Result<ObjectKey, CannotDecrypt> {
         let key = self.unwrap(wrapped, subject)?;
         key.try_into().map(ObjectKey).map_err(|_| CannotDecrypt)
     }
 }
 
-/// The nonce of a key that encrypts one text only.
+/// Returns the fixed nonce for a key that encrypts only one plaintext.
 fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// Encrypts and decrypts the blocks of one body.
+/// Cipher for the blocks of one body.
 pub(super) struct BodyCipher(LessSafeKey);
 
 impl BodyCipher {
-    /// Encrypts a block where it is, and gives its tag.
+    /// Encrypts a block in place and returns its tag.
     pub(super) fn encrypt(
         &self,
         block: BlockNumber,
@@ -228,7 +232,7 @@ impl BodyCipher {
             .map_err(|_| CannotDecrypt)
     }
 
-    /// Decrypts a block with its tag where it is, and gives the length of its text.
+    /// Decrypts a block, including its tag, in place and returns the plaintext length.
     pub(super) fn decrypt(
         &self,
         block: BlockNumber,
@@ -239,7 +243,7 @@ impl BodyCipher {
     }
 }
 
-/// The place of a block in its body.
+/// Position of a block in its body.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BlockNumber {
     pub(super) number: u64,
@@ -259,7 +263,8 @@ impl BlockNumber {
 mod tests {
     use super::{CannotDecrypt, ObjectKey, Salt, WrappingKey};
 
-    /// A failure here is a change of a stored format: what was stored before could not be read.
+    /// A failure of this test means that the storage format changed and existing data is
+    /// unreadable.
     #[test]
     fn keys_are_wrapped_as_their_vector_says() {
         let wrapping = WrappingKey::new([1; 32]);

@@ -1,16 +1,19 @@
-//! Encryption at rest, as a format: bytes to encrypted bytes and back (pure).
+//! Storage format for encryption at rest. The module performs no I/O.
 //!
-//! Each object has a random key of its own ([`ObjectKey`]). Each of its *bodies*, the parts of a completed upload or
-//! the whole of any other object, has a random salt and is encrypted in blocks, each of which fills one stored chunk.
-//! The object's key is stored *wrapped*: encrypted under a [`WrappingKey`] of the cluster's or its client's.
+//! Each object has its own random key ([`ObjectKey`]). An object consists of *bodies*: a multipart
+//! object has one per part, and any other object has exactly one. Each body has a random salt and
+//! is encrypted in blocks, each of which fills one stored chunk. The object key is stored
+//! *wrapped*, that is, encrypted with a [`WrappingKey`] that the cluster or the client provides.
 //!
 //! # Invariants
-//! 1. No key and nonce ever serve two texts: every stored body, and everything that is wrapped, has its own key, drawn
-//!    from 128 random bits. A part that is uploaded twice is two bodies.
-//! 2. A body that is cut off, or whose blocks are swapped or repeated, does not decrypt: blocks are numbered, and the
-//!    last one is marked (the STREAM construction of Hoang, Reyhanitabar, Rogaway and Vizár, CRYPTO 2015).
-//! 3. These formats are stored: the vectors in the tests do not change.
-//! 4. No key appears in a log: keys show nothing of themselves.
+//! 1. A key and nonce pair never encrypts two plaintexts. Every stored body and every wrapped value
+//!    has its own key, derived from a 128-bit random salt. A part that is uploaded twice counts as
+//!    two bodies.
+//! 2. Decryption fails if a body is truncated or its blocks are reordered or repeated, because
+//!    blocks are numbered and the last one is flagged (the STREAM construction of Hoang,
+//!    Reyhanitabar, Rogaway and Vizár, CRYPTO 2015).
+//! 3. These formats are stored on disk, so the test vectors must never change.
+//! 4. Keys never appear in logs, because their `Debug` output is redacted.
 
 mod blocks;
 mod keys;

@@ -1,4 +1,5 @@
-//! A range of an object on its way out: which encrypted bytes hold it, and what it says.
+//! Decryption of a byte range of an object. It maps the plaintext range to stored blocks and
+//! decrypts those blocks.
 
 use std::ops::Range;
 
@@ -7,36 +8,38 @@ use bytes::{Bytes, BytesMut};
 use super::blocks::{BLOCK_BYTES, TEXT_BYTES, blocks_of, stored_length};
 use super::keys::{BlockNumber, BodyCipher, CannotDecrypt, ObjectKey, Salt};
 
-/// One of the bodies that an object consists of.
+/// One separately encrypted body of an object, such as a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Body {
-    /// The bytes of its text.
+    /// Plaintext size, in bytes.
     pub size: u64,
-    /// Its salt.
+    /// The salt from which the body's key is derived.
     pub salt: Salt,
 }
 
-/// Decrypts a range of the text of an object whose encrypted bodies lie one behind the other.
+/// Streaming decryptor for a plaintext range of an object, whose encrypted bodies are stored
+/// consecutively.
 pub struct Decryptor {
     key: ObjectKey,
-    /// The bodies of which blocks are still to come, the first one being decrypted.
+    /// The bodies that follow the current one.
     bodies: std::vec::IntoIter<Body>,
     body: Body,
     cipher: BodyCipher,
     next: u64,
-    /// Bytes of text before the range, of the next block.
+    /// Number of plaintext bytes in the next block that precede the range.
     skip: u64,
-    /// Bytes of the range that are still to come.
+    /// Number of bytes of the range that have not been returned yet.
     left: u64,
-    /// The beginning of the next block.
+    /// The partially received next block.
     pending: BytesMut,
 }
 
 impl Decryptor {
-    /// Decrypts `range` of the text. What is to be read for it are these stored bytes.
+    /// Creates a decryptor for the plaintext `range`. Also returns the range of stored bytes that
+    /// the caller must supply.
     ///
     /// # Errors
-    /// [`CannotDecrypt`] if the bodies end before the range begins.
+    /// Returns [`CannotDecrypt`] if the range starts after the end of the last body.
     pub fn new(
         key: ObjectKey,
         bodies: Vec<Body>,
@@ -62,11 +65,11 @@ impl Decryptor {
         Ok((Self { key, bodies: rest, body, cipher, next, skip, left, pending }, start..end))
     }
 
-    /// Takes from `stored` as much as belongs to the next block, and gives the text of that once it is whole. To be
-    /// called until nothing is left of `stored`.
+    /// Consumes up to one block from `stored`, and returns the plaintext once the block is
+    /// complete. Call it repeatedly until `stored` is empty.
     ///
     /// # Errors
-    /// [`CannotDecrypt`] if the key is another, or the bytes are not those that were stored there.
+    /// Returns [`CannotDecrypt`] if the key is wrong, or the data is corrupt or misplaced.
     pub fn push(&mut self, stored: &mut Bytes) -> Result<Option<Bytes>, CannotDecrypt> {
         let before = self.next.saturating_mul(BLOCK_BYTES as u64);
         let rest = stored_length(self.body.size).saturating_sub(before);
@@ -74,7 +77,8 @@ impl Decryptor {
         let wanted = length.saturating_sub(self.pending.len());
         let piece = stored.split_to(wanted.min(stored.len()));
         let block = if self.pending.is_empty() && piece.len() == length {
-            // It is decrypted where it is, unless its memory is shared, or lent as that of cached chunks is.
+            // Decrypt in place, unless the buffer is shared or borrowed, as it is for cached
+            // chunks.
             piece.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]))
         } else {
             if self.pending.capacity() == 0 {
@@ -89,7 +93,7 @@ impl Decryptor {
         self.decrypt(block).map(Some)
     }
 
-    /// Whether the whole range was given.
+    /// Returns whether the entire range has been returned.
     #[must_use]
     pub const fn is_done(&self) -> bool {
         self.left == 0
@@ -114,7 +118,7 @@ impl Decryptor {
     }
 }
 
-/// Where the stored block ends that holds the text before byte `end`.
+/// Returns the stored end offset of the block that contains the plaintext byte before `end`.
 fn stored_end(bodies: &[Body], end: u64) -> u64 {
     let (mut text, mut stored) = (0, 0);
     for body in bodies {
@@ -142,7 +146,7 @@ mod tests {
         ObjectKey::new([5; 32])
     }
 
-    /// Bodies of these sizes, their text, and how they are stored.
+    /// Returns bodies of the given sizes, their plaintext and their ciphertext.
     fn stored(sizes: &[usize]) -> (Vec<Body>, Vec<u8>, Vec<u8>) {
         let (mut bodies, mut text, mut stored) = <(Vec<Body>, Vec<u8>, Vec<u8>)>::default();
         for (index, &size) in sizes.iter().enumerate() {
@@ -223,7 +227,7 @@ mod tests {
         for damaged in [swapped, repeated] {
             assert!(read(bodies.clone(), &damaged, all.clone(), BLOCK_BYTES).is_err());
         }
-        // A head that says that the body ends earlier is not believed either.
+        // An object record with a truncated size is detected too.
         let cut = vec![Body { size: 2 * TEXT_BYTES as u64, ..bodies[0] }];
         assert!(read(cut, &stored, 0..2 * TEXT_BYTES as u64, BLOCK_BYTES).is_err());
         assert_eq!(read(bodies, &stored, all, BLOCK_BYTES).unwrap(), text);
