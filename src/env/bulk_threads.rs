@@ -1,10 +1,11 @@
-//! Threads for work on many bytes, so that small requests do not queue behind it.
+//! Separate runtime for CPU-heavy bulk work, so that small requests do not queue behind it.
 //!
-//! A task that hashes, encrypts or copies chunks keeps its thread for up to milliseconds, and there are dozens of them
-//! in a queue. Here they have a queue of their own, and the system prefers the other threads.
+//! A task that hashes, encrypts or copies chunks can occupy its thread for milliseconds, and dozens
+//! of such tasks may be queued. This runtime gives them their own queue, on threads with a lower OS
+//! priority.
 //!
-//! These threads only run tasks. Sockets and timers stay with the runtime of the others, so a task may go from here to
-//! there with all that it waits for.
+//! The bulk threads only poll tasks. Sockets and timers stay registered with the main runtime, so
+//! work can move between the runtimes together with the resources that it waits on.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -17,34 +18,35 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use super::real::TokioTasks;
 use super::tasks::{TaskHandle, Tasks};
 
-/// What is added to the threads' nice value (sched(7)). Beside a busy thread of the usual kind one still gets a tenth
-/// of a core.
+/// Increment for the nice value of the bulk threads (sched(7)). A bulk thread that competes with a
+/// busy normal thread still gets a tenth of a core.
 const NICER_BY: i32 = 10;
 
 thread_local! {
     static IS_BULK_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// One thread for each core. Dropping them ends their tasks: do it before the other runtime ends, and outside of it.
+/// The bulk runtime, with one thread per core. Dropping it cancels its tasks. Drop it before the
+/// main runtime, and outside of any async context.
 pub struct BulkThreads(Runtime);
 
 impl BulkThreads {
-    /// Starts them.
+    /// Starts the threads.
     ///
     /// # Errors
-    /// If the system refuses.
+    /// Returns an error if the operating system cannot create the runtime.
     pub fn start() -> io::Result<Self> {
-        // On Linux each thread has a nice value of its own, and begins with that of its maker.
+        // On Linux, the nice value is per thread and is inherited from the creating thread.
         let nice = getpriority_process(None).unwrap_or_default() + NICER_BY;
         let begin = move || {
             IS_BULK_THREAD.set(true);
-            // Where it is refused, the queue of their own is left.
+            // If the priority cannot be lowered, bulk tasks still benefit from a separate queue.
             let _lowered = setpriority_process(None, nice);
         };
         Builder::new_multi_thread().thread_name("bulk").on_thread_start(begin).build().map(Self)
     }
 
-    /// Tasks on `others`, but for bulk, which runs here.
+    /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `others`.
     #[must_use]
     pub fn beside(&self, others: &Handle) -> impl Tasks + use<> {
         let on = |runtime: &Handle| TokioTasks { runtime: runtime.clone() };
@@ -72,7 +74,8 @@ impl Tasks for Sorted {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        // A thread that a bulk thread makes can never be preferred again, so it must not join those that commit rows.
+        // A thread created by a bulk thread inherits its low priority and cannot raise it. Such a
+        // thread must not join the blocking pool that commits rows.
         let pool = if IS_BULK_THREAD.get() { &self.bulk } else { &self.others };
         pool.run_blocking(work);
     }

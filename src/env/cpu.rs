@@ -1,6 +1,7 @@
-//! CPU feature checks. A binary that was compiled for a newer CPU must report that instead of dying from SIGILL.
+//! CPU feature checks. A binary compiled for a newer CPU must report an error instead of crashing
+//! with SIGILL.
 
-/// The CPU lacks instructions that this binary was compiled to use.
+/// Error for a CPU that lacks instructions that this binary was compiled to use.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "cannot start: this binary was compiled for CPUs with {}, which this CPU lacks. In a virtual \
@@ -12,10 +13,10 @@ pub struct UnsupportedCpu {
     missing: Vec<&'static str>,
 }
 
-/// Checks that the CPU has every feature that the compiler was allowed to assume.
+/// Checks that the CPU has every feature that was enabled at compile time.
 ///
 /// # Errors
-/// [`UnsupportedCpu`] with the names of the missing features.
+/// Returns [`UnsupportedCpu`] with the names of the missing features.
 pub fn check_cpu() -> Result<(), UnsupportedCpu> {
     let missing = missing_features();
     if missing.is_empty() { Ok(()) } else { Err(UnsupportedCpu { missing }) }

@@ -1,20 +1,20 @@
-//! Randomness, as the entropy seam gives it.
+//! The trait for random number generation.
 
 use std::sync::Arc;
 
 /// A source of random bits.
 ///
-/// The real one is seeded by the operating system and good enough for ids; the simulated one
-/// yields the same stream for the same seed.
+/// The production source is seeded by the operating system and is suitable for ids. The simulated
+/// source is deterministic for a given seed.
 pub trait Entropy: Send + Sync + 'static {
-    /// The next 64 bits.
+    /// Returns 64 random bits.
     fn next_u64(&self) -> u64;
 
-    /// A stream of its own for the part of the node that `label` names, so that one part's
-    /// draws do not shift another's.
+    /// Returns an independent stream for the component named by `label`, so that one component's
+    /// use of randomness does not change the values that another one gets.
     fn fork(&self, label: &str) -> Arc<dyn Entropy>;
 
-    /// Sixteen bytes, for an id.
+    /// Returns 16 random bytes for an id.
     fn next_id(&self) -> [u8; 16] {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.next_u64().to_le_bytes());
@@ -22,12 +22,13 @@ pub trait Entropy: Send + Sync + 'static {
         bytes
     }
 
-    /// A number below `bound`, near enough to uniform for jitter and choice.
+    /// Returns a number less than `bound`. Its slight modulo bias is acceptable for jitter and
+    /// random selection.
     ///
     /// # Panics
-    /// If `bound` is zero.
+    /// Panics if `bound` is zero.
     fn below(&self, bound: u64) -> u64 {
-        assert!(bound > 0, "nothing lies below zero");
+        assert!(bound > 0, "the bound must be positive");
         self.next_u64() % bound
     }
 }

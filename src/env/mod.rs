@@ -1,10 +1,11 @@
-//! The only door to time, randomness and task starting.
+//! Injected dependencies for time, randomness and task spawning.
 //!
 //! # Invariants
-//! 1. Nothing above this folder reads a clock, draws randomness or starts a task but through
-//!    these seams, so that the simulation runs the real code (`clippy.toml` denies the rest).
-//! 2. What a node does is a function of its inputs, its clock and its entropy.
-//! 3. Time that is compared is [`Monotonic`]; [`UnixMillis`] feeds stamps and is shown to people.
+//! 1. Higher layers read clocks, generate randomness and spawn tasks only through these traits, so
+//!    that the simulation can run the production code. `clippy.toml` denies the direct APIs.
+//! 2. A node's behaviour is a function of its inputs, its clock and its entropy source.
+//! 3. Deadlines and durations use [`Monotonic`]. [`UnixMillis`] is used for HLC timestamps and for
+//!    display.
 
 mod bulk_threads;
 mod clock;

@@ -1,22 +1,23 @@
-//! Bugs that are planted on purpose, so that the simulation proves that it would find them.
+//! Planted bugs for mutation testing, which verify that the simulation can detect real bugs.
 //!
-//! Each breaks one rule of the design in one line: `if is_planted(Mutation::X)`. Without the
-//! feature `mutations`, which no shipped binary has, that is the constant `false`. With it, the
-//! simulation plants one in a thread, and `QUORATE_PLANT` names one for a whole test binary.
+//! Each bug violates one design rule behind a check of the form `if is_planted(Mutation::X)`.
+//! Release binaries are built without the `mutations` feature, which makes that check the constant
+//! `false`. With the feature, the simulation enables one bug per thread, and `QUORATE_PLANT`
+//! enables one for an entire test binary.
 
 macro_rules! mutations {
     ($($(#[doc = $about:literal])+ $variant:ident = $name:literal,)+) => {
-        /// One bug that can be planted.
+        /// A bug that can be planted.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutation {
             $($(#[doc = $about])+ $variant,)+
         }
 
         impl Mutation {
-            /// All of them.
+            /// All bugs that can be planted.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// Its name on command lines and in tables.
+            /// Returns the name used on command lines and in reports.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
@@ -24,7 +25,7 @@ macro_rules! mutations {
                 }
             }
 
-            /// What it does wrong, in one line.
+            /// Returns a one-line description of the bug.
             #[must_use]
             pub fn about(self) -> &'static str {
                 match self {
@@ -36,116 +37,116 @@ macro_rules! mutations {
 }
 
 mutations! {
-    /// Rows are acknowledged before their batch is synced.
+    /// Rows are acknowledged before their batch is fsynced.
     SkipRowSync = "skip-row-sync",
-    /// Extents are acknowledged before their segment is synced.
+    /// Extents are acknowledged before their segment is fsynced.
     SkipSegmentSync = "skip-segment-sync",
-    /// Seals behind the position that the tables know are not replayed after a crash.
+    /// Crash recovery does not replay seal records after the last indexed position.
     SkipReplay = "skip-replay",
     /// A segment is unlinked before the rows that replace it are durable.
     UnlinkUnsettled = "unlink-unsettled",
-    /// A read is answered by one replica, whatever its level.
+    /// A read uses one replica, regardless of its consistency level.
     ReadOne = "read-one",
-    /// A write is acknowledged by one replica, whatever its level.
+    /// A write is acknowledged by one replica, regardless of its consistency level.
     WriteOne = "write-one",
-    /// A read that too few owners answer says that there is nothing.
+    /// A read that misses its quorum reports that the key does not exist.
     AbsentForUnknown = "absent-for-unknown",
-    /// A write that may have happened is answered as not done.
+    /// A write with an unknown outcome is reported as having had no effect.
     UncertainIsFailed = "uncertain-is-failed",
-    /// Others may stand in for owners at strict levels.
+    /// Fallback nodes count towards the quorum at strict consistency levels.
     FallbackInQuorum = "fallback-in-quorum",
-    /// Others may stand in for owners in a proof.
+    /// Fallback nodes count as replicas when a partition is verified in sync.
     FallbackInProof = "fallback-in-proof",
-    /// A replica that is being rebuilt counts.
+    /// A replica that is being rebuilt counts towards quorums.
     CountRebuilding = "count-rebuilding",
-    /// A stand-in keeps the row and no hint.
+    /// A fallback node stores the row but no hint.
     DropHints = "drop-hints",
-    /// A hint is struck off before its owner has acknowledged the row.
+    /// A hint is deleted before its target replica has acknowledged the row.
     HintStruckEarly = "hint-struck-early",
-    /// A guest's row goes when one of the owners that it is kept for has it.
+    /// A hinted row is deleted as soon as one of its target replicas has it.
     GuestForOneOnly = "guest-for-one-only",
-    /// Tombstones are purged when they are old, proven or not.
+    /// Tombstones are purged by age, even if the replicas are not verified in sync.
     PurgeByAge = "purge-by-age",
-    /// Floors are not read when a node starts.
+    /// Purge watermarks are not loaded at startup.
     ForgetFloors = "forget-floors",
-    /// What was purged comes back when somebody brings it.
+    /// A purged row is resurrected when a peer sends it again.
     IgnoreFloors = "ignore-floors",
-    /// An owner purges by a proof that was begun before it was started again.
+    /// A replica purges based on a verification that began before its restart.
     PurgeUnseen = "purge-unseen",
-    /// A node that gets a seat counts at once.
+    /// A joining replica counts towards quorums immediately.
     NewcomerCounts = "newcomer-counts",
-    /// Clients' writes from below the fence are taken.
+    /// Client writes older than the fence are accepted.
     IgnoreFence = "ignore-fence",
-    /// A merge keeps the contents of the older write.
+    /// A merge retains the contents of the older write.
     OlderWins = "older-wins",
-    /// A merge keeps one of concurrent values.
+    /// A merge retains only one of several siblings.
     DropSiblings = "drop-siblings",
-    /// A node mints with one actor for ever, whether or not it has the key's record.
+    /// A node reuses its actor even if it has no record of the key.
     ReuseActors = "reuse-actors",
-    /// A write is stamped by the clock alone, below what it replaces if the clock says so.
+    /// A write's timestamp comes only from the clock and can precede the value that it replaces.
     StampBelowSeen = "stamp-below-seen",
-    /// A write that met a newer one is acknowledged, and loses.
+    /// A write that loses to a newer version is acknowledged instead of retried.
     NotMintedAgain = "not-minted-again",
-    /// The leaf is not updated in the write's batch.
+    /// The Merkle leaf is not updated in the same batch as the write.
     LeafLeftBehind = "leaf-left-behind",
-    /// Inline bytes are served without their checksum.
+    /// Inline data is served without checksum verification.
     InlineUnchecked = "inline-unchecked",
-    /// Chunks are served without their checksum.
+    /// Chunks are served without checksum verification.
     ChunksUnchecked = "chunks-unchecked",
-    /// A damaged row is answered as no row.
+    /// A corrupt row is reported as absent.
     DamageIsAbsence = "damage-is-absence",
-    /// Bytes are freed without asking whether anything names them.
+    /// Extents are freed without checking for references.
     FreeUnasked = "free-unasked",
-    /// Whether a version names bytes is asked of the one alone that had the name under which they were lost.
+    /// Garbage collection checks only the object version that dropped a reference.
     AskOldName = "ask-old-name",
-    /// Orphans are looked for among writes that may be under way.
+    /// The orphan scan includes writes that may still be in progress.
     OrphansEarly = "orphans-early",
-    /// A completion that was done already is done again.
+    /// A multipart upload that is already complete is completed again.
     CompleteAgain = "complete-again",
-    /// A bucket that is being deleted takes writes in.
+    /// A bucket that is being deleted accepts writes.
     IgnoreEpochs = "ignore-epochs",
-    /// An owner answers that it promised a round, and does not store it.
+    /// A replica acknowledges a Paxos promise without persisting it.
     PromiseNotStored = "promise-not-stored",
-    /// An owner answers that it accepted a value in a round, and does not store it.
+    /// A replica acknowledges a Paxos accept without persisting it.
     AcceptNotStored = "accept-not-stored",
-    /// A read of a strong row shows the latest copy, wherever it is.
+    /// A strong read returns the newest value, even if only a minority has it.
     MinorityRead = "minority-read",
-    /// A strong write that may have taken effect is answered as not begun.
+    /// A strong write with an unknown outcome is reported as not started.
     UnknownIsFailed = "unknown-is-failed",
-    /// Anti-entropy replaces what a later round was promised for.
+    /// Anti-entropy overwrites a row despite a promise for a later Paxos round.
     ReplayIgnoresPromise = "replay-ignores-promise",
-    /// A node whose folder was lost votes as if it remembered its votes.
+    /// A node that lost its data directory votes as if it still had its Paxos state.
     WipedVotes = "wiped-votes",
-    /// A condition is told to have failed on what a minority holds.
+    /// A failed condition is reported based on a value that only a minority has.
     MismatchFromMinority = "mismatch-from-minority",
-    /// A client's plain write is taken where a round decided what stands.
+    /// A last-write-wins client write overwrites a value that Paxos decided.
     PlainOnStrong = "plain-on-strong",
-    /// A head is written before the bytes that it names are stored.
+    /// An object record is written before the data that it references is stored.
     HeadBeforeBytes = "head-before-bytes",
-    /// A member acts on a change of a bucket that it voted for before that is decided.
+    /// A node acts on a bucket change that it voted for before the change is decided.
     ActOnVotes = "act-on-votes",
-    /// No round settles what a promise keeps out of an owner's copy.
+    /// No Paxos round resolves a value that a promise blocks on a replica.
     NeverSettled = "never-settled",
-    /// A node follows its peers' clocks, however far they are ahead.
+    /// A node adopts its peers' timestamps regardless of the drift limit.
     FollowAnyClock = "follow-any-clock",
-    /// A new version replaces a head that it has not stored as a row.
+    /// A new version replaces an object record without first storing it as a version row.
     SwapUnstored = "swap-unstored",
-    /// A version is deleted whatever its row says of locks by then.
+    /// A version is deleted without rechecking its current object lock.
     LockUnasked = "lock-unasked",
-    /// Locks end by the clock of a node that has not heard of any other's.
+    /// Object locks expire by the clock of a node that has not checked any peer's clock.
     BelieveOwnClock = "believe-own-clock",
-    /// What begins is dated by stamps, though the clock was set right since.
+    /// Start times come from HLC timestamps, even after the wall clock was corrected.
     DateByStamps = "date-by-stamps",
-    /// The extents of a disk that is out go on counting as copies.
+    /// Extents on a lost disk still count as replicas.
     LostDiskUnflagged = "lost-disk-unflagged",
-    /// A partition that lost all its replicas is not recorded.
+    /// The loss of all replicas of a partition is not recorded.
     LossUnrecorded = "loss-unrecorded",
-    /// Extents that no object refers to count as missing.
+    /// Unreferenced extents are counted as missing.
     GarbageCounts = "garbage-counts",
 }
 
 #[cfg(not(feature = "mutations"))]
-/// Whether a bug is planted: never.
+/// Returns false, because this build has no planted bugs.
 #[inline]
 #[must_use]
 pub const fn is_planted(_mutation: Mutation) -> bool {
@@ -159,23 +160,23 @@ mod planted {
     use super::Mutation;
 
     std::thread_local! {
-        /// A simulated world runs on one thread, and so does its bug.
+        /// The active bug. It is thread-local because each simulation runs on one thread.
         static PLANTED: Cell<Option<Mutation>> = Cell::new(named());
     }
 
-    /// The bug that the environment names: so every test of the product can run with one.
+    /// Returns the bug named by `QUORATE_PLANT`, which lets any test run with a planted bug.
     fn named() -> Option<Mutation> {
         let name = std::env::var("QUORATE_PLANT").ok()?;
         Mutation::ALL.iter().copied().find(|mutation| mutation.name() == name)
     }
 
-    /// Whether a bug is planted in what this thread runs.
+    /// Returns whether `mutation` is active on this thread.
     #[must_use]
     pub fn is_planted(mutation: Mutation) -> bool {
         PLANTED.get() == Some(mutation)
     }
 
-    /// Plants this bug, and no other, in what this thread runs from now on.
+    /// Sets or clears the active bug for this thread.
     pub fn plant(mutation: Option<Mutation>) {
         PLANTED.set(mutation);
     }

@@ -1,42 +1,43 @@
-//! Places in the code that a test may watch, and where a simulated machine may die.
+//! Test probes: code locations that a test can observe, or where the simulation can crash a node.
 //!
-//! Production never listens, and a probe then costs one load of a flag that never changes.
-//! The simulation runs each world on a thread of its own and listens there.
+//! Production never installs a listener, so a probe costs only one load of a constant flag. The
+//! simulation installs a listener on the thread of each simulated cluster.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Whether any thread of this process has ever listened.
+/// Whether any thread of this process has ever installed a listener.
 static LISTENED: AtomicBool = AtomicBool::new(false);
 
 std::thread_local! {
     static LISTENER: RefCell<Option<Rc<dyn Listener>>> = const { RefCell::new(None) };
 }
 
-/// Who is told of probes that the code passes.
+/// Observer of the probes that a thread reaches.
 pub trait Listener {
-    /// A step was taken behind which the machine may die: what comes next must not be needed.
+    /// Handles a point where the node may crash. Correctness must not depend on the code after that
+    /// point.
     fn crash_point(&self, name: &'static str);
 
-    /// Something happened that should happen in some runs, or they prove little.
+    /// Handles an event that must occur in some runs for the tests to have adequate coverage.
     fn sometimes(&self, name: &'static str);
 }
 
-/// Tells `listener` of every probe that this thread passes from now on.
+/// Installs or removes the probe listener for this thread.
 pub fn listen(listener: Option<Rc<dyn Listener>>) {
     LISTENED.store(true, Ordering::Relaxed);
     let replaced = LISTENER.with(|slot| slot.replace(listener));
     drop(replaced);
 }
 
-/// The machine may die here.
+/// Marks a point where the simulation may crash the node.
 #[inline]
 pub fn crash_point(name: &'static str) {
     tell(|listener| listener.crash_point(name));
 }
 
-/// This happens sometimes.
+/// Marks an event that the simulation is expected to reach in some runs.
 #[inline]
 pub fn sometimes(name: &'static str) {
     tell(|listener| listener.sometimes(name));
@@ -79,7 +80,7 @@ mod tests {
         listen(Some(heard.clone()));
 
         crash_point("here");
-        #[expect(clippy::disallowed_methods, reason = "another thread is what this is about")]
+        #[expect(clippy::disallowed_methods, reason = "the test needs a second thread")]
         let elsewhere = std::thread::spawn(|| sometimes("elsewhere"));
         elsewhere.join().unwrap();
         listen(None);

@@ -1,5 +1,9 @@
-//! The seams over the operating system and tokio.
-#![expect(clippy::disallowed_methods, reason = "this file is the door that the others are sent to")]
+//! Production implementations of the clock, entropy and task traits, based on the operating system
+//! and Tokio.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this file wraps the APIs that all other modules must not call directly"
+)]
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,13 +17,13 @@ use super::clock::{Clock, Monotonic, UnixMillis};
 use super::entropy::Entropy;
 use super::tasks::{TaskHandle, Tasks};
 
-/// The machine's clocks, on tokio's timer.
+/// The system clocks, with Tokio's timer.
 pub struct OsClock {
     started: tokio::time::Instant,
 }
 
 impl OsClock {
-    /// A clock that starts now.
+    /// Creates a clock whose monotonic time starts at zero.
     #[must_use]
     pub fn new() -> Self {
         Self { started: tokio::time::Instant::now() }
@@ -43,20 +47,20 @@ impl Clock for OsClock {
     }
 
     fn sleep_until(&self, moment: Monotonic) -> BoxFuture<'static, ()> {
-        // A century is far enough for "never", and near enough for tokio's arithmetic.
+        // Cap the deadline at a century, which is effectively never but does not overflow in Tokio.
         let far = Duration::from_secs(100 * 365 * 86_400);
         let target = self.started + moment.0.min(far);
         Box::pin(async move { tokio::time::sleep_until(target).await })
     }
 }
 
-/// Random bits of a cryptographic generator, seeded by the operating system.
+/// A cryptographic random number generator seeded by the operating system.
 pub struct OsEntropy {
     generator: Mutex<StdRng>,
 }
 
 impl OsEntropy {
-    /// A freshly seeded generator.
+    /// Creates a generator with a new seed.
     #[must_use]
     pub fn new() -> Self {
         Self { generator: Mutex::new(StdRng::from_os_rng()) }
@@ -79,16 +83,16 @@ impl Entropy for OsEntropy {
     }
 }
 
-/// Tasks on the current tokio runtime.
+/// Task spawner for a Tokio runtime.
 pub struct TokioTasks {
     pub(super) runtime: tokio::runtime::Handle,
 }
 
 impl TokioTasks {
-    /// Tasks on the runtime that the caller runs on.
+    /// Creates a spawner for the caller's runtime.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics if called outside a Tokio runtime.
     #[must_use]
     pub fn current() -> Self {
         Self { runtime: tokio::runtime::Handle::current() }

@@ -1,28 +1,28 @@
-//! Starting work, as the tasks seam gives it.
+//! The trait for spawning async and blocking tasks.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
-/// Whether work on so many bytes is bulk: if they are more than one chunk, or nobody knows how many.
+/// Returns whether work on `bytes` bytes counts as bulk: the size exceeds one chunk or is unknown.
 #[must_use]
 pub fn is_bulk(bytes: Option<u64>) -> bool {
     bytes.is_none_or(|bytes| bytes > 256 << 10)
 }
 
-/// Ends its task, at its next await, when it is dropped; `detach` lets the task run to its own end.
+/// Handle that cancels its task at the next await point when dropped, unless `detach` was called.
 pub struct TaskHandle {
     abort: Option<Box<dyn FnOnce() + Send + Sync>>,
 }
 
 impl TaskHandle {
-    /// A handle that ends its task by calling `abort`.
+    /// Creates a handle that calls `abort` to cancel its task.
     pub fn new(abort: impl FnOnce() + Send + Sync + 'static) -> Self {
         Self { abort: Some(Box::new(abort)) }
     }
 
-    /// Lets the task run to its own end.
+    /// Lets the task run to completion.
     pub fn detach(mut self) {
         self.abort = None;
     }
@@ -36,31 +36,32 @@ impl Drop for TaskHandle {
     }
 }
 
-/// Where a node's tasks run.
+/// Task spawner of a node.
 pub trait Tasks: Send + Sync + 'static {
-    /// Runs `task` beside the caller. Dropping the handle ends it.
+    /// Spawns `task`. Dropping the handle cancels it.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle;
 
-    /// As [`Tasks::spawn`], for a task that works on many bytes: where there are threads for such, others do not queue
-    /// behind it. What it spawns is no bulk unless it says so; what it blocks for is.
+    /// Spawns a task that processes a lot of data, on the bulk runtime if there is one, so that it
+    /// does not delay other tasks. Its blocking work also runs as bulk work. Its child tasks do
+    /// not, unless they are spawned with this method.
     fn spawn_bulk(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
         self.spawn(name, task)
     }
 
-    /// Runs `work`, which may block on a disk, off the async threads; the simulation runs it in
-    /// place.
+    /// Runs `work`, which may block on disk I/O, outside the async threads. The simulation runs it
+    /// inline.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
 }
 
-/// Runs `work` off the async threads and waits for its value; `None` if the node is stopping
-/// or `work` panicked.
+/// Runs `work` outside the async threads and returns its result. Returns `None` if the node is
+/// shutting down or `work` panicked.
 pub async fn blocking<T: Send + 'static>(
     tasks: &Arc<dyn Tasks>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (sender, receiver) = oneshot::channel();
     tasks.run_blocking(Box::new(move || {
-        // The caller may have gone away; then nobody wants the value.
+        // The send fails only if the caller has stopped waiting.
         drop(sender.send(work()));
     }));
     receiver.await.ok()

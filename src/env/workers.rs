@@ -1,4 +1,4 @@
-//! What goes on beside requests: workers, each of which does one thing in steps, and the one runner for all.
+//! Background workers and their runner. Each worker performs one job in repeated steps.
 
 use std::fmt::Display;
 use std::pin::pin;
@@ -16,18 +16,30 @@ use super::metrics;
 use super::tasks::{TaskHandle, Tasks};
 
 static STEPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    metrics::counters("quorate_worker_steps_total", "Steps that workers did.", &["worker"])
+    metrics::counters(
+        "quorate_worker_steps_total",
+        "Number of steps completed by each background worker.",
+        &["worker"],
+    )
 });
 
 static ERRORS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    metrics::counters("quorate_worker_errors_total", "Steps that broke off.", &["worker"])
+    metrics::counters(
+        "quorate_worker_errors_total",
+        "Number of failed steps of each background worker.",
+        &["worker"],
+    )
 });
 
 static SECONDS: LazyLock<CounterVec> = LazyLock::new(|| {
-    metrics::seconds("quorate_worker_seconds_total", "Time that steps took.", &["worker"])
+    metrics::seconds(
+        "quorate_worker_seconds_total",
+        "Total time that each background worker spent running steps, in seconds.",
+        &["worker"],
+    )
 });
 
-/// When a worker's next step is due, and what became of the last.
+/// Schedule for a worker's next step, and the error of its last step.
 #[derive(Clone, Debug, Default)]
 pub struct Next {
     pause: Option<Duration>,
@@ -37,37 +49,37 @@ pub struct Next {
 }
 
 impl Next {
-    /// At once.
+    /// Schedules the step immediately.
     #[must_use]
     pub fn now() -> Self {
         Self::after(Duration::ZERO)
     }
 
-    /// After a pause, whoever calls meanwhile.
+    /// Schedules the step after `pause`. Notifications do not make it run earlier.
     #[must_use]
     pub fn after(pause: Duration) -> Self {
         Self { pause: Some(pause), ..Self::default() }
     }
 
-    /// When it is called.
+    /// Schedules the step for when `by` is notified.
     #[must_use]
     pub fn called(by: &Arc<Notify>) -> Self {
         Self { call: Some(Arc::clone(by)), ..Self::default() }
     }
 
-    /// After that long at the latest, even if nobody calls.
+    /// Runs the step after `pause` at the latest, even without a notification.
     #[must_use]
     pub fn within(self, pause: Duration) -> Self {
         Self { pause: Some(pause), ..self }
     }
 
-    /// And this much later, so that one step does what several calls are about.
+    /// Adds a debounce delay, so that one step handles several notifications.
     #[must_use]
     pub fn gathering(self, gather: Duration) -> Self {
         Self { gather, ..self }
     }
 
-    /// Tells what the step came to; it has logged that itself.
+    /// Records the error in `result`, if any. The step is responsible for logging it.
     #[must_use]
     pub fn telling<T, E: Display>(self, result: &Result<T, E>) -> Self {
         Self { error: result.as_ref().err().map(ToString::to_string), ..self }
@@ -93,8 +105,8 @@ impl Next {
     }
 }
 
-/// Does one step with the worker's state; `None` once there is nothing to be done any more, as when what it
-/// served is gone.
+/// Function that runs one step on the worker's state. It returns `None` to stop the worker, for
+/// example when the component that it serves has been dropped.
 pub type Step<S> = for<'a> fn(&'a mut S) -> BoxFuture<'a, Option<Next>>;
 
 trait Steps: Send {
@@ -112,7 +124,7 @@ impl<S: Send> Steps for Stateful<S> {
     }
 }
 
-/// One thing that is done beside requests.
+/// A background job that runs in steps.
 pub struct Worker {
     name: &'static str,
     first: Next,
@@ -120,7 +132,7 @@ pub struct Worker {
     count: Count,
 }
 
-/// What a worker counts, and how many there were.
+/// The name and reader of a worker's progress counter.
 #[derive(Clone, Copy)]
 struct Count {
     what: &'static str,
@@ -128,7 +140,8 @@ struct Count {
 }
 
 impl Worker {
-    /// A worker with a state of its own. A state that would keep its owner alive holds it weakly.
+    /// Creates a worker. The state must refer to its parent component weakly if it would otherwise
+    /// keep that component alive.
     #[must_use]
     pub fn new<S: Send + 'static>(
         name: &'static str,
@@ -140,63 +153,64 @@ impl Worker {
         Self { name, first, steps: Box::new(Stateful { state, step }), count }
     }
 
-    /// Shows how many of `what` there were, as a metric counts them.
+    /// Attaches a progress counter. `what` names its unit, and `read` returns its value from a
+    /// metric.
     #[must_use]
     pub fn counting(self, what: &'static str, read: fn() -> u64) -> Self {
         Self { count: Count { what, read }, ..self }
     }
 }
 
-/// What a worker does now.
+/// Current activity of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doing {
-    /// A step, since then.
+    /// The worker is running a step that started at this time.
     Working(Monotonic),
-    /// Nothing before then; not even then, if that is not known, but when it is called.
+    /// The worker is waiting for a timer or a notification.
     Waiting {
-        /// When its next step is due.
+        /// Time of the next step, or `None` if only a notification triggers it.
         until: Option<Monotonic>,
-        /// Whether a call may bring it sooner.
+        /// Whether a notification can trigger the step earlier.
         is_callable: bool,
     },
-    /// Nothing any more.
+    /// The worker has stopped.
     Ended,
 }
 
-/// A step that has ended.
+/// Summary of a completed step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastStep {
-    /// When it began.
+    /// Start time of the step.
     pub begun: Monotonic,
-    /// How long it took.
+    /// Duration of the step.
     pub took: Duration,
-    /// How many there were since the step before it of what the worker counts: some steps begin what goes on
-    /// after them.
+    /// Increase of the progress counter since the previous step. It can include work that an
+    /// earlier step started and that continued in the background.
     pub done: u64,
 }
 
-/// A worker, as it is shown.
+/// Status of a worker, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerState {
-    /// Its name.
+    /// The worker's name, which is also its metric label.
     pub name: &'static str,
-    /// What it does.
+    /// The current activity.
     pub doing: Doing,
-    /// Steps that it did.
+    /// Number of completed steps, including failed ones.
     pub steps: u64,
-    /// Steps that broke off.
+    /// Number of failed steps.
     pub errors: u64,
-    /// Its last step.
+    /// The most recent step.
     pub last: Option<LastStep>,
-    /// Why that broke off, if it did.
+    /// The error of the most recent step, if it failed.
     pub error: Option<String>,
-    /// What it counts, if it does.
+    /// Unit of the progress counter, or an empty string if there is none.
     pub counts: &'static str,
-    /// How many there were since the process began.
+    /// Value of the progress counter since the process started.
     pub total: u64,
 }
 
-/// All workers of a node. They end when this is dropped.
+/// The background workers of a node. Dropping this value cancels them.
 pub struct Workers {
     clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
@@ -204,13 +218,13 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// No workers yet.
+    /// Creates an empty set of workers.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, tasks: Arc<dyn Tasks>) -> Self {
         Self { clock, tasks, running: Mutex::default() }
     }
 
-    /// Starts these.
+    /// Starts the given workers.
     pub fn start(&self, workers: impl IntoIterator<Item = Worker>) {
         for worker in workers {
             let name = worker.name;
@@ -230,14 +244,14 @@ impl Workers {
         }
     }
 
-    /// What they do, in the order of their start.
+    /// Returns the status of each worker, in start order.
     #[must_use]
     pub fn states(&self) -> Vec<WorkerState> {
         self.running.lock().iter().map(|(state, _)| state.lock().clone()).collect()
     }
 }
 
-/// Has a worker do its steps, until it says that there are no more.
+/// Runs a worker's steps until one returns `None`.
 async fn run(mut worker: Worker, clock: Arc<dyn Clock>, state: Arc<Mutex<WorkerState>>) {
     let mut next = worker.first;
     loop {
@@ -327,7 +341,7 @@ mod tests {
         assert_eq!((state.steps, state.doing), (2, Doing::Ended));
     }
 
-    /// A step that is called again while it is done the first time.
+    /// A step that notifies its own worker during its first run.
     fn step_called(owner: &mut Weak<Owner>) -> BoxFuture<'_, Option<Next>> {
         let step = async move {
             let owner = step_once(owner).await?;
@@ -339,7 +353,7 @@ mod tests {
         step.boxed()
     }
 
-    /// A step that breaks off the first time.
+    /// A step that fails on its first run.
     fn step_broken(owner: &mut Weak<Owner>) -> BoxFuture<'_, Option<Next>> {
         let step = async move {
             let is_first = step_once(owner).await?.steps.load(Ordering::Relaxed) == 1;
