@@ -1,4 +1,4 @@
-//! Amounts of bytes, written as people write them.
+//! Byte counts with human-readable units.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,16 +7,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::written::{Written, times};
 
-/// A number of bytes. Text form: `0`, `512`, `64KiB`, `1.5GiB`, `2TB`, `10G`, in any case. `GiB` and `G` are
-/// 1024^3 bytes, as for systemd, Docker and rclone; `GB` is 10^9, as for those who sell disks.
+/// A number of bytes. It parses case-insensitively from forms such as `0`, `512`, `64KiB`,
+/// `1.5GiB`, `2TB` and `10G`. `GiB` and `G` mean 1024^3 bytes, as in systemd, Docker and rclone.
+/// `GB` means 10^9 bytes, as in disk specifications.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByteCount(pub u64);
 
-/// Text that is no amount of bytes.
+/// Error from parsing a byte count.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no byte count: write for instance 512, 64KiB, 1.5GiB or 4TB")]
+#[error("'{text}' is not a valid size: use a value such as 512, 64KiB, 1.5GiB or 4TB")]
 pub struct ParseByteCountError {
-    /// What was given.
+    /// The rejected input.
     pub text: String,
 }
 
@@ -24,25 +25,25 @@ const UNITS: [(&str, u64); 5] =
     [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl ByteCount {
-    /// `count` KiB.
+    /// Returns `count` KiB.
     #[must_use]
     pub const fn kib(count: u64) -> Self {
         Self(count << 10)
     }
 
-    /// `count` MiB.
+    /// Returns `count` MiB.
     #[must_use]
     pub const fn mib(count: u64) -> Self {
         Self(count << 20)
     }
 
-    /// `count` GiB.
+    /// Returns `count` GiB.
     #[must_use]
     pub const fn gib(count: u64) -> Self {
         Self(count << 30)
     }
 
-    /// The count for slices in memory; saturates on machines with narrow pointers.
+    /// Converts the count to `usize`, saturating on 32-bit platforms.
     #[must_use]
     pub fn as_usize(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
@@ -77,7 +78,7 @@ impl FromStr for ByteCount {
     }
 }
 
-/// How many bytes a unit has.
+/// Returns the size of `unit` in bytes.
 fn size_of(unit: &str) -> Option<u64> {
     let unit = unit.to_ascii_lowercase();
     let Some(power) = unit.chars().next().and_then(|first| "kmgtp".find(first)) else {

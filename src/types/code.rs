@@ -1,40 +1,41 @@
-//! Erasure codes, as people write them: `4+2` is four fragments of data and two of parity.
+//! Erasure code parameters. `4+2` means four data fragments and two parity fragments.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// How bytes are cut into fragments, of which any [`Code::data`] bring all bytes back. Text form, also where it is
-/// stored: `4+2`.
+/// Parameters of an erasure code. Any [`Code::data`] fragments are enough to reconstruct the data.
+/// The value is displayed and stored as text, such as `4+2`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Code {
     data: u8,
     parity: u8,
 }
 
-/// Text that is no code.
+/// Error from parsing an erasure code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "'{text}' is no erasure code: write for instance 4+2, for {} to {} fragments of data and 1 to {} of parity",
+    "'{text}' is not a valid erasure code: use a value such as 4+2, with {} to {} data fragments \
+     and 1 to {} parity fragments",
     Code::DATA_MIN,
     Code::DATA_MAX,
     Code::PARITY_MAX
 )]
 pub struct ParseCodeError {
-    /// What was given.
+    /// The rejected input.
     pub text: String,
 }
 
 impl Code {
-    /// The fewest fragments of data: with one, each fragment would be a copy.
+    /// Minimum number of data fragments. With one, every fragment would be a full replica.
     pub const DATA_MIN: u8 = 2;
-    /// The most fragments of data.
+    /// Maximum number of data fragments.
     pub const DATA_MAX: u8 = 16;
-    /// The most fragments of parity.
+    /// Maximum number of parity fragments.
     pub const PARITY_MAX: u8 = 4;
 
-    /// So many fragments of data and of parity; `None` if it is out of bounds.
+    /// Creates a code. Returns `None` if either count is out of range.
     #[must_use]
     pub const fn new(data: u8, parity: u8) -> Option<Self> {
         let is_code = data >= Self::DATA_MIN
@@ -44,19 +45,19 @@ impl Code {
         if is_code { Some(Self { data, parity }) } else { None }
     }
 
-    /// Fragments of data: so many nodes must be there to read.
+    /// Returns the number of data fragments, which is the number of nodes needed for a read.
     #[must_use]
     pub const fn data(self) -> usize {
         self.data as usize
     }
 
-    /// Fragments of parity: so many nodes may be lost.
+    /// Returns the number of parity fragments, which is the number of node failures tolerated.
     #[must_use]
     pub const fn parity(self) -> usize {
         self.parity as usize
     }
 
-    /// All fragments, each on a node of its own.
+    /// Returns the total number of fragments. Each is stored on a different node.
     #[must_use]
     pub const fn fragments(self) -> usize {
         self.data() + self.parity()
@@ -115,7 +116,7 @@ mod tests {
             "400+2",
         ] {
             let error = text.parse::<Code>().unwrap_err().to_string();
-            assert!(error.starts_with(&format!("'{text}' is no erasure code: ")), "{error}");
+            assert!(error.starts_with(&format!("'{text}' is not a valid erasure code: ")), "{error}");
         }
     }
 }

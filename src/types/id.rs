@@ -1,17 +1,17 @@
-//! Random 128-bit ids, one type for each kind of thing.
+//! Random 128-bit ids, with a distinct type for each kind of entity.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Text that is not 32 hexadecimal digits.
+/// Error for an id that is not 32 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no {kind}: expected 32 hexadecimal digits")]
+#[error("'{text}' is not a valid {kind}: expected 32 hexadecimal digits")]
 pub struct ParseIdError {
-    /// What kind of id was expected.
+    /// The expected kind of id, such as "node id".
     pub kind: &'static str,
-    /// What was given.
+    /// The rejected input.
     pub text: String,
 }
 
@@ -22,19 +22,19 @@ macro_rules! id {
         pub struct $name([u8; 16]);
 
         impl $name {
-            /// The id with these bytes.
+            /// Creates an id from its bytes.
             #[must_use]
             pub const fn from_bytes(bytes: [u8; 16]) -> Self {
                 Self(bytes)
             }
 
-            /// The bytes of this id, in key order.
+            /// Returns the bytes of the id, which sort in the same order as the id.
             #[must_use]
             pub const fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
             }
 
-            /// The first eight digits: enough for a person to tell ids apart.
+            /// Returns the first eight hexadecimal digits, for display.
             #[must_use]
             pub fn short(&self) -> String {
                 hex::encode(&self.0[..4])
@@ -66,7 +66,7 @@ macro_rules! id {
             }
         }
 
-        // Text where people read it (JSON, TOML), sixteen raw bytes between nodes and on disk.
+        // Ids are hexadecimal in JSON and TOML, and 16 raw bytes on the wire and on disk.
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 if serializer.is_human_readable() {
@@ -92,33 +92,34 @@ macro_rules! id {
 }
 
 id! {
-    /// A node: one process with one identity file. Never reused for a wiped data folder.
+    /// Id of a node, stored in its identity file. A node with a wiped data directory never reuses
+    /// it.
     NodeId, "node id"
 }
 id! {
-    /// A cluster, drawn when its first layout is written.
+    /// Id of a cluster, generated when its first layout is written.
     ClusterId, "cluster id"
 }
 id! {
-    /// A data folder's own id: a wiped or replaced disk has another.
+    /// Id of a data directory. A wiped or replaced disk gets a new id.
     DiskId, "disk id"
 }
 id! {
-    /// A bucket's own id. A bucket that is deleted and created again gets a new one, so no row
-    /// of the old bucket can be taken for one of the new.
+    /// Id of a bucket. A bucket that is deleted and recreated gets a new id, so rows of the old
+    /// bucket are never mistaken for rows of the new one.
     BucketId, "bucket id"
 }
 id! {
-    /// An extent: up to 64 MiB of immutable bytes of one object, written once.
+    /// Id of an extent, which holds up to 64 MiB of immutable data of one object.
     ExtentId, "extent id"
 }
 id! {
-    /// A multipart upload in the sense of the S3 API.
+    /// Id of an S3 multipart upload.
     UploadId, "upload id"
 }
 id! {
-    /// One operation of a client, through all its tries: what tells a write that took effect from
-    /// one that did not, when its coordinator cannot know.
+    /// Id of a client operation, which stays the same across retries. It lets a coordinator
+    /// determine whether a write with an unknown outcome took effect.
     OperationId, "operation id"
 }
 
@@ -144,6 +145,6 @@ mod tests {
     fn a_malformed_id_names_itself() {
         let error = "xyz".parse::<NodeId>().unwrap_err();
 
-        assert_eq!(error.to_string(), "'xyz' is no node id: expected 32 hexadecimal digits");
+        assert_eq!(error.to_string(), "'xyz' is not a valid node id: expected 32 hexadecimal digits");
     }
 }

@@ -1,40 +1,41 @@
-//! Keys that clients choose.
+//! Client-supplied keys of objects and values.
 
 use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// The longest key, as in the S3 API: 1,024 bytes of UTF-8.
+/// Maximum length of a key in bytes, as in the S3 API.
 pub const KEY_BYTES_MAX: usize = 1024;
 
-/// A client's key: 1 to 1,024 bytes of UTF-8, any characters. `a/b` may stand beside `a/b/c`.
+/// A key of 1 to 1,024 bytes of UTF-8. Any character is allowed, and `a/b` can coexist with
+/// `a/b/c`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Key(Bytes);
 
-/// A key that no bucket may hold.
+/// Error from validating a key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidKey {
-    /// Nothing at all.
+    /// The key is empty.
     #[error("a key must not be empty")]
     Empty,
-    /// Longer than [`KEY_BYTES_MAX`].
-    #[error("the key has {length} bytes; at most {KEY_BYTES_MAX} are allowed")]
+    /// The key is longer than [`KEY_BYTES_MAX`].
+    #[error("the key is {length} bytes long, but the maximum is {KEY_BYTES_MAX}")]
     TooLong {
-        /// Its length in bytes.
+        /// Length of the key, in bytes.
         length: usize,
     },
-    /// Not UTF-8, which the S3 API demands.
+    /// The key is not valid UTF-8, which the S3 API requires.
     #[error("the key is not valid UTF-8")]
     NotUtf8,
 }
 
 impl Key {
-    /// Takes a client's bytes as a key.
+    /// Validates `bytes` as a key.
     ///
     /// # Errors
-    /// [`InvalidKey`] if they are empty, too long, or not UTF-8.
+    /// Returns [`InvalidKey`] if the key is empty, too long, or not valid UTF-8.
     pub fn new(bytes: impl Into<Bytes>) -> Result<Self, InvalidKey> {
         let bytes = bytes.into();
         if bytes.is_empty() {
@@ -49,20 +50,20 @@ impl Key {
         Ok(Self(bytes))
     }
 
-    /// The bytes, in listing order.
+    /// Returns the bytes of the key. Listings are sorted by these bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The key as text.
+    /// Returns the key as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        // `new` is the only way in, and it checked.
+        // `new` is the only constructor, and it validates UTF-8.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 
-    /// The bytes, shared.
+    /// Returns the bytes of the key without copying them.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         self.0.clone()

@@ -1,8 +1,8 @@
-//! The vocabulary that every floor shares: ids, zones, keys, byte counts, what people write.
+//! Basic types shared by all layers: ids, zones, keys, byte counts, and parsers for user input.
 //!
 //! # Invariants
-//! 1. An id is never reused: ids are random, 128 bits wide, drawn behind the entropy seam.
-//! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8, whatever characters they are.
+//! 1. Ids are never reused. They are 128 random bits from the injected entropy source.
+//! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8 and may contain any character.
 
 mod bytecount;
 mod code;

@@ -1,4 +1,4 @@
-//! Networks, as people write them: an address, and how many of its first bits count.
+//! IP networks in CIDR notation.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,23 +6,25 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 
-/// Addresses that share their first bits. Text form: `10.1.0.0/16`, `2001:db8::/32`, `10.1.2.3`.
+/// An IP network, written as `10.1.0.0/16`, `2001:db8::/32` or a single address such as `10.1.2.3`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
     bits: u32,
 }
 
-/// Text that is no network.
+/// Error from parsing an IP network.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no network: write for instance 10.1.2.3, 10.1.0.0/16 or 2001:db8::/32")]
+#[error("'{text}' is not a valid IP address or CIDR range: use a value such as 10.1.2.3, 10.1.0.0/16 \
+     or 2001:db8::/32")]
 pub struct ParseNetworkError {
-    /// What was given.
+    /// The rejected input.
     pub text: String,
 }
 
 impl Network {
-    /// Whether that address lies in it. An IPv4 address never lies in an IPv6 network.
+    /// Returns whether the network contains `other`. An IPv6 network never contains an IPv4
+    /// address.
     #[must_use]
     pub fn has(&self, other: IpAddr) -> bool {
         match (self.address, other) {
@@ -38,7 +40,8 @@ impl Network {
         }
     }
 
-    /// AWS's line between some addresses and the public.
+    /// Returns whether AWS considers the range non-public: its prefix is at least /8 for IPv4 or
+    /// /32 for IPv6.
     #[must_use]
     pub fn is_narrow(&self) -> bool {
         match self.address {

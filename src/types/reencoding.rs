@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The re-encoding work of one node. Each version of an object and each part of an open upload counts as one object.
+/// Re-encoding progress of one node. Each object version and each part of an open upload counts as
+/// one object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReencodingProgress {
@@ -16,8 +17,8 @@ pub struct ReencodingProgress {
     pub bytes_done: u64,
     /// Index shards that have not been checked since the layout or the storage classes changed.
     pub shards_unchecked: u64,
-    /// Whether the plan in progress must keep its leaving nodes until this node has finished.
+    /// Whether the running plan must wait for this node before it removes the leaving nodes.
     pub blocks_plan: bool,
-    /// Why work is postponed or has failed, with the remedy.
+    /// Reasons why work is postponed or has failed, each with its remedy.
     pub waits: Vec<String>,
 }

@@ -1,29 +1,29 @@
-//! What people write, in the forms that their programs give it: text of files and of variables, numbers
-//! with fractions.
+//! Lenient parsing of user input: text files, environment variables and decimal numbers.
 
 use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
-/// Why the bytes of a file are no text.
+/// Error from decoding a text file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// Bytes of an older encoding, or of no text at all.
-    #[error("line {line} is no UTF-8: save the file as UTF-8")]
+    /// The file uses a legacy encoding or contains binary data.
+    #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
     Encoding {
-        /// Where the first such bytes are.
+        /// Number of the first invalid line, starting at 1.
         line: usize,
     },
-    /// Zero bytes, which UTF-16 is full of.
-    #[error("it holds zero bytes, as UTF-16 does: save the file as UTF-8")]
+    /// The file contains NUL bytes, which suggests UTF-16 without a byte order mark.
+    #[error("the file contains NUL bytes and may be UTF-16: save the file as UTF-8")]
     Zeros,
 }
 
-/// The text of a file: UTF-8 with or without a byte order mark, or UTF-16 with one, as Windows' programs
-/// save it. The mark is left out, and lines that end as on old Macs, in a carriage return alone, end in a line feed.
+/// Decodes a text file. It accepts UTF-8 with or without a byte order mark, and UTF-16 with one, as
+/// saved by Windows programs. The mark is removed. In a file without line feeds, carriage returns
+/// (classic Mac OS line endings) become line feeds.
 ///
 /// # Errors
-/// [`NotText`] says how to save the file.
+/// Returns [`NotText`] if the encoding is not supported.
 pub fn text_of(bytes: Vec<u8>) -> Result<String, NotText> {
     let text = decoded(bytes)?;
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
@@ -53,8 +53,8 @@ fn decoded(bytes: Vec<u8>) -> Result<String, NotText> {
     }
 }
 
-/// `text` without what surrounds values by accident: blanks, line ends and marks that do not show, and
-/// one pair of quotes, which Docker takes for a part of the value in a file of variables.
+/// Trims whitespace, invisible characters and one pair of quotes from `text`. Quotes are removed
+/// because Docker's env files treat them as part of the value.
 #[must_use]
 pub fn bare(text: &str) -> &str {
     let text = text.trim_matches(|c: char| c.is_whitespace() || "\u{feff}\u{200b}".contains(c));
@@ -62,8 +62,8 @@ pub fn bare(text: &str) -> &str {
     quoted('"').or_else(|| quoted('\'')).unwrap_or(text)
 }
 
-/// `number`, with or without a fraction, times `unit`, rounded down. `None` if it is no such number, too
-/// large, or a fraction of what cannot be divided.
+/// Multiplies the decimal `number` by `unit` and rounds down. Returns `None` if the number is
+/// invalid, if the result overflows, or if the number has a fraction and `unit` is 1.
 #[must_use]
 pub fn times(number: &str, unit: u64) -> Option<u64> {
     let Some((whole, fraction)) = number.split_once('.') else {
@@ -77,7 +77,7 @@ pub fn times(number: &str, unit: u64) -> Option<u64> {
     whole.parse::<u64>().ok()?.checked_mul(unit)?.checked_add(u64::try_from(part).ok()?)
 }
 
-/// Text, or a number that was written without quotes.
+/// A configuration value given as either a string or an unquoted number.
 pub struct Written(pub String);
 
 impl<'de> Deserialize<'de> for Written {
@@ -88,7 +88,7 @@ impl<'de> Deserialize<'de> for Written {
             type Value = Written;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("text in quotes, or a number")
+                f.write_str("a string or a number")
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Written, E> {
@@ -138,7 +138,7 @@ mod tests {
         for text in ["a b", " a b\r\n", "\"a b\"", "'a b' \r", "\u{feff}a b\u{a0}"] {
             assert_eq!(bare(text), "a b", "{text:?}");
         }
-        assert_eq!(bare("''a''"), "'a'", "one pair alone");
+        assert_eq!(bare("''a''"), "'a'", "only one pair of quotes is removed");
         assert_eq!(bare("\""), "\"");
         assert_eq!(bare("\"a'"), "\"a'");
     }

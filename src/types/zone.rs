@@ -4,20 +4,20 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What fails together: a rack, a room, a site. Copies of a record go to distinct zones while
-/// there are zones left (Dynamo §4.6, last paragraph).
+/// A failure domain, such as a rack, room or data centre. Replicas are placed in distinct zones as
+/// long as unused zones remain (Dynamo §4.6, last paragraph).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Zone(String);
 
 impl Zone {
-    /// The zone of this name.
+    /// Creates a zone with the given name.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         Self(name.into())
     }
 
-    /// Its name.
+    /// Returns the name of the zone.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
