@@ -1,59 +1,60 @@
-//! Which leaf a row belongs to, and what it adds to it.
+//! Mapping of rows to Merkle leaves, and the hash that each row contributes.
 
 use crate::codec::murmur128;
 
-/// How many leaves a tree has.
+/// Number of leaves per tree.
 const LEAVES: u32 = 1024;
 
-/// A leaf of a partition's tree, 0 to 1,023.
+/// Index of a leaf in a partition's tree, from 0 to 1,023.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Leaf(u16);
 
 impl Leaf {
-    /// How many leaves a tree has.
+    /// Number of leaves per tree.
     pub const COUNT: usize = LEAVES as usize;
 
-    /// The leaf of that number, if there is one.
+    /// Returns the leaf with this number, or `None` if the number is out of range.
     #[must_use]
     pub fn new(number: u16) -> Option<Self> {
         (u32::from(number) < LEAVES).then_some(Self(number))
     }
 
-    /// Its number.
+    /// Returns the leaf number.
     #[must_use]
     pub const fn number(self) -> u16 {
         self.0
     }
 
-    /// Its place in a list of all leaves.
+    /// Returns the leaf number as an array index.
     #[must_use]
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
 }
 
-/// The hash of a row's key: it decides the row's leaf, and what the row adds to it.
+/// Hash of a row's key. It selects the row's leaf and is an input to the row's contribution to that
+/// leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowHash(u128);
 
 impl RowHash {
-    /// The hash of the row that is routed by `routing` and sorts at `sort`.
+    /// Hashes a row's routing key and sort key.
     #[must_use]
     pub fn of(routing: &[u8], sort: &[u8]) -> Self {
-        // The length keeps two keys apart that are cut in different places.
+        // The length prefix distinguishes key pairs that have the same concatenation.
         let length = u32::try_from(routing.len()).unwrap_or(u32::MAX).to_le_bytes();
         Self(murmur128(&[&length, routing, sort].concat()))
     }
 
-    /// The leaf that the row belongs to: part of what nodes agree on.
+    /// Returns the row's leaf. All nodes must use the same mapping.
     #[must_use]
     pub fn leaf(self) -> Leaf {
-        // The top ten bits.
+        // Use the top ten bits.
         Leaf(u16::try_from(self.0 >> 118).unwrap_or_default())
     }
 
-    /// What a row of this key with this `record` adds to its leaf; `state` tells rows apart that
-    /// hold the same record and are not in the same state.
+    /// Returns the value that this row adds to its leaf. `state` distinguishes rows that have the
+    /// same `record` but different states.
     #[must_use]
     pub fn element(self, state: u8, record: &[u8]) -> u128 {
         let mut named = [0; 33];
@@ -99,6 +100,9 @@ mod tests {
         }
 
         let (least, most) = (rows.iter().min().unwrap(), rows.iter().max().unwrap());
-        assert!(*least > 50 && *most < 150, "{least} to {most} rows in a leaf of about 98");
+        assert!(
+            *least > 50 && *most < 150,
+            "leaves have {least} to {most} rows, expected about 98"
+        );
     }
 }

@@ -1,10 +1,11 @@
-//! What replicas compare instead of their records: partition trees (Dynamo §4.7). Pure.
+//! Per-partition Merkle trees, which replicas compare to find differing rows (Dynamo §4.7). The
+//! module performs no I/O.
 //!
 //! # Invariants
-//! 1. A leaf is the sum of its rows' elements, so the order in which rows came does not matter
-//!    and a change costs one addition.
-//! 2. Replicas that hold the same rows have the same leaves; a row that differs changes its leaf
-//!    but for one case in 2^128.
+//! 1. A leaf is the sum of the hashes of its rows. It is therefore independent of write order, and
+//!    an update costs one addition.
+//! 2. Replicas with the same rows have the same leaves. A differing row changes its leaf, except
+//!    with probability 2^-128.
 
 mod leaf;
 mod tree;

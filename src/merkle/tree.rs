@@ -1,4 +1,4 @@
-//! The tree over a partition's leaves: its root, and the leaves in which two differ.
+//! Merkle tree over a partition's leaves: root computation and leaf comparison.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use super::leaf::Leaf;
 
-/// Bytes of one leaf on the wire: its number and its sum.
+/// Encoded size of one leaf (its number and sum), in bytes.
 const LEAF_BYTES: usize = 2 + 16;
 const WORDS: usize = Leaf::COUNT / 64;
 
-/// The sums of a tree's leaves; leaves without rows are not among them.
+/// The leaf sums of a tree. Empty leaves are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeafSums(BTreeMap<Leaf, u128>);
 
-/// The root of a tree: equal for equal leaves.
+/// Root hash of a tree. Trees with equal leaves have equal roots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Root(#[serde(with = "serde_bytes")] [u8; 16]);
 
-/// A short name for all leaves of a tree: different leaves have different ones.
+/// A flat hash of all leaves of a tree. Different leaves give different fingerprints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint([u8; 32]);
 
-/// Some of a tree's leaves.
+/// A set of leaves, stored as a bitmap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeafSet([u64; WORDS]);
 
-/// SHA-256, as the tree's crate wants it.
+/// SHA-256 adapter for `rs_merkle`.
 #[derive(Clone)]
 struct Sha256;
 
@@ -43,7 +43,7 @@ impl Hasher for Sha256 {
 }
 
 impl Root {
-    /// The root of a tree without rows.
+    /// The root of an empty tree.
     pub const EMPTY: Self = Self([0; 16]);
 }
 
@@ -54,10 +54,10 @@ impl std::fmt::Debug for Root {
 }
 
 impl LeafSums {
-    /// Adds to a leaf; sums wrap around.
+    /// Adds `amount` to a leaf, wrapping on overflow.
     pub fn add(&mut self, leaf: Leaf, amount: u128) {
         let sum = self.of(leaf).wrapping_add(amount);
-        // A leaf of sum zero is a leaf without rows, so that equal trees are equal values.
+        // Remove leaves with a zero sum, so that equal trees compare equal.
         if sum == 0 {
             self.0.remove(&leaf);
         } else {
@@ -65,19 +65,19 @@ impl LeafSums {
         }
     }
 
-    /// The sum of a leaf.
+    /// Returns the sum of `leaf`.
     #[must_use]
     pub fn of(&self, leaf: Leaf) -> u128 {
         self.0.get(&leaf).copied().unwrap_or(0)
     }
 
-    /// Whether no leaf has rows.
+    /// Returns whether all leaves are empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The root of the tree over all leaves.
+    /// Computes the root hash.
     #[must_use]
     pub fn root(&self) -> Root {
         if self.is_empty() {
@@ -93,13 +93,13 @@ impl LeafSums {
         Root(short)
     }
 
-    /// Names these leaves, at a small part of the cost of [`LeafSums::root`].
+    /// Computes the fingerprint, which is much cheaper than [`LeafSums::root`].
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint(Sha256::hash(&self.encode()))
     }
 
-    /// The leaves in which this tree and `other` differ.
+    /// Returns the leaves that differ between this tree and `other`.
     #[must_use]
     pub fn differing(&self, other: &Self) -> LeafSet {
         let mut differing = LeafSet::default();
@@ -111,7 +111,7 @@ impl LeafSums {
         differing
     }
 
-    /// As it travels: number and sum of each leaf that has rows.
+    /// Encodes the number and sum of each non-empty leaf for the wire.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.0.len() * LEAF_BYTES);
@@ -122,7 +122,7 @@ impl LeafSums {
         bytes
     }
 
-    /// What [`LeafSums::encode`] made; `None` if the bytes are something else.
+    /// Decodes the output of [`LeafSums::encode`]. Returns `None` if the input is malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (entries, rest) = bytes.as_chunks::<LEAF_BYTES>();
@@ -143,7 +143,7 @@ impl LeafSums {
 }
 
 impl LeafSet {
-    /// Every leaf.
+    /// Returns the set of all leaves.
     #[must_use]
     pub const fn all() -> Self {
         Self([u64::MAX; WORDS])
@@ -154,37 +154,37 @@ impl LeafSet {
         self.0[leaf.index() / 64] |= 1 << (leaf.index() % 64);
     }
 
-    /// Whether the leaf is among them.
+    /// Returns whether the set contains `leaf`.
     #[must_use]
     pub fn contains(&self, leaf: Leaf) -> bool {
         self.0[leaf.index() / 64] & (1 << (leaf.index() % 64)) != 0
     }
 
-    /// How many they are.
+    /// Returns the number of leaves in the set.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)
     }
 
-    /// The leaves, in order.
+    /// Iterates over the leaves in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Leaf> + '_ {
         let numbers = 0..u16::try_from(Leaf::COUNT).unwrap_or(u16::MAX);
         numbers.filter_map(Leaf::new).filter(|leaf| self.contains(*leaf))
     }
 
-    /// As it travels: a bit for each leaf.
+    /// Encodes the set for the wire, with one bit per leaf.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.0.iter().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// What [`LeafSet::encode`] made; `None` if the bytes are something else.
+    /// Decodes the output of [`LeafSet::encode`]. Returns `None` if the input is malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (words, rest) = bytes.as_chunks::<8>();
