@@ -1,4 +1,4 @@
-//! The files of the page. They are served as they are written: nothing builds them.
+//! Static assets of the console. They are embedded and served as written, without a build step.
 
 use std::sync::LazyLock;
 
@@ -8,12 +8,14 @@ use ring::digest::{Context, SHA256};
 
 use super::refusal::Refusal;
 
-/// The page runs its own files only, talks to its own node only, and cannot make markup of a string.
+/// Content Security Policy of the application. It may run only its own scripts, connect only to its
+/// own node, and never turn a string into markup.
 const OF_PAGE: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; \
     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types xml";
 
-/// The frame in which objects are shown has no origin, so no session, and can send nothing anywhere.
+/// Content Security Policy of the preview frame. The frame has an opaque origin, so it cannot read
+/// the session, and it has no network access.
 const OF_SANDBOX: &str = "sandbox allow-scripts; default-src 'none'; script-src 'self'; \
     style-src 'self'; img-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
@@ -71,7 +73,8 @@ const ASSETS: &[Asset] = assets![
     "xml.js",
 ];
 
-/// The ETag of all files: browsers ask whether they have changed, so an upgrade shows at the next visit.
+/// ETag shared by all assets. Browsers revalidate it on every visit, so an upgrade takes effect
+/// immediately.
 static EDITION: LazyLock<String> = LazyLock::new(|| {
     let mut hash = Context::new(&SHA256);
     ASSETS.iter().for_each(|asset| hash.update(asset.text.as_bytes()));

@@ -1,6 +1,8 @@
-//! Which buckets a session sees, and as which credential it uses them.
+//! Bucket endpoints of the console. They determine which buckets a session sees and which
+//! credential accesses each one.
 //!
-//! S3 lists only the buckets that a credential owns, and tells neither level nor quota: so the console lists them itself.
+//! The console has its own listing because S3's ListBuckets returns only the buckets that a
+//! credential owns, and omits the consistency level and quota.
 
 use std::sync::Arc;
 
@@ -16,28 +18,29 @@ use super::front::Shared;
 use super::refusal::Refusal;
 use super::sessions::Holder;
 
-/// A bucket, as a session sees it.
+/// A bucket as presented to a session.
 #[derive(Serialize)]
 pub(super) struct SeenBucket {
     name: String,
     created_unix_ms: u64,
     level: Level,
     n: u8,
-    /// The number of replicas that it has: fewer than `n` if the cluster has fewer storage nodes.
+    /// Effective replication factor. It is less than `n` if the cluster has too few storage nodes.
     replicas: u8,
     class: StorageClass,
-    /// As S3 says it; none if it never kept versions.
+    /// The S3 versioning status, or `None` if versioning was never enabled.
     versioning: Option<&'static str>,
     is_locked: bool,
     is_public: bool,
     quota: Quota,
-    /// Told of one bucket, not in lists.
+    /// Current usage. It is returned for a single bucket but not in listings.
     holds: Option<Amount>,
     /// Present whenever `holds` is.
     open_uploads: Option<OpenUploads>,
-    /// The name of the credential that requests are signed with; none if no credential may use the bucket.
+    /// Name of the credential that signs the session's requests, or `None` if no credential has
+    /// access.
     used_as: Option<String>,
-    /// What that one may do there.
+    /// Permissions of that credential on the bucket.
     rights: Vec<Right>,
 }
 
@@ -46,8 +49,9 @@ fn rights(bucket: &BucketRecord, credential: &Credential) -> Vec<Right> {
     all.filter(|right| bucket.lets(&credential.owner, *right)).collect()
 }
 
-/// The credential that operators use a bucket as: its owner's, or else the one that was granted most. That gives them
-/// nothing new, as they can make a credential and grant it everything.
+/// Returns the credential that an operator's requests use for `bucket`: the bucket owner's, or
+/// otherwise the one with the most permissions. This does not escalate privileges, because an
+/// operator can create a credential with full access.
 fn deputy(directory: &Directory, bucket: &BucketRecord) -> Option<Arc<Credential>> {
     directory.credential_of(&bucket.owner).or_else(|| {
         let grantees = bucket.settings.grants.iter();
@@ -57,7 +61,7 @@ fn deputy(directory: &Directory, bucket: &BucketRecord) -> Option<Arc<Credential
 }
 
 impl Shared {
-    /// The credential that the holder's requests about that bucket are signed with.
+    /// Returns the credential that signs the session's requests for `bucket`.
     pub(super) fn credential_for(
         &self,
         holder: &Holder,
@@ -72,7 +76,7 @@ impl Shared {
         deputy(directory, &record).ok_or_else(|| Refusal::NoCredential(bucket.into()))
     }
 
-    /// `None` if the bucket is none of the holder's business.
+    /// Describes `bucket`. Returns `None` if the session has no access to it.
     fn seen(&self, holder: &Holder, bucket: &BucketRecord) -> Option<SeenBucket> {
         let credential = match holder {
             Holder::Operator => deputy(self.config.catalog.directory(), bucket),
@@ -121,7 +125,7 @@ pub(super) async fn one(
     let missing = || Refusal::NoBucket(name.clone());
     let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
     let seen = shared.seen(&holder, &bucket).ok_or_else(missing)?;
-    // Who may only write is not told what others wrote.
+    // Hide usage from write-only credentials, because it reveals what other clients wrote.
     let may_know = holder == Holder::Operator || seen.rights.contains(&Right::Read);
     let usage = if may_know { Some(catalog.usage_of(&bucket).await) } else { None };
     let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();

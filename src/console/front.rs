@@ -1,4 +1,4 @@
-//! The paths of the console, and signing in and out.
+//! HTTP frontend of the console: routing, sign-in and sign-out.
 
 use std::sync::Arc;
 
@@ -21,54 +21,55 @@ use super::relay::Api;
 use super::sessions::{Fingerprint, Holder, Sessions};
 use super::{assets, buckets, links, relay};
 
-/// Where the page is.
+/// Base path of the application.
 const HOME: &str = "/console/";
-/// No document that the console reads itself is longer.
+/// Maximum size of a request body that the console parses itself, in bytes.
 const DOCUMENT_BYTES_MAX: usize = 16 << 10;
-/// The policy of whatever is not the page: if a browser shows it, nothing in it runs.
+/// Default Content Security Policy. It prevents a browser from running anything in a response that
+/// is not a console asset.
 const INERT: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 
-/// The ports at which the node serves S3 to others.
+/// The ports on which the node serves the S3 API.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct S3Ports {
-    /// Over HTTP.
+    /// The HTTP port.
     pub http: u16,
-    /// Over HTTPS, if it does.
+    /// The HTTPS port, if TLS is enabled.
     pub https: Option<u16>,
 }
 
-/// What the console needs of its node.
+/// Dependencies and settings that the node provides to the console.
 pub struct ConsoleConfig {
-    /// Credentials and buckets.
+    /// The catalog, which provides credentials and buckets.
     pub catalog: Catalog,
-    /// The admin API.
+    /// Handler of the admin API.
     pub admin: Api,
-    /// Its token.
+    /// Bearer token of the admin API.
     pub admin_token: String,
-    /// The S3 API.
+    /// Handler of the S3 API.
     pub s3: Api,
-    /// For links, and the lines that clients are set up with.
+    /// S3 ports, used in share links and client configuration examples.
     pub s3_ports: S3Ports,
-    /// The region that requests are signed for.
+    /// Region used in request signatures.
     pub region: String,
-    /// The time that the S3 API goes by.
+    /// The same clock that the S3 API uses.
     pub clock: Arc<dyn Clock>,
-    /// Randomness, for the tokens of sessions.
+    /// Source of randomness for session tokens.
     pub entropy: Arc<dyn Entropy>,
 }
 
-/// What all requests share.
+/// State shared by all request handlers.
 pub(super) struct Shared {
     pub(super) config: ConsoleConfig,
     sessions: Sessions,
 }
 
-/// Answers a browser's requests. Cheap to clone.
+/// HTTP service of the console. It is cheap to clone.
 #[derive(Clone)]
 pub struct Console(Router);
 
 impl Console {
-    /// A console without sessions.
+    /// Creates a console with no sessions.
     #[must_use]
     pub fn new(config: ConsoleConfig) -> Self {
         let routes = Router::new()
@@ -91,8 +92,8 @@ impl Console {
         Self(routes.with_state(Arc::new(Shared { config, sessions: Sessions::default() })))
     }
 
-    /// Whether a request is for the console, at a port that it shares with the admin API: it names the console's
-    /// paths, or is a browser's for the port itself.
+    /// Returns whether a request on the admin port belongs to the console: it has a console path,
+    /// or it is a browser's request for `/`.
     #[must_use]
     pub fn is_meant(request: &Request) -> bool {
         let (path, headers) = (request.uri().path(), request.headers());
@@ -103,13 +104,14 @@ impl Console {
         is_visit || path == "/console" || path.starts_with(HOME)
     }
 
-    /// Answers one request. Never fails: errors become documents.
+    /// Handles one request. Errors are returned as HTTP responses.
     pub async fn handle(self, request: Request) -> Response {
         self.0.oneshot(request).await.unwrap_or_else(|never| match never {})
     }
 }
 
-/// Gives every answer what keeps it from being run, kept or framed, unless it is a file of the page and says otherwise.
+/// Adds headers that prevent execution, caching and framing, unless the response already sets them,
+/// as console assets do.
 async fn guard(mut answer: Response) -> Response {
     for (name, value) in [
         ("content-security-policy", INERT),
@@ -145,7 +147,7 @@ impl FromRequestParts<Arc<Shared>> for Holder {
     }
 }
 
-/// What somebody signs in with.
+/// Body of a sign-in request.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Claim {
@@ -153,21 +155,22 @@ enum Claim {
     Owner { access_key_id: String, secret_access_key: String },
 }
 
-/// A session, as its page knows it.
+/// Session information returned to the application.
 #[derive(Serialize)]
 struct Description {
-    /// Told once, at its beginning.
+    /// The session token, which is returned only at sign-in.
     #[serde(skip_serializing_if = "Option::is_none")]
     session: Option<String>,
     is_operator: bool,
-    /// The operator's name for the credential.
+    /// Name of the credential, or `None` for an operator.
     name: Option<String>,
     region: String,
     s3_ports: S3Ports,
 }
 
 impl Shared {
-    /// Refuses while this node must not judge by its copies of buckets and credentials.
+    /// Returns an error while this node's registry of buckets and credentials is not ready for
+    /// authorization decisions.
     pub(super) fn check_ready(&self) -> Result<(), Refusal> {
         let reason = self.config.catalog.directory().unready();
         reason.map_or(Ok(()), |reason| Err(Refusal::Unavailable(reason)))
@@ -205,14 +208,20 @@ async fn sign_in(
     claim: Result<Json<Claim>, JsonRejection>,
 ) -> Result<Response, Refusal> {
     let Json(claim) = claim.map_err(|_| {
-        Refusal::Invalid("send JSON with token, or access_key_id and secret_access_key".to_owned())
+        Refusal::Invalid(
+            "invalid sign-in request: send a JSON object with either token, or access_key_id and \
+             secret_access_key"
+                .to_owned(),
+        )
     })?;
     let holder = shared.verify(&claim)?;
     let description = shared.description(&holder);
     let ConsoleConfig { clock, entropy, .. } = &shared.config;
     let session =
         shared.sessions.begin(holder, clock.monotonic(), &**entropy).ok_or_else(|| {
-            Refusal::Unavailable("too many are signed in at this node: use another one".to_owned())
+            Refusal::Unavailable(
+                "this node has too many console sessions; sign in on another node".to_owned(),
+            )
         })?;
     let description = Description { session: Some(session), ..description };
     Ok((StatusCode::CREATED, Json(description)).into_response())

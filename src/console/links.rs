@@ -1,4 +1,4 @@
-//! Addresses from which an object can be read without a session, for some time: presigned URLs.
+//! Presigned URLs, which give time-limited read access to an object without a session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use super::refusal::Refusal;
 use super::relay::{DOWNLOADS, HOST};
 use super::sessions::Holder;
 
-/// How long a browser has to begin a download.
+/// Validity of a download URL. The browser must start the download within this time.
 const DOWNLOAD_LIFE: Duration = Duration::from_secs(60);
-/// The longest life that S3 allows.
+/// Maximum validity of a presigned URL that S3 allows, in seconds.
 const SECONDS_MAX: u64 = 7 * 86_400;
 
 #[derive(Deserialize)]
@@ -27,14 +27,14 @@ pub(super) struct LinkRequest {
     bucket: String,
     key: String,
     version: Option<String>,
-    /// For others; without it the link is for a download by the page itself.
+    /// Parameters of a share link. If absent, the URL is for a download from the console.
     share: Option<Share>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Share {
-    /// Where those others reach S3: `https://host:port`.
+    /// The S3 endpoint that recipients use, as `https://host:port`.
     endpoint: String,
     seconds: u64,
 }
@@ -45,10 +45,12 @@ pub(super) struct Link {
 }
 
 impl Share {
-    /// The host that the link is signed for.
+    /// Validates the parameters and returns the host to sign the URL for.
     fn host(&self) -> Result<String, Refusal> {
         if !(1..=SECONDS_MAX).contains(&self.seconds) {
-            return Err(Refusal::Invalid(format!("a link lives 1 to {SECONDS_MAX} seconds")));
+            return Err(Refusal::Invalid(format!(
+                "the link expiry must be between 1 and {SECONDS_MAX} seconds"
+            )));
         }
         let uri = self.endpoint.parse::<Uri>().ok().filter(|uri| {
             matches!(uri.scheme_str(), Some("http" | "https"))
@@ -56,7 +58,10 @@ impl Share {
                 && uri.query().is_none()
         });
         uri.and_then(|uri| uri.authority().map(ToString::to_string)).ok_or_else(|| {
-            Refusal::Invalid(format!("'{}' is no endpoint: write https://HOST:PORT", self.endpoint))
+            Refusal::Invalid(format!(
+                "'{}' is not a valid endpoint: use the form https://HOST:PORT",
+                self.endpoint
+            ))
         })
     }
 }
@@ -80,7 +85,8 @@ pub(super) async fn make(
             (endpoint, share.host()?, Duration::from_secs(share.seconds))
         }
         None => {
-            // With its slashes encoded, or the browser would resolve `..` in a key.
+            // Encode slashes too, because the browser would otherwise resolve `..` segments in the
+            // key.
             percent::encode_component(&mut target, &object);
             (DOWNLOADS, HOST.to_owned(), DOWNLOAD_LIFE)
         }
@@ -91,6 +97,7 @@ pub(super) async fn make(
     }
     let signed =
         shared.signer(&credential).presign(&host, &target, shared.config.clock.wall(), life);
-    let signed = signed.ok_or_else(|| Refusal::Invalid(format!("'{object}' fits no address")))?;
+    let signed =
+        signed.ok_or_else(|| Refusal::Invalid(format!("cannot create a URL for '{object}'")))?;
     Ok(Json(Link { url: format!("{start}{signed}") }))
 }

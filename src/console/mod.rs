@@ -1,17 +1,18 @@
-//! The web console: a page that lies in the binary, and the sessions of those who signed in at it.
+//! Web console: a single-page application embedded in the binary, and its sign-in sessions.
 //!
-//! The page is a client of the admin API and of S3. It keeps neither the admin token nor a secret: it has a session, and
-//! this folder turns a session's request into one that bears the token, or is signed, and hands that to the API, which
-//! `node/` gives it. So what may be done is decided where it is decided for every client.
+//! The application is a client of the admin API and the S3 API. It stores only a session token,
+//! never the admin token or a secret key. This module adds the admin token or an S3 signature to
+//! each session request and forwards it to the API handler that `node/` provides. Console requests
+//! therefore pass the same authorization checks as those of any other client.
 //!
 //! # Invariants
-//! 1. Without a session nothing is answered but the page's own files, signing in, and downloads that S3 finds signed.
-//! 2. The session of a credential never reaches the admin API, and reaches S3 as that credential alone. It ends with
-//!    the credential's secret.
-//! 3. A session is named by a header, never by a cookie: browsers give cookies to all ports of a host, and add them to
-//!    what foreign pages ask for.
-//! 4. No object is ever a document of the console's origin.
-//! 5. Sessions are bounded in number and in age.
+//! 1. Without a session, only static assets, sign-in and presigned downloads are served.
+//! 2. A credential's session never reaches the admin API, and accesses S3 only as that credential.
+//!    It ends when the credential is deleted or its secret changes.
+//! 3. The session token is sent in a header, never in a cookie, because browsers send cookies to
+//!    all ports of a host and attach them to cross-site requests.
+//! 4. An object is never rendered as a document in the console's origin.
+//! 5. The number and lifetime of sessions are bounded.
 
 mod assets;
 mod buckets;

@@ -1,28 +1,31 @@
-//! How the console refuses: in the form of the admin API, so that the page reads one kind of error.
+//! Console errors. They use the JSON format of the admin API, so that the application handles only
+//! one error format.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use serde_json::json;
 
-/// Why a request was not passed on.
+/// Reason why the console rejected a request.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("there is no such session: it has ended, or the node was started again")]
+    #[error("the session has expired, or the node was restarted")]
     NoSession,
-    #[error("the admin token is wrong")]
+    #[error("invalid admin token")]
     WrongToken,
-    #[error("the access key id or its secret is wrong")]
+    #[error("invalid access key ID or secret access key")]
     WrongCredential,
-    #[error("this is for operators only")]
+    #[error("this action requires the admin token")]
     NoOperator,
-    #[error("there is no bucket '{0}' that you may use")]
+    #[error("bucket '{0}' does not exist, or you do not have access to it")]
     NoBucket(String),
-    #[error("no credential may use the bucket '{0}', so its objects cannot be reached")]
+    #[error(
+        "cannot access the objects in bucket '{0}' because no access key has permissions on it"
+    )]
     NoCredential(String),
     #[error("{0}")]
     Invalid(String),
-    #[error("the console has no {0}")]
+    #[error("console path {0} not found")]
     NoPath(String),
     #[error("{0}")]
     Unavailable(String),

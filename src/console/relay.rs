@@ -1,4 +1,5 @@
-//! A session's requests on their way to the admin API and to S3. Bodies pass through and are never held.
+//! Proxy from console sessions to the admin API and the S3 API. Bodies are streamed, never
+//! buffered.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,13 +17,14 @@ use super::front::Shared;
 use super::refusal::Refusal;
 use super::sessions::Holder;
 
-/// The host that relayed requests name. No configuration makes it a bucket's, as the browser's host could be.
+/// Host header of proxied requests. Unlike the browser's host, it can never be configured as a
+/// virtual-hosted bucket name.
 pub(super) const HOST: &str = "localhost";
-/// Below this path what S3 finds signed is handed out as a file to save.
+/// Path prefix under which presigned S3 requests are served as file downloads.
 pub(super) const DOWNLOADS: &str = "/console/download";
 
-/// Headers that are passed on, beside those of Amazon and ours. `Origin` is not, so that a bucket's CORS rules open
-/// nothing of the console.
+/// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
+/// excluded so that a bucket's CORS rules cannot expose the console.
 const PASSED: [&str; 9] = [
     "content-length",
     "content-md5",
@@ -35,19 +37,20 @@ const PASSED: [&str; 9] = [
     "x-forwarded-proto",
 ];
 
-/// Headers of objects that browsers and proxies would act on, and the names under which the page is told of them.
+/// Object headers that browsers and proxies would act on, and the names that they are renamed to in
+/// responses.
 const DISARMED: [(&str, &str); 3] = [
     ("cache-control", "x-stored-cache-control"),
     ("content-encoding", "x-stored-content-encoding"),
     ("expires", "x-stored-expires"),
 ];
 
-/// An API of the node, as its own port serves it.
+/// In-process handle to one of the node's HTTP APIs.
 #[derive(Clone)]
 pub struct Api(Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>);
 
 impl Api {
-    /// The API that `service` answers.
+    /// Wraps `service` as an API handle.
     pub fn new<F>(service: impl Fn(Request) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Response> + Send + 'static,
@@ -55,7 +58,7 @@ impl Api {
         Self(Arc::new(move |request| service(request).boxed()))
     }
 
-    /// Has it answer one request.
+    /// Sends one request to the API.
     #[must_use]
     pub fn call(&self, request: Request) -> BoxFuture<'static, Response> {
         (self.0)(request)
@@ -72,7 +75,8 @@ impl Shared {
     }
 }
 
-/// The request as an API is to see it: without the console's `prefix`, and with no header but those that are passed on.
+/// Builds the request to forward. It strips `prefix` from the path and drops all headers that are
+/// not on the allowlist.
 fn onward(request: Request, prefix: &str) -> Result<Request, Refusal> {
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query().and_then(|it| it.as_str().strip_prefix(prefix));
@@ -80,7 +84,8 @@ fn onward(request: Request, prefix: &str) -> Result<Request, Refusal> {
     let mut onward = Request::new(body);
     *onward.uri_mut() = uri.ok_or_else(|| Refusal::NoPath(parts.uri.path().to_owned()))?;
     *onward.method_mut() = parts.method;
-    // What the router noted would be taken by the next one for parameters of its own paths.
+    // Copy only this extension, because the next router would mistake this router's path parameters
+    // for its own.
     if let Some(caller) = parts.extensions.get::<crate::http::Caller>() {
         onward.extensions_mut().insert(*caller);
     }
@@ -115,7 +120,11 @@ pub(super) async fn to_admin(
     }
     let mut request = onward(request, "/console/admin")?;
     let bearer = HeaderValue::try_from(format!("Bearer {}", shared.config.admin_token));
-    let bearer = bearer.map_err(|_| Refusal::Invalid("admin.token fits no header".to_owned()))?;
+    let bearer = bearer.map_err(|_| {
+        Refusal::Invalid(
+            "admin.token contains characters that are not valid in an HTTP header".to_owned(),
+        )
+    })?;
     request.headers_mut().insert(header::AUTHORIZATION, bearer);
     Ok(shared.config.admin.call(request).await)
 }
@@ -126,7 +135,8 @@ pub(super) async fn to_s3(
     request: Request,
 ) -> Result<Response, Refusal> {
     let request = onward(request, "/console/s3")?;
-    let undecodable = |_| Refusal::Invalid("the path or the query cannot be decoded".to_owned());
+    let undecodable =
+        |_| Refusal::Invalid("invalid percent-encoding in the path or query".to_owned());
     let path = percent::decode(request.uri().path()).map_err(undecodable)?;
     let credential = shared.credential_for(&holder, path.split('/').nth(1).unwrap_or_default())?;
     let signed = shared.signer(&credential).sign(request, shared.config.clock.wall());
@@ -135,7 +145,8 @@ pub(super) async fn to_s3(
     Ok(answer)
 }
 
-/// A browser that saves a file sends no header of the page's, so its address is presigned, and S3 checks that.
+/// Serves a file download. Browsers cannot add the session header to a download, so the URL is
+/// presigned and the S3 API verifies it.
 pub(super) async fn download(
     State(shared): State<Arc<Shared>>,
     request: Request,

@@ -1,4 +1,4 @@
-//! Who is signed in at this node. Sessions are kept in memory, so a start ends them all.
+//! Console sessions of one node. They are stored in memory, so a restart ends all of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,25 +10,26 @@ use ring::digest::{SHA256, digest};
 use crate::directory::Credential;
 use crate::env::{Entropy, Monotonic};
 
-/// A session ends when nothing was asked with it for so long.
+/// Time without requests after which a session expires.
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
-/// And at this age, whatever it does.
+/// Maximum lifetime of a session, regardless of activity.
 const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
-/// Sessions of one credential, or of all operators: one more ends the one that was idle longest.
+/// Maximum number of sessions per credential, and for all operators together. A further sign-in
+/// evicts the least recently used session.
 const OF_ONE_MAX: usize = 32;
-/// Sessions of all credentials together. Operators are let in beyond it.
+/// Maximum total number of sessions. Operators can still sign in when it is reached.
 const SESSIONS_MAX: usize = 4_096;
 
-/// Whose a session is.
+/// The authenticated identity of a session.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum Holder {
-    /// Somebody who knew the admin token.
+    /// A user who signed in with the admin token.
     Operator,
-    /// Somebody who knew this credential's secret.
+    /// A user who signed in with this credential.
     Owner(Arc<Credential>),
 }
 
-/// The hash of a secret: comparing these tells nothing about the secret by its time.
+/// SHA-256 hash of a secret. Comparing hashes instead of secrets avoids timing side channels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Fingerprint([u8; 32]);
 
@@ -39,7 +40,7 @@ impl Fingerprint {
         Self(bytes)
     }
 
-    /// Whether both are of the same secret, in a time that depends on neither.
+    /// Compares two hashes in constant time.
     pub(super) fn matches(self, other: Self) -> bool {
         self.0.iter().zip(other.0).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
     }
@@ -57,12 +58,13 @@ impl Session {
     }
 }
 
-/// The sessions of a node, by the fingerprints of their tokens.
+/// The sessions of a node, indexed by the hash of their token.
 #[derive(Default)]
 pub(super) struct Sessions(Mutex<BTreeMap<Fingerprint, Session>>);
 
 impl Sessions {
-    /// Begins a session and returns its token; `None` if there are too many of others.
+    /// Creates a session and returns its token. Returns `None` if the node has reached its session
+    /// limit.
     pub(super) fn begin(
         &self,
         holder: Holder,
@@ -84,7 +86,7 @@ impl Sessions {
         Some(token)
     }
 
-    /// Whose session that is, unless it has ended. This counts as a use.
+    /// Returns the identity of an unexpired session and resets its idle timer.
     pub(super) fn holder(&self, token: &str, now: Monotonic) -> Option<Holder> {
         let mut sessions = self.0.lock();
         let session = sessions.get_mut(&Fingerprint::of(token)).filter(|it| !it.is_over(now))?;
