@@ -1,5 +1,6 @@
-//! Every stored format that was ever written stays readable: one fixture of each, kept for ever.
-#![expect(clippy::unwrap_used, reason = "a test stops at the first thing that is not as it says")]
+//! Compatibility tests for stored formats. Every format that was ever written has a permanent
+//! fixture and must remain readable.
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ fn table_of(name: &str) -> TableId {
         "kv" => TableId::Kv,
         "bucket" => TableId::Buckets,
         "credential" => TableId::Credentials,
-        other => panic!("fixture {other} is of no table"),
+        other => panic!("fixture {other} does not belong to a known table"),
     }
 }
 
@@ -64,7 +65,7 @@ fn records_of_format_1_are_read_and_written_again_unchanged() {
 fn a_record_with_a_field_of_a_newer_release_is_read() {
     for name in RECORDS {
         let stored = fixture(name);
-        // Behind the format number stands a map of a few fields.
+        // The format number is followed by a fixmap marker, which contains the field count.
         let mut newer = stored.clone();
         newer[2] += 1;
         newer.extend_from_slice(b"\xa5later\x07");
@@ -75,7 +76,7 @@ fn a_record_with_a_field_of_a_newer_release_is_read() {
     }
 }
 
-/// What was `quorum` then lets nobody stand in, and must not begin to.
+/// In format 1, `quorum` did not allow fallback nodes. An upgraded bucket must keep that guarantee.
 #[test]
 fn a_bucket_of_format_1_keeps_the_guarantees_that_it_was_made_with() {
     let tables = Catalog::tables();

@@ -1,4 +1,4 @@
-//! What owners say to each other when they compare their copies.
+//! Fuzz targets for anti-entropy messages and stored verification records.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ fn requests() {
         standing: ReplicaStanding::Rebuilding,
         ask,
     });
-    messages("requests of repair", &requests);
+    messages("repair requests", &requests);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn answers() {
     let standing = ReplicaStanding::Counted;
     let report = PairReport { complete: true, pulled: 3, ..PairReport::default() };
     messages(
-        "answers of repair",
+        "repair responses",
         &[
             RepairReply::Compared { floor: TIME, missing: 1, differing: vec![TREE], standing },
             RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
@@ -83,9 +83,9 @@ fn pages_of_rows() {
         missing,
     };
     let page = RowPage { rows: vec![row(b"a", false), row(b"b", true)], next: None };
-    Target::binary("pages of rows", [page.encode().to_vec()]).run(|input| {
+    Target::binary("row pages", [page.encode().to_vec()]).run(|input| {
         match RowPage::decode(Bytes::copy_from_slice(input), None) {
-            None => "refused".to_owned(),
+            None => "rejected".to_owned(),
             Some(page) => {
                 assert!(page.rows.is_sorted_by(|a, b| a.key < b.key));
                 let again = RowPage::decode(page.encode(), None).unwrap();

@@ -1,4 +1,5 @@
-//! Signatures, in headers and in presigned URLs, before anybody is known.
+//! Fuzz targets for signatures in headers and presigned URLs, which are parsed before
+//! authentication.
 
 use super::aws_examples::find;
 use super::credential_scope::Claim;
@@ -6,7 +7,7 @@ use super::verify::Authenticator;
 use super::{Head, dates, percent};
 use crate::fuzz::{Target, request_head};
 
-/// AWS's examples of both forms, and one of version 2.
+/// AWS's example requests for header and query signatures, including one for Signature Version 2.
 const HEADS: [&str; 4] = [
     "GET /test.txt\nhost: examplebucket.s3.amazonaws.com\nrange: bytes=0-9\n\
      x-amz-content-sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855\n\
@@ -58,14 +59,14 @@ const WORDS: [&str; 22] = [
 fn signed_heads() {
     let now = dates::parse_basic("20130524T000000Z").unwrap();
     let signatures = Authenticator::new(Some("us-east-1"));
-    Target::text("signed heads", HEADS.map(str::to_owned), WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "no request".to_owned() };
+    Target::text("signed requests", HEADS.map(str::to_owned), WORDS).run(|input| {
+        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
         let head = match Head::parse(parts, |_| Some("examplebucket".to_owned())) {
             Ok(head) => head,
             Err(error) => return format!("{:?}", error.code),
         };
         match signatures.authenticate(&head, now, find) {
-            Ok(_) => "taken".to_owned(),
+            Ok(_) => "accepted".to_owned(),
             Err(error) => format!("{:?} {}", error.code, error.message),
         }
     });
@@ -82,7 +83,7 @@ fn credentials_and_dates() {
         "a%20b+c%2Fd",
     ];
     Target::text("credentials and dates", corpus.map(str::to_owned), WORDS).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         let claim = Claim::of_header(text).is_ok();
         let basic = dates::parse_basic(text).map(|seconds| dates::basic(seconds).is_some());
         let http = dates::parse_http(text).map(|seconds| dates::basic(seconds).is_some());

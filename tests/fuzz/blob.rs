@@ -1,4 +1,4 @@
-//! What is said and stored about extents.
+//! Fuzz targets for extent messages and stored extent records.
 
 use bytes::Bytes;
 
@@ -41,7 +41,7 @@ fn requests_and_answers() {
     let (extent, routing) = (EXTENT, Bytes::from_static(b"routing"));
     let (checksums, record) = (vec![Crc32c(1), Crc32c(u32::MAX)], Bytes::from_static(b"record"));
     messages(
-        "requests for bytes",
+        "blob requests",
         &[
             BlobRequest::Put { extent },
             BlobRequest::Get { extent, first: 0, last: 255, room: 12, routing },
@@ -53,7 +53,7 @@ fn requests_and_answers() {
         ],
     );
     messages(
-        "answers about bytes",
+        "blob responses",
         &[
             BlobReply::Sealed,
             BlobReply::Full { reason: "full".to_owned() },
@@ -72,15 +72,15 @@ fn headers_of_pieces() {
         PieceHeader::Seal { chunks: 256 },
         PieceHeader::Missing,
     ];
-    Target::binary("headers of pieces", corpus.map(|header| header.encode().to_vec())).run(
-        |input| match PieceHeader::decode(input) {
-            None => "refused".to_owned(),
+    Target::binary("piece headers", corpus.map(|header| header.encode().to_vec())).run(|input| {
+        match PieceHeader::decode(input) {
+            None => "rejected".to_owned(),
             Some(header) => {
                 assert_eq!(PieceHeader::decode(&header.encode()), Some(header));
-                "understood".to_owned()
+                "accepted".to_owned()
             }
-        },
-    );
+        }
+    });
 }
 
 #[test]
@@ -97,11 +97,11 @@ fn stored_extents() {
         "fetches",
         &[FetchReason::Missing, FetchReason::Damaged].map(|reason| FetchRow { reason }),
     );
-    Target::binary("keys of extents", [vec![0; 38]]).run(|input| match Wanted::parse(input) {
-        None => "refused".to_owned(),
+    Target::binary("extent keys", [vec![0; 38]]).run(|input| match Wanted::parse(input) {
+        None => "rejected".to_owned(),
         Some(wanted) => {
             assert_eq!(wanted.row.stored(wanted.partition), input);
-            "understood".to_owned()
+            "accepted".to_owned()
         }
     });
 }

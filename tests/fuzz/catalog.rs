@@ -1,4 +1,4 @@
-//! Stored rows of the catalogue and what nodes tell each other of it.
+//! Fuzz targets for stored catalog rows and catalog messages.
 
 use bytes::Bytes;
 
@@ -42,14 +42,17 @@ fn heads_of_objects() {
         "object-manifest",
     ];
     let key = Key::new("key").unwrap();
-    rows::<ObjectRow>("heads of objects", fixtures(&names), |row| {
+    rows::<ObjectRow>("object records", fixtures(&names), |row| {
         let _seen = (row.head(&key), names_of_head(row));
     });
-    Target::binary("heads in listings", fixtures(&names)).run(|stored| {
+    Target::binary("object records in listings", fixtures(&names)).run(|stored| {
         let listed = ObjectRow::head_in(stored, key.clone());
         let whole = decode_format::<ObjectRow>(stored).ok();
-        assert!(whole.is_some() || !matches!(listed, Ok(None)), "damage is taken for absence");
-        // Only what is written as this release would write it must be read alike: serde takes more than that.
+        assert!(
+            whole.is_some() || !matches!(listed, Ok(None)),
+            "a corrupt record was reported as absent"
+        );
+        // Compare the two decoders only on canonical encodings, because serde accepts more inputs.
         if let Some(row) = whole.filter(|row| encode_format(row).unwrap() == stored) {
             assert_eq!(format!("{:?}", listed.as_ref().unwrap()), format!("{:?}", row.head(&key)));
         }
@@ -72,12 +75,12 @@ fn versions() {
     let corpus = corpus.iter().map(|row| encode_format(row).unwrap()).collect();
     rows::<VersionRow>("versions", corpus, |row| drop(names_of_version(row)));
     let names = [String::from("null"), VersionId::Named(VersionName::FIRST).to_string()];
-    Target::text("ids of versions", names, ["0", "f", "F", "-"]).run(|input| {
-        match std::str::from_utf8(input) {
+    Target::text("version ids", names, ["0", "f", "F", "-"]).run(
+        |input| match std::str::from_utf8(input) {
             Ok(text) => told(text.parse::<VersionId>()),
-            Err(_) => "no text".to_owned(),
-        }
-    });
+            Err(_) => "invalid UTF-8".to_owned(),
+        },
+    );
 }
 
 #[test]
@@ -133,12 +136,12 @@ fn notes() {
     let object =
         ObjectName { routing: Bytes::from_static(b"routing"), sort: Bytes::from_static(b"key") };
     let name = UnrefName { partition: Partition(7), object, id: [9; 16] };
-    Target::binary("keys of unrefs", [name.key().to_vec()]).run(|input| {
+    Target::binary("unref keys", [name.key().to_vec()]).run(|input| {
         match UnrefName::parse(input) {
-            None => "refused".to_owned(),
+            None => "rejected".to_owned(),
             Some(name) => {
                 assert_eq!(name.key(), input);
-                "understood".to_owned()
+                "accepted".to_owned()
             }
         }
     });
@@ -157,7 +160,7 @@ fn manifests() {
 fn requests_and_answers() {
     let bytes = Bytes::from_static;
     messages(
-        "requests of the catalogue",
+        "catalog requests",
         &[
             CatalogRequest::PurgeFloor { partition: 7 },
             CatalogRequest::Lost { routing: bytes(b"routing"), sort: bytes(b"sort") },
@@ -166,7 +169,7 @@ fn requests_and_answers() {
     );
     let (outcome, reason) = (Outcome::Unknown, "why".to_owned());
     messages(
-        "answers of the catalogue",
+        "catalog responses",
         &[
             CatalogReply::Done,
             CatalogReply::PurgeFloor { floor: TIME },

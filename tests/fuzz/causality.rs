@@ -1,4 +1,4 @@
-//! Causal contexts, as clients bring them back.
+//! Fuzz targets for client-supplied causal contexts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -24,12 +24,12 @@ fn contexts() {
     Target::text("contexts", corpus, ["=", "-", "_", "AAAA", "é"]).run(|input| {
         match std::str::from_utf8(input) {
             Ok(text) => told(CausalContext::decode(text, SCOPE)),
-            Err(_) => "no text".to_owned(),
+            Err(_) => "invalid UTF-8".to_owned(),
         }
     });
 }
 
-/// As a client would make them that computes the checksum itself.
+/// Fuzzes contexts from a client that computes a valid checksum itself.
 #[test]
 fn contexts_whose_checksums_hold() {
     let corpus = [0, 1, 9].map(|actors| {
@@ -44,7 +44,7 @@ fn contexts_whose_checksums_hold() {
             Ok(context) => {
                 let again = context.encode(SCOPE).unwrap();
                 assert_eq!(CausalContext::decode(&again, SCOPE), Ok(context));
-                "understood".to_owned()
+                "accepted".to_owned()
             }
             Err(error) => error.to_string(),
         }

@@ -1,4 +1,4 @@
-//! Configuration files and variables.
+//! Fuzz targets for configuration files and environment variables.
 
 use std::fs;
 
@@ -64,10 +64,12 @@ fn variables() {
         "QUORATE_CLUSTER__SEEDS=[\"a:1\"]",
     ];
     Target::text("variables", corpus.map(str::to_owned), WORDS).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
-        let Some((name, value)) = text.split_once('=') else { return "no variable".to_owned() };
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
+        let Some((name, value)) = text.split_once('=') else {
+            return "invalid variable".to_owned();
+        };
         let variables = [(name.to_owned(), value.to_owned())].into_iter();
-        // A path in a variable is opened.
+        // Skip variables that would make the loader open a file.
         if name.contains("FILE") {
             return "a file".to_owned();
         }
@@ -82,14 +84,14 @@ fn variables() {
 fn counts_of_bytes() {
     let corpus = ["64KiB", "1.5GiB", "512", "10 MB"].map(str::to_owned);
     let words = ["KiB", "MB", "TiB", "EiB", ".", "-", "e", " ", "18446744073709551615", "é"];
-    Target::text("counts of bytes", corpus, words).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+    Target::text("byte counts", corpus, words).run(|input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match text.parse::<ByteCount>() {
             Ok(count) => {
-                // What is written is rounded, upwards beyond the largest number.
+                // Formatting rounds the value, which can overflow near the maximum.
                 let again = count.to_string().parse::<ByteCount>();
                 assert!(again.is_ok() || count.0 > u64::MAX / 2, "{count}");
-                "understood".to_owned()
+                "accepted".to_owned()
             }
             Err(error) => error.to_string(),
         }

@@ -1,4 +1,5 @@
-//! Stored rows of the directory, policies, and what nodes tell each other of buckets and credentials.
+//! Fuzz targets for the registry: stored rows, bucket policies, and messages about buckets and
+//! credentials.
 
 use bytes::Bytes;
 
@@ -23,23 +24,23 @@ fn buckets_and_credentials() {
     rows::<BucketRow>("buckets", buckets, |row| drop(row.record()));
     rows::<CredentialRow>("credentials", fixtures(&["credential"]), |_| {});
     let names = ["bucket", "a.b-c", "xn--a", "192.168.1.1"].map(str::to_owned);
-    Target::text("names of buckets", names, [".", "-", "xn--", "-s3alias", "A", "é"]).run(
-        |input| match std::str::from_utf8(input) {
+    Target::text("bucket names", names, [".", "-", "xn--", "-s3alias", "A", "é"]).run(|input| {
+        match std::str::from_utf8(input) {
             Ok(text) => told(text.parse::<BucketName>()),
-            Err(_) => "no text".to_owned(),
-        },
-    );
+            Err(_) => "invalid UTF-8".to_owned(),
+        }
+    });
 }
 
 #[test]
 fn sealed_secrets() {
     let secrets = SecretBox::new(b"a secret that the cluster knows").unwrap();
     let sealed = secrets.seal("id", "secret", &OsEntropy::new()).unwrap();
-    Target::binary("sealed secrets", [sealed]).run(|input| {
+    Target::binary("encrypted secrets", [sealed]).run(|input| {
         match secrets.open("id", input) {
-            // Perhaps one of an earlier run, sealed with another nonce.
+            // The input may come from an earlier run that used a different nonce.
             Ok(opened) => {
-                assert_eq!(opened, "secret", "only what was sealed opens");
+                assert_eq!(opened, "secret", "only the original secret may decrypt");
                 "opened".to_owned()
             }
             Err(error) => error.to_string(),
@@ -58,7 +59,7 @@ const POLICIES: [&str; 3] = [
     "NumericLessThanIfExists": {"s3:max-keys": 10}, "DateLessThan": {"aws:CurrentTime": "2030-01-01"}}}}"#,
 ];
 
-/// Nothing is known of the request, so everything that depends on it is looked at.
+/// Request context that has a value for every condition key, so that all conditions are evaluated.
 struct NoFacts;
 
 impl Facts for NoFacts {
@@ -91,8 +92,8 @@ fn policies() {
         "IfExists",
         "ForAllValues:",
     ];
-    Target::text("policies of buckets", POLICIES.map(str::to_owned), words).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+    Target::text("bucket policies", POLICIES.map(str::to_owned), words).run(|input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         let policy = match Policy::parse(text, "bucket") {
             Ok(policy) => policy,
             Err(refused) => return refused.0.chars().take(24).collect(),
@@ -116,7 +117,7 @@ fn requests_and_answers() {
     let bytes = Bytes::from_static;
     let level = Level::Numbers { r: 1, w: 2 };
     messages(
-        "requests of the directory",
+        "registry requests",
         &[
             DirectoryRequest::CreateBucket(CreateBucket {
                 n: Some(3),
@@ -148,7 +149,7 @@ fn requests_and_answers() {
     let rows = TableRows { rows, undecided: [(bytes(b"sort"), bytes(b"known"))].into() };
     let (outcome, reason) = (Outcome::Unknown, "why".to_owned());
     messages(
-        "answers of the directory",
+        "registry responses",
         &[
             DirectoryReply::Done,
             DirectoryReply::Digest { digest: vec![1; 16] },

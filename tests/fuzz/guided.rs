@@ -1,9 +1,9 @@
-//! The same targets, led by the code that an input reaches: `tests/fuzz/guided.sh` runs them so.
+//! Coverage-guided driver for the fuzz targets, used by `tests/fuzz/guided.sh`.
 //!
-//! libFuzzer chooses and changes the inputs, and keeps those that reach something new in a folder,
-//! from which the next run goes on. What counts as a fault is what [`Target::check`] says. One
-//! process runs one target.
-#![expect(unsafe_code, reason = "libFuzzer is C++, and hands over inputs as pointers")]
+//! libFuzzer selects and mutates the inputs. It saves those that add coverage to a corpus
+//! directory, from which the next run continues. [`Target::check`] defines what counts as a
+//! failure. Each process runs one target.
+#![expect(unsafe_code, reason = "libFuzzer is a C++ library that passes inputs as raw pointers")]
 
 use std::cell::Cell;
 use std::ffi::{CString, c_char, c_int};
@@ -25,31 +25,34 @@ unsafe extern "C" {
 }
 
 thread_local! {
-    /// What the driver runs, which this thread waits for.
+    /// The target and parser that the driver is running on this thread.
     static RUNNING: Cell<*mut (&'static Target, Read<'static>)> =
         const { Cell::new(ptr::null_mut()) };
 }
 
-/// Whoever links libFuzzer's binding must have this; the driver is given another.
+/// Symbol that the libFuzzer binding requires at link time. The driver uses a different callback.
 #[unsafe(no_mangle)]
-#[expect(improper_ctypes_definitions, reason = "the binding declares it so")]
+#[expect(improper_ctypes_definitions, reason = "the binding declares this signature")]
 extern "C" fn rust_fuzzer_test_input(_input: &[u8]) -> i32 {
-    unreachable!("the driver was given `read_one`")
+    unreachable!("the driver uses a different callback")
 }
 
-/// A panic cannot leave it, so it ends the process, and libFuzzer writes the input to a file.
+/// Checks one input. A panic cannot unwind out of this function, so it aborts the process, and
+/// libFuzzer saves the input.
 extern "C" fn read_one(input: *const u8, length: usize) -> c_int {
-    // SAFETY: libFuzzer lends `length` bytes until this returns; it may give null for none.
+    // SAFETY: `input` is valid for `length` bytes until this function returns. It may be null if
+    // `length` is zero.
     let input =
         if length == 0 { &[] } else { unsafe { std::slice::from_raw_parts(input, length) } };
-    // SAFETY: `run` waits on this thread, borrows both for as long, and touches neither.
+    // SAFETY: `run` is blocked on this thread, holds both borrows for that time, and does not use
+    // them.
     let (target, read) = unsafe { &mut *RUNNING.get() };
     target.check(input, read);
     0
 }
 
-/// Notes in `folder` what the target begins with; if it is `FUZZ_TARGET`, then runs it for
-/// `FUZZ_SECONDS`, which ends this process.
+/// Writes the target's seed corpus and dictionary to `folder` if `FUZZ_TARGET` is unset. If that
+/// variable names this target, fuzzes it for `FUZZ_SECONDS` and exits the process.
 pub(super) fn run(target: &Target, folder: &Path, read: Read<'_>) {
     let name = target.name.replace(' ', "-");
     let (corpus, words) = (folder.join(&name), folder.join(format!("{name}.words")));
@@ -95,8 +98,8 @@ fn fuzz(folder: &Path, [corpus, words]: [&Path; 2], running: &mut (&Target, Read
     let mut pointers = pointers.as_mut_ptr();
 
     RUNNING.set(ptr::from_mut(running).cast());
-    // SAFETY: the arguments are as many as `count` says and live until the driver returns, and so
-    // does what `RUNNING` points to. libFuzzer calls `read_one` on this thread only.
+    // SAFETY: there are `count` arguments. They and the target of `RUNNING` outlive the driver
+    // call. libFuzzer calls `read_one` only on this thread.
     let status = unsafe { LLVMFuzzerRunDriver(&raw mut count, &raw mut pointers, read_one) };
     std::process::exit(status);
 }

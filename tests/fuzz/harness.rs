@@ -1,12 +1,13 @@
-//! A seeded mutation harness for everything that reads foreign bytes.
+//! Seeded mutation fuzzer for all parsers of untrusted input.
 //!
-//! Each area has a file beside this one, compiled into the library's own tests as a module of its
-//! folder, so that what is read there can be reached. A target starts from what the real encoders
-//! make, changes it, and checks that whoever reads it neither panics, nor takes much memory or
-//! time, nor understands twice what it understood once. An input whose outcome is new joins the
-//! corpus. `FUZZ_SECONDS` says how long each target runs, `FUZZ_SEED` where it begins; a failure
+//! Each area has a file in this directory. The file is compiled into the library's unit tests as a
+//! child of that area's module, so it can call private parsers. A target mutates the output of the
+//! real encoders. It checks that the parser does not panic, stays within memory and time limits,
+//! and decodes a re-encoded value consistently. An input with a new outcome is added to the corpus.
+//!
+//! `FUZZ_SECONDS` sets the duration of each target, and `FUZZ_SEED` sets the random seed. A failure
 //! prints its input.
-#![expect(clippy::disallowed_methods, reason = "it measures how long the reader takes")]
+#![expect(clippy::disallowed_methods, reason = "the harness measures real parsing time")]
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,23 +28,23 @@ use crate::types::NodeId;
 #[path = "guided.rs"]
 mod guided;
 
-/// It counts what each thread allocates.
+/// jemalloc, which provides per-thread allocation counters.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The longest input.
+/// Maximum input size, in bytes.
 const INPUT_MAX: usize = 64 << 10;
-/// The most changes of one input.
+/// Maximum number of mutations per input.
 const CHANGES_MAX: u32 = 6;
-/// The largest corpus.
+/// Maximum number of inputs in the corpus.
 const CORPUS_MAX: usize = 4_000;
-/// How long an input may take; it is tried again before that counts, for machines are busy.
+/// Time limit per input. A slow input is retried before it fails, because the machine may be busy.
 const TIME_MAX: Duration = Duration::from_millis(500);
 const TRIES: u32 = 5;
-/// How long a target runs unless `FUZZ_SECONDS` says otherwise.
+/// Default duration of a target, in seconds. `FUZZ_SECONDS` overrides it.
 const SECONDS: f64 = 1.0;
 
-/// Numbers at which readers go wrong.
+/// Boundary values that commonly trigger parser bugs.
 const NUMBERS: [u64; 16] = [
     0,
     1,
@@ -63,7 +64,7 @@ const NUMBERS: [u64; 16] = [
     u64::MAX,
 ];
 
-/// Heads of MessagePack values that promise more than there is, and others that are awkward.
+/// MessagePack headers that declare huge lengths, and other edge cases.
 const PACKED: [&[u8]; 14] = [
     &[0xdc, 0xff, 0xff],
     &[0xdd, 0xff, 0xff, 0xff, 0xff],
@@ -81,25 +82,25 @@ const PACKED: [&[u8]; 14] = [
     &[0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0],
 ];
 
-/// One reader of foreign bytes.
+/// A fuzz target for one parser.
 pub(crate) struct Target {
     name: &'static str,
     corpus: Vec<Vec<u8>>,
     words: Vec<Vec<u8>>,
-    /// Bytes that may be allocated for an input, and for each of its bytes.
+    /// Allocation limit in bytes: a fixed allowance, and an allowance per input byte.
     memory: (u64, u64),
 }
 
 impl Target {
-    /// A reader of MessagePack and other binary forms.
+    /// Creates a target for MessagePack or another binary format.
     pub(crate) fn binary(name: &'static str, corpus: impl IntoIterator<Item = Vec<u8>>) -> Self {
         let words = PACKED.iter().map(|word| word.to_vec()).collect();
-        // A vector whose length is promised takes a MiB before its first element is read.
+        // Serde preallocates up to 1 MiB for a vector before it reads the first element.
         let memory = (16 << 20, 512);
         Self { name, corpus: corpus.into_iter().collect(), words, memory }
     }
 
-    /// A reader of text, in which these words mean something.
+    /// Creates a target for a text format. `words` is the dictionary of significant tokens.
     pub(crate) fn text<'a>(
         name: &'static str,
         corpus: impl IntoIterator<Item = String>,
@@ -110,9 +111,9 @@ impl Target {
         Self { name, corpus, words, memory: (1 << 20, 512) }
     }
 
-    /// Runs `read`, which tells in a few words what became of an input.
+    /// Fuzzes `read`, which must return a short description of the outcome for each input.
     pub(crate) fn run(mut self, mut read: impl FnMut(&[u8]) -> String) {
-        assert!(!self.corpus.is_empty(), "{} begins with nothing", self.name);
+        assert!(!self.corpus.is_empty(), "target {} has an empty seed corpus", self.name);
         #[cfg(feature = "guided-fuzzing")]
         if let Some(folder) = std::env::var_os("FUZZ_FOLDER") {
             return guided::run(&self, folder.as_ref(), &mut read);
@@ -137,21 +138,26 @@ impl Target {
         println!("{}: {inputs} inputs, {} outcomes", self.name, outcomes.len());
     }
 
-    /// Reads one input and sees that it does no harm.
+    /// Parses one input and checks for panics, excessive allocation and excessive time.
     fn check(&self, input: &[u8], read: &mut dyn FnMut(&[u8]) -> String) -> String {
         let mut outcome = String::new();
         for attempt in 1..=TRIES {
             let (began, before) = (Instant::now(), allocated());
             let result = catch_unwind(AssertUnwindSafe(|| read(input)));
             let (took, memory) = (began.elapsed(), allocated() - before);
-            outcome = result.unwrap_or_else(|_| panic!("it panics: {}", self.shown(input)));
+            outcome =
+                result.unwrap_or_else(|_| panic!("the parser panicked on {}", self.shown(input)));
             let (some, each) = self.memory;
             let bound = some + each * input.len() as u64;
-            assert!(memory <= bound, "it takes {memory} bytes: {}", self.shown(input));
+            assert!(
+                memory <= bound,
+                "the parser allocated {memory} bytes on {}",
+                self.shown(input)
+            );
             if took <= TIME_MAX {
                 break;
             }
-            assert!(attempt < TRIES, "it takes {took:?}: {}", self.shown(input));
+            assert!(attempt < TRIES, "the parser took {took:?} on {}", self.shown(input));
         }
         class(&outcome)
     }
@@ -227,14 +233,14 @@ impl Target {
     }
 }
 
-/// A part of so many bytes, short most of the time.
+/// Picks a random, usually short, range within `length` bytes.
 fn span(length: usize, draws: &mut StdRng) -> (usize, usize) {
     let start = draws.random_range(0..=length);
     let most = if draws.random_ratio(1, 8) { length - start } else { (length - start).min(16) };
     (start, start + draws.random_range(0..=most))
 }
 
-/// An awkward number in some width and order.
+/// Encodes a boundary value with a random width and byte order.
 fn number_bytes(draws: &mut StdRng) -> Vec<u8> {
     let number = NUMBERS.choose(draws).copied().unwrap_or_default();
     let width = [1, 2, 4, 8].choose(draws).copied().unwrap_or(8);
@@ -244,12 +250,12 @@ fn number_bytes(draws: &mut StdRng) -> Vec<u8> {
     }
 }
 
-/// Bytes that this thread has ever allocated.
+/// Returns the total number of bytes that this thread has allocated.
 fn allocated() -> u64 {
     tikv_jemalloc_ctl::thread::allocatedp::read().map_or(0, |counter| counter.get())
 }
 
-/// An outcome without what differs from input to input: numbers, and words that are quoted.
+/// Normalizes an outcome by removing the parts that vary between inputs: numbers and quoted text.
 fn class(outcome: &str) -> String {
     let (mut quote, mut before) = (None, ' ');
     let kept = outcome.chars().filter(|c| {
@@ -265,7 +271,7 @@ fn class(outcome: &str) -> String {
     kept.take(90).collect()
 }
 
-/// Reads a stored value; what is understood is written so that the same is understood again.
+/// Decodes a stored value and checks that its encoding is stable across a round trip.
 pub(crate) fn stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_format::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_format(&value).unwrap();
@@ -274,7 +280,7 @@ pub(crate) fn stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
     Ok(value)
 }
 
-/// The same of a message.
+/// Decodes a message and checks that its encoding is stable across a round trip.
 pub(crate) fn sent<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_message::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_message(&value).unwrap();
@@ -283,24 +289,25 @@ pub(crate) fn sent<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, S
     Ok(value)
 }
 
-/// What became of an input.
+/// Describes the outcome of parsing an input.
 pub(crate) fn told<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
-    result.map_or_else(|error| error.to_string(), |_| "understood".to_owned())
+    result.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
-/// Changes stored values of one type.
+/// Fuzzes the decoder of a stored type.
 pub(crate) fn stored_values<T: Format>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_format(value).unwrap()).collect();
     Target::binary(name, corpus).run(|bytes| told(stored::<T>(bytes)));
 }
 
-/// Changes messages of one type.
+/// Fuzzes the decoder of a message type.
 pub(crate) fn messages<T: Serialize + DeserializeOwned>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_message(value).unwrap()).collect();
     Target::binary(name, corpus).run(|bytes| told(sent::<T>(bytes)));
 }
 
-/// A request's head in lines: method and target, then headers; `None` if no server would take it.
+/// Parses a line with the method and target, followed by header lines. Returns `None` if an HTTP
+/// server would reject the request.
 pub(crate) fn request_head(lines: &[u8]) -> Option<http::request::Parts> {
     let mut lines = lines.split(|byte| *byte == b'\n');
     let (method, target) = std::str::from_utf8(lines.next()?).ok()?.split_once(' ')?;
@@ -312,7 +319,7 @@ pub(crate) fn request_head(lines: &[u8]) -> Option<http::request::Parts> {
     Some(request.body(()).ok()?.into_parts().0)
 }
 
-/// A file of `tests/fixtures`, as an older or this release wrote it.
+/// Loads a file from `tests/fixtures`, written by this release or an older one.
 pub(crate) fn fixture(name: &str) -> Vec<u8> {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
     hex::decode(std::fs::read_to_string(path).unwrap().trim()).unwrap()
@@ -333,13 +340,13 @@ fn a_reader_that_panics_or_takes_much_memory_is_found() {
     assert!(!found(|bytes| bytes.len().to_string()));
 }
 
-/// The same of several rows that the first format keeps.
+/// Loads several fixtures in format 1.
 pub(crate) fn fixtures(names: &[&str]) -> Vec<Vec<u8>> {
     names.iter().map(|name| fixture(&format!("format-1/{name}.hex"))).collect()
 }
 
-/// Reads rows of one type, merges each with the one before in both orders, and looks at the
-/// result as the rest of the node does.
+/// Fuzzes a row type. It merges each decoded row with the previous one in both orders, and passes
+/// the results to `look` to exercise their accessors.
 pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, look: impl Fn(&R)) {
     let node = NodeId::from_bytes([1; 16]);
     let (actor, stamp) = (Actor { node, boot: 2, stint: 3 }, Stamp { time: HybridTime(7), node });
@@ -353,7 +360,7 @@ pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, look: im
         let _facts = (row.inline(), row.is_tombstone(), row.names_extents(), row.bucket_epoch());
         let merged = last.clone().merge(row.clone());
         let again = stored::<R>(&encode_format(&merged).unwrap());
-        assert!(again.is_ok(), "what was merged can be stored");
+        assert!(again.is_ok(), "a merged row must be storable");
         let other = row.clone().merge(last.clone());
         assert_eq!(merged.version().order(), other.version().order());
         look(&merged);
@@ -363,6 +370,6 @@ pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, look: im
         let refused = minted.refusal(Some(&last)).is_some();
         look(&minted);
         last = row;
-        format!("understood {refused}")
+        format!("accepted {refused}")
     });
 }

@@ -1,4 +1,4 @@
-//! Requests of the key-value API.
+//! Fuzz targets for requests to the key-value API.
 
 use super::request;
 use super::route::{self, Operation};
@@ -48,8 +48,8 @@ fn requests() {
     let given = CausalContext { time: HybridTime(7), ..CausalContext::default() };
     let text = given.encode(&kv_context_scope(&bucket, &key)).unwrap();
     let heads = HEADS.map(|head| head.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b")));
-    Target::text("requests of the key-value API", heads, WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "no request".to_owned() };
+    Target::text("key-value requests", heads, WORDS).run(|input| {
+        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
         let Ok(head) = Head::parse(parts, |_| None) else { return "undecodable".to_owned() };
         let routed = route::route(&head.method, &head.path).is_ok();
         let taken = [Operation::Get, Operation::Put, Operation::Delete]
@@ -69,12 +69,12 @@ fn requests() {
 #[test]
 fn tokens_of_scans() {
     let corpus = [&b"a/b"[..], b"", &[0xff; 9]].map(token);
-    Target::text("tokens of scans", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+    Target::text("scan tokens", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match read_token(text) {
             Ok(next) => {
                 assert_eq!(read_token(&token(&next)).unwrap(), next);
-                "understood".to_owned()
+                "accepted".to_owned()
             }
             Err(error) => format!("{:?}", error.kind),
         }

@@ -1,4 +1,4 @@
-//! What members tell each other, and what a node remembers of them.
+//! Fuzz targets for membership messages, the address book and the identity file.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ fn requests_and_answers() {
     let layout = Bytes::from(crate::fuzz::fixture("format-1/layout.hex"));
     let address = "10.0.0.1:9002".parse().unwrap();
     messages(
-        "requests among members",
+        "membership requests",
         &[
             MembershipRequest::Install { layout: layout.clone() },
             MembershipRequest::Fetch,
@@ -38,7 +38,7 @@ fn requests_and_answers() {
     };
     let recollection = Recollection { member: Some(member), others: vec![address] };
     messages(
-        "answers among members",
+        "membership responses",
         &[
             MembershipReply::Proposed { layout: layout.clone() },
             MembershipReply::Layout { layout: Some(layout) },
@@ -82,15 +82,15 @@ fn acquaintances_and_identities() {
 fn signs_of_life() {
     let corpus = ["1.00000000000000ff.77".to_owned()];
     let words = [".", "-1", "4294967296", "18446744073709551616", "f", "+"];
-    Target::text("signs of life", corpus, words).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+    Target::text("heartbeats", corpus, words).run(|input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match text.parse::<LifeSign>() {
             Ok(sign) => {
                 assert_eq!(
                     sign.to_string().parse::<LifeSign>().unwrap().to_string(),
                     sign.to_string()
                 );
-                "understood".to_owned()
+                "accepted".to_owned()
             }
             Err(error) => error.to_string(),
         }

@@ -1,4 +1,4 @@
-//! Leaves, as owners send them.
+//! Fuzz target for the Merkle leaves that replicas exchange.
 
 use super::{Leaf, LeafSet, LeafSums};
 use crate::fuzz::Target;

@@ -1,4 +1,4 @@
-//! What a peer sends before it is known to mean well: headers of frames, secrets, life signs.
+//! Fuzz targets for frame headers and cluster secrets.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn header(kind: Kind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
 fn headers_of_frames() {
     let kinds = [Kind::Request, Kind::Solo, Kind::Answer, Kind::Bulk, Kind::Gossip];
     let corpus = kinds.into_iter().map(|kind| header(kind, (100, 3 << 20)));
-    Target::binary("headers of frames", corpus).run(|bytes| {
+    Target::binary("frame headers", corpus).run(|bytes| {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return "short".to_owned() };
         let header = match Header::decode(bytes) {
             Ok(header) => header,
@@ -43,7 +43,7 @@ fn cluster_secrets() {
     Target::text("cluster secrets", corpus.map(str::to_owned), ["=", "+", "\n", "é", "0"]).run(
         |bytes| match std::str::from_utf8(bytes) {
             Ok(text) => told(ClusterSecret::parse(text)),
-            Err(_) => "no text".to_owned(),
+            Err(_) => "invalid UTF-8".to_owned(),
         },
     );
 }

@@ -1,4 +1,4 @@
-//! What comes to the TCP port of peers: greetings and records.
+//! Fuzz target for the handshake and records of the bulk TCP transport.
 
 use futures_util::FutureExt;
 
@@ -16,7 +16,7 @@ pub(super) fn sealed(key: u8, texts: &[Vec<u8>]) -> Vec<u8> {
     sealed
 }
 
-/// The texts before the first record that cannot be opened.
+/// Returns the plaintexts that precede the first record that fails to decrypt.
 pub(super) fn opened(mut records: Records, mut sealed: &[u8]) -> Vec<Vec<u8>> {
     let next = move || {
         let (header, rest) = sealed.split_first_chunk()?;
@@ -34,7 +34,7 @@ pub(super) fn opened(mut records: Records, mut sealed: &[u8]) -> Vec<Vec<u8>> {
 fn greetings_and_records_of_pipes() {
     let texts = [b"a piece".to_vec(), vec![7; 300], Vec::new()];
     let said = [&b"Qpi1"[..], &[5; 32], &sealed(1, &texts)].concat();
-    Target::binary("greetings and records of pipes", [said]).run(|mut bytes| {
+    Target::binary("bulk TCP handshakes and records", [said]).run(|mut bytes| {
         if let Err(error) = hello(&mut bytes).now_or_never().unwrap() {
             return error.to_string();
         }

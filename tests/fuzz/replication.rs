@@ -1,4 +1,4 @@
-//! What replicas say to each other, and what they keep of it.
+//! Fuzz targets for replication messages and stored replication state.
 
 use bytes::Bytes;
 use serde_bytes::ByteArray;
@@ -76,7 +76,7 @@ fn requests_to_replicas() {
         purpose,
         record: bytes("record"),
     }));
-    messages("requests to replicas", &requests);
+    messages("replica requests", &requests);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn answers_of_replicas() {
     let standing = ReplicaStanding::Counted;
     let newer = Some(Box::new(Version::unminted()));
     messages(
-        "answers of replicas",
+        "replica responses",
         &[
             ReplicaReply::Written { newer, standing },
             ReplicaReply::Taken { durable: vec![true, false], pause_millis: 10 },
@@ -111,11 +111,11 @@ fn writes_to_be_coordinated() {
         patience_millis: 1_000,
     };
     let levels = [Level::Eventual, Level::Strict, Level::Numbers { r: 1, w: 2 }];
-    messages("writes to be coordinated", &levels.map(request));
+    messages("coordinator requests", &levels.map(request));
     let served = Served { level: Level::Quorum, degraded: true };
     let (outcome, reason) = (Outcome::Unknown, "two of three".to_owned());
     messages(
-        "answers of coordinators",
+        "coordinator responses",
         &[
             CoordinateReply::Written { record: bytes("record"), served },
             CoordinateReply::Unavailable { answered: 1, needed: 2, outcome, reason },
@@ -148,16 +148,16 @@ fn pages_of_scans() {
         ]
     };
     let corpus = [Some(bytes("record")), None].map(|record| encode_slices(&slices(record)));
-    Target::binary("pages of scans", corpus.map(|bytes| bytes.to_vec())).run(|input| {
-        match decode_slices(Bytes::copy_from_slice(input), 2) {
-            None => "refused".to_owned(),
+    Target::binary("scan pages", corpus.map(|bytes| bytes.to_vec())).run(
+        |input| match decode_slices(Bytes::copy_from_slice(input), 2) {
+            None => "rejected".to_owned(),
             Some(slices) => {
                 let again = encode_slices(&slices);
                 assert_eq!(decode_slices(again, 2), Some(slices));
-                "understood".to_owned()
+                "accepted".to_owned()
             }
-        }
-    });
+        },
+    );
 }
 
 #[test]
@@ -204,14 +204,14 @@ fn levels() {
     let levels = [Level::Eventual, Level::All, Level::Numbers { r: 2, w: 3 }];
     let words = ["r=", "w=", ",", "quorum", "strict", "255", "256", "0"];
     Target::text("levels", levels.map(|level| level.to_string()), words).run(|input| {
-        let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+        let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
         match text.parse::<Level>() {
             Ok(level) => {
                 assert_eq!(level.to_string().parse::<Level>().unwrap(), level);
                 for owners in 1..=9 {
                     assert!(level.reads(owners) >= 1 && level.writes(owners) >= 1, "{level}");
                 }
-                "understood".to_owned()
+                "accepted".to_owned()
             }
             Err(error) => error.to_string(),
         }

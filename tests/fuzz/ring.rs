@@ -1,10 +1,11 @@
-//! Layouts, as a member ships them.
+//! Fuzz target for layouts received from peers.
 
 use super::Layout;
 use crate::codec::{decode_format, encode_format};
 use crate::fuzz::{Target, fixture};
 
-/// A layout that is believed is sound: each partition has owners who are members.
+/// Checks that every layout that decodes is valid: each partition has replicas that are cluster
+/// members.
 #[test]
 fn layouts() {
     Target::binary("layouts", [fixture("format-1/layout.hex")]).run(|input| {
@@ -18,6 +19,6 @@ fn layouts() {
             let list = layout.preference_list(layout.partition_of(routing));
             let _owners = (list.owners(3).to_vec(), list.fallbacks(3).to_vec());
         }
-        "understood".to_owned()
+        "accepted".to_owned()
     });
 }

@@ -1,4 +1,5 @@
-//! Requests of S3 clients: heads, documents, ranges and conditions, tokens, framed bodies.
+//! Fuzz targets for S3 requests: headers, XML documents, ranges, conditions, tokens and chunked
+//! bodies.
 
 use http::HeaderMap;
 
@@ -79,8 +80,8 @@ const WORDS: [&str; 28] = [
 #[test]
 fn heads_of_requests() {
     let domains = ["s3.example.org".to_owned()];
-    Target::text("heads of requests", HEADS.map(str::to_owned), WORDS).run(|input| {
-        let Some(parts) = request_head(input) else { return "no request".to_owned() };
+    Target::text("request headers", HEADS.map(str::to_owned), WORDS).run(|input| {
+        let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
         let mut request = match Request::parse(parts, &domains) {
             Ok(request) => request,
             Err(error) => return error.code.text().to_owned(),
@@ -243,7 +244,7 @@ fn checksums_in_headers() {
     let corpus = ["AAAAAA==", "1B2M2Y8AsgTpgAmY7PhCfg==", "SHA256", "crc64nvme"];
     Target::text("checksums", corpus.map(str::to_owned), ["=", "+", "/", "A", "é", "CRC32C"]).run(
         |input| {
-            let Ok(text) = std::str::from_utf8(input) else { return "no text".to_owned() };
+            let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
             format!("{:?}", super::body::fuzz::widths(text))
         },
     );

@@ -1,4 +1,4 @@
-//! Bodies in the framing `aws-chunked`.
+//! Fuzz target for request bodies in the `aws-chunked` encoding.
 
 use bytes::Bytes;
 
@@ -8,7 +8,8 @@ use crate::auth::{ChunkSigner, SigningKey};
 use crate::catalog::ChecksumAlgorithm;
 use crate::fuzz::Target;
 
-/// As which algorithms a checksum's text can be read.
+/// Returns whether `text` is a valid checksum for each algorithm, and whether it is an algorithm
+/// name.
 pub(in crate::s3) fn widths(text: &str) -> Vec<bool> {
     let all = [ChecksumAlgorithm::Crc32, ChecksumAlgorithm::Crc64Nvme, ChecksumAlgorithm::Sha256];
     let named = digests::parse(text).is_some();
@@ -49,7 +50,7 @@ fn decoder(signed: Option<()>, trailing: Trailing) -> Decoder {
     Decoder::new(signer, trailing)
 }
 
-/// Decodes a body that comes in pieces of that size; it must be the same for all sizes.
+/// Decodes a body that arrives in pieces of `size` bytes. The result must not depend on the size.
 fn decode(input: &[u8], size: usize, mut decoder: Decoder) -> Result<Vec<u8>, String> {
     let mut body = Vec::new();
     for piece in input.chunks(size) {
@@ -62,26 +63,26 @@ fn decode(input: &[u8], size: usize, mut decoder: Decoder) -> Result<Vec<u8>, St
                 Err(error) => return Err(error.code.text().to_owned()),
             }
         }
-        assert!(piece.is_empty(), "what a hungry decoder was given is taken");
+        assert!(piece.is_empty(), "the decoder must consume its input before requesting more");
     }
     decoder.end().map_err(|error| error.code.text().to_owned())?;
     assert!(decoder.trailers().len() <= 16);
     Ok(body)
 }
 
-/// Bodies with and without signatures and trailers.
+/// Fuzzes bodies with and without signatures and trailers.
 pub(in crate::s3) fn framed_bodies() {
     Target::text("framed bodies", BODIES.map(str::to_owned), WORDS).run(|input| {
         let mut said = String::new();
         for trailing in [Trailing::Expected, Trailing::Forbidden] {
             let whole = decode(input, input.len().max(1), decoder(None, trailing));
             let bytewise = decode(input, 1, decoder(None, trailing));
-            // A broken body may be broken off anywhere.
+            // Ignore the error, because an invalid body may fail at different points.
             assert_eq!(whole.as_ref().ok(), bytewise.as_ref().ok());
             said += &whole.map_or_else(|code| code, |body| (body.len() > 5).to_string());
         }
         let signed = decode(input, 7, decoder(Some(()), Trailing::Expected));
-        assert!(signed.is_err(), "nobody signed that");
+        assert!(signed.is_err(), "an unsigned body must be rejected");
         said
     });
 }

@@ -1,4 +1,4 @@
-//! Browsers' forms and their policies.
+//! Fuzz targets for browser-based POST uploads and their policies.
 
 use bytes::Bytes;
 
@@ -31,7 +31,7 @@ const WORDS: [&str; 14] = [
     "é",
 ];
 
-/// The parts of a form that comes in pieces of that size.
+/// Decodes the parts of a form that arrives in pieces of `size` bytes.
 fn decode(input: &[u8], size: usize) -> Result<Vec<(String, Vec<u8>)>, String> {
     let mut decoder = Decoder::new("multipart/form-data; boundary=xx").unwrap();
     let mut parts = Vec::new();
@@ -46,12 +46,12 @@ fn decode(input: &[u8], size: usize) -> Result<Vec<(String, Vec<u8>)>, String> {
                 Err(error) => return Err(error.code.text().to_owned()),
             }
         }
-        assert!(piece.is_empty(), "what a hungry decoder was given is taken");
+        assert!(piece.is_empty(), "the decoder must consume its input before requesting more");
     }
-    Err("broken off".to_owned())
+    Err("truncated".to_owned())
 }
 
-/// Forms, whole and byte by byte.
+/// Fuzzes forms, decoding each input both at once and byte by byte.
 pub(in crate::s3) fn forms() {
     Target::text("forms", FORMS.map(str::to_owned), WORDS).run(|input| {
         let whole = decode(input, input.len().max(1));
@@ -66,7 +66,7 @@ const POLICIES: [&str; 2] = [
     "{\"conditions\": [{\"acl\": \"private\"}], \"expiration\": \"2007-12-01T12:00:00Z\"}",
 ];
 
-/// Policies, as documents and as a form carries them.
+/// Fuzzes policies, both raw and base64-encoded as in a form.
 pub(in crate::s3) fn policies() {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;

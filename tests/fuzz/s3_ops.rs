@@ -1,4 +1,4 @@
-//! What operations read of documents and tokens.
+//! Fuzz targets for the XML documents and continuation tokens of S3 operations.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,7 +16,8 @@ use crate::s3::features::acl::Wish;
 use crate::s3::features::lifecycle;
 use crate::s3::features::tagging;
 
-/// What each operation with a document makes of it: its complaint, if it has one.
+/// Parses `input` with each operation's XML parser. Returns the error codes, with an empty string
+/// for success.
 pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {
     fn complaint<T>(read: Result<T, S3Error>) -> &'static str {
         read.err().map_or("", |error| error.code.text())
@@ -39,10 +40,10 @@ pub(in crate::s3) fn documents(input: &[u8]) -> [&'static str; 13] {
     ]
 }
 
-/// Tokens as clients send them, with a checksum that holds and without.
+/// Fuzzes continuation tokens with valid and invalid checksums.
 pub(in crate::s3) fn tokens() {
     let corpus = [&b"photos/1"[..], b"", &[0, 0xff, 1]].map(encode_token);
-    Target::text("tokens of listings", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
+    Target::text("listing tokens", corpus, ["=", "-", "_", "AA", "é"]).run(|input| {
         let position = std::str::from_utf8(input).ok().and_then(|text| decode_token(text).ok());
         if let Some(position) = &position {
             assert_eq!(decode_token(&encode_token(position)).as_ref().ok(), Some(position));

@@ -1,4 +1,4 @@
-//! Segments and their index, with and without checksums that hold.
+//! Fuzz targets for segments and their index, with valid and invalid checksums.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ const DISK: DiskId = DiskId::from_bytes([7; 16]);
 const SEGMENT: SegmentNumber = SegmentNumber(3);
 const KEY: FragmentKey = FragmentKey { extent: ExtentId::from_bytes([9; 16]), fragment: 0 };
 
-/// A file that lies in memory.
+/// An in-memory file.
 struct Memory(Bytes);
 
 impl DiskFile for Memory {
     fn write_at(&self, _position: u64, _buffers: &[&[u8]]) -> Result<(), StoreError> {
-        unreachable!("a scan writes nothing")
+        unreachable!("a scan must not write")
     }
 
     fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {
@@ -38,7 +38,7 @@ impl DiskFile for Memory {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        unreachable!("a scan writes nothing")
+        unreachable!("a scan must not write")
     }
 
     fn length(&self) -> Result<u64, StoreError> {
@@ -46,7 +46,7 @@ impl DiskFile for Memory {
     }
 
     fn truncate(&self, _length: u64) -> Result<(), StoreError> {
-        unreachable!("a scan writes nothing")
+        unreachable!("a scan must not write")
     }
 }
 
@@ -82,7 +82,7 @@ fn segment() -> Vec<u8> {
     file
 }
 
-/// Looks through a segment and checks that what was found lies in it, in order.
+/// Scans a segment and checks that the results are ordered and within the file.
 fn look(file: &[u8]) -> String {
     let memory: Arc<dyn DiskFile> = Arc::new(Memory(Bytes::copy_from_slice(file)));
     let found = scan(memory, DISK, SEGMENT, 0).unwrap();
@@ -104,7 +104,7 @@ fn segments() {
     Target::binary("segments", [segment(), Vec::new()]).run(look);
 }
 
-/// As a disk that wrote wrong bytes with right checksums would.
+/// Simulates a disk that wrote corrupt data with valid checksums.
 #[test]
 fn segments_whose_checksums_hold() {
     let payload = seal(&IndexRow::Sealed(runs()).encode());
@@ -120,7 +120,7 @@ fn segments_whose_checksums_hold() {
 fn index_rows() {
     let corpus = [IndexRow::Sealed(runs()), IndexRow::Suspect].map(|row| row.encode().to_vec());
     Target::binary("index rows", corpus).run(|input| {
-        let Some((row, rest)) = IndexRow::decode(input) else { return "refused".to_owned() };
+        let Some((row, rest)) = IndexRow::decode(input) else { return "rejected".to_owned() };
         assert_eq!(IndexRow::decode(&row.encode()), Some((row.clone(), &[][..])));
         let IndexRow::Sealed(runs) = row else { return "suspect".to_owned() };
         let (chunks, length) = (runs.chunks(), runs.length());
