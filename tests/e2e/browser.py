@@ -63,8 +63,8 @@ class Tab:
         return self._signed_in()
 
     def as_owner(self, key):
-        self.go().press("Credential")
-        self.type("Access key id", key[0])
+        self.go().press("Access key")
+        self.type("Access key ID", key[0])
         self.type("Secret access key", key[1])
         return self._signed_in()
 

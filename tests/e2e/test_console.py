@@ -114,11 +114,11 @@ def test_from_the_s3_port_to_a_first_object_and_back(new_tab, cluster, s3, tmp_p
     tab.follow("Open the console")
     tab.type("Admin token", "not the token")
     tab.press("Sign in")
-    tab.sees("The admin token is wrong")
+    tab.sees("Invalid admin token")
     tab.type("Admin token", cluster.token)
     tab.page.keyboard.press("Enter")
     tab.follow("Buckets")
-    tab.press("Create a bucket")
+    tab.press("Create bucket")
     tab.type("Name", "first-of-console")
     tab.choose("Owner", cluster.key[0])
     tab.sees(f"quorate bucket create first-of-console --level strong --n 3 --owner {cluster.key[0]}")
@@ -131,21 +131,21 @@ def test_from_the_s3_port_to_a_first_object_and_back(new_tab, cluster, s3, tmp_p
     assert time.monotonic() - began < 60
     stored = s3.get_object(Bucket="first-of-console", Key="hello.txt")
     assert (stored["Body"].read(), stored["ContentType"]) == (body, "text/plain")
-    tab.sees("All 3 copies agree")
+    tab.sees("All 3 replicas are in sync")
     expect(tab.page.frame_locator("iframe").locator("pre")).to_contain_text("Grüße")
     with tab.page.expect_download() as saved:
         tab.press("Download")
     assert (saved.value.suggested_filename, saved.value.path().read_bytes()) == ("hello.txt", body)
-    tab.press("Share a link")
-    tab.confirm("Make the link")
-    link = tab.page.get_by_role("dialog", name="The link").locator("code").inner_text()
+    tab.press("Share")
+    tab.confirm("Create presigned URL")
+    link = tab.page.get_by_role("dialog", name="Presigned URL", exact=True).locator("code").inner_text()
     assert link.startswith(node.endpoint) and "X-Amz-Expires=3600" in link
     assert web.request("GET", link).data == body
     assert web.request("GET", link.replace("hello", "other")).status == 403
     tab.confirm("Done")
-    tab.follow("Show in the ring")
+    tab.follow("View in ring")
     place = json.loads(node.cli("locate", "first-of-console", "hello.txt", "-o", "json").stdout)
-    expect(tab.page.get_by_label("Number")).to_have_value(str(place["partition"]))
+    expect(tab.page.get_by_label("Partition number")).to_have_value(str(place["partition"]))
     expect(tab.page.get_by_role("definition").first).to_have_text("".join(it["name"] for it in place["replicas"]))
 
 
@@ -157,8 +157,8 @@ def test_an_owner_reaches_the_bucket_of_another_by_no_address(new_tab, cluster, 
 
     expect(tab.page.get_by_role("table", name="Buckets").get_by_role("link")).to_have_text(["of-ann"])
     for page in ("objects", "object", "settings"):
-        tab.go("#/cluster").sees("This page is for operators")
-        tab.go(at(page, bucket=bucket, key="plans")).sees(f"There is no bucket '{bucket}' that you may use")
+        tab.go("#/cluster").sees("Sign in with the admin token to view this page")
+        tab.go(at(page, bucket=bucket, key="plans")).sees(f"Bucket '{bucket}' does not exist, or you do not have access to it")
     source = {"x-amz-copy-source": f"{bucket}/plans"}
     for method, path, more, status in [
         ("GET", f"/console/api/buckets/{bucket}", {}, 404),
@@ -213,9 +213,9 @@ def test_sessions_end_and_nothing_is_served_without_one(new_tab, cluster, s3, bu
 def test_no_secret_is_asked_for_over_a_line_that_others_can_read(new_tab, cluster):
     tab = new_tab(f"http://{AFAR}:{cluster.nodes[0].admin_port}").go()
 
-    tab.press("Credential")
+    tab.press("Access key")
 
-    tab.sees("no secret is sent")
+    tab.sees("sign-in with an access key is disabled")
     expect(tab.page.locator("input")).to_have_count(0)
     tab.as_operator(cluster.token).sees("3 of 3")
 
@@ -258,11 +258,11 @@ def test_markup_in_names_is_text_everywhere(operator, cluster, s3, bucket, tmp_p
         expect(where).to_contain_text(MARKUP)
         expect(tab.page.locator("img:not([src='icon.svg'])")).to_have_count(0)
 
-    tab.follow("Credentials")
-    is_text(tab.page.get_by_role("table", name="Credentials"))
+    tab.follow("Access keys")
+    is_text(tab.page.get_by_role("table", name="Access keys"))
     tab.go(at("objects", bucket=bucket)).follow(f"{MARKUP}/")
     is_text(tab.page.get_by_role("navigation", name="Folders"))
-    is_text(tab.page.get_by_role("table", name="Unfinished uploads"))
+    is_text(tab.page.get_by_role("table", name="Incomplete multipart uploads"))
     tab.upload(tmp_path / f"{MARKUP}3")
     is_text(tab.page.get_by_role("complementary", name="Uploads"))
     tab.sees("1 of 1 file uploaded")
@@ -275,7 +275,7 @@ def test_markup_in_names_is_text_everywhere(operator, cluster, s3, bucket, tmp_p
     is_text(tab.page.get_by_role("dialog"))
     tab.sees(f"aws s3 rm 's3://{bucket}/{key}'")
     tab.press("Cancel")
-    tab.follow("Show in the ring")
+    tab.follow("View in ring")
     is_text(tab.page.locator(".command").filter(has_text="quorate locate"))
 
 
@@ -295,7 +295,7 @@ def test_odd_keys_are_listed_saved_and_deleted(owner, cluster, s3, bucket):
         # As browsers do, this client resolves dots in a path.
         assert web.request("GET", json.loads(link.data)["url"]).data == key.encode()
     owner.go(at("objects", bucket=bucket)).sees("a+b c%41?#&=")
-    owner.page.get_by_label("Choose all on this page").check()
+    owner.page.get_by_label("Select all on this page").check()
     owner.press("Delete 6")
     owner.sees(f"aws s3 rm $'s3://{bucket}/it\\x27s\\x0d\\x0a'")
     owner.confirm("Delete")
@@ -329,7 +329,7 @@ def test_a_writer_that_cannot_read_replaces_nothing_unasked(new_tab, cluster, s3
 
     tab.upload(tmp_path / "k")
 
-    tab.sees("There is an object of this name already")
+    tab.sees("An object with this name already exists")
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"was here"
 
 
@@ -361,22 +361,22 @@ def test_an_upload_that_goes_on_sends_again_what_has_changed(owner, s3, bucket, 
 def test_customer_keys_are_blocked_and_open_uploads_are_shown(owner, s3, bucket):
     upload = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
     s3.upload_part(Bucket=bucket, Key="k", UploadId=upload, PartNumber=1, Body=b"part")
-    owner.go(at("settings", bucket=bucket, setting="encryption")).sees("1 open upload, 4 B")
+    owner.go(at("settings", bucket=bucket, setting="encryption")).sees("1 incomplete upload, 4 B")
 
-    owner.choose("Customer keys (SSE-C)", "SSE-C")
+    owner.choose("Customer-provided keys (SSE-C)", "SSE-C")
     owner.press("Save")
 
-    owner.sees("Encryption: saved")
+    owner.sees("Default encryption saved")
     (rule,) = s3.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"]
     assert rule["BlockedEncryptionTypes"] == {"EncryptionType": ["SSE-C"]}
     owner.page.reload()
-    expect(owner.page.get_by_label("Customer keys (SSE-C)")).to_have_value("SSE-C")
+    expect(owner.page.get_by_label("Customer-provided keys (SSE-C)")).to_have_value("SSE-C")
 
 
 def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.go(at("settings", bucket=bucket, setting="versions")).choose("Versioning", "Enabled")
     owner.press("Save")
-    owner.sees("Versions: saved")
+    owner.sees("Bucket versioning saved")
     for body in (b"old", b"newer"):
         s3.put_object(Bucket=bucket, Key="a b", Body=body, ServerSideEncryption="aws:kms")
     s3.delete_object(Bucket=bucket, Key="a b")
@@ -384,7 +384,7 @@ def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
     owner.follow("Objects")
     owner.page.get_by_label("Show versions").click()
     owner.follow("a b")
-    owner.sees("This key has no current object")
+    owner.sees("This object has no current version")
     owner.press("Remove")
     owner.confirm("Delete")
     expect(owner.page.frame_locator("iframe").locator("pre")).to_have_text("newer")
@@ -393,12 +393,12 @@ def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
 
     until(lambda: s3.get_object(Bucket=bucket, Key="a b")["Body"].read() == b"old", 10, lambda: "it is not restored")
     assert s3.head_object(Bucket=bucket, Key="a b")["ServerSideEncryption"] == "aws:kms"
-    owner.go(at("settings", bucket=bucket)).press("Delete all objects")
-    owner.type(f"Type {bucket} to go on", bucket)
+    owner.go(at("settings", bucket=bucket)).press("Empty bucket")
+    owner.type(f"Enter {bucket} to confirm", bucket)
     owner.confirm("Delete")
     owner.sees("0 objects")
-    owner.press("Delete the bucket")
-    owner.type(f"Type {bucket} to go on", bucket)
+    owner.press("Delete bucket")
+    owner.type(f"Enter {bucket} to confirm", bucket)
     owner.confirm("Delete")
     with refused("NoSuchBucket", status=404):
         s3.list_objects_v2(Bucket=bucket)
@@ -414,7 +414,7 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     def change(title, add=None, typed=(), chosen=(), is_asked=False):
         tab.follow(title)
         expect(tab.page.get_by_role("heading", name=title)).to_be_visible()
-        before = tab.page.get_by_label("Document").element_handle()
+        before = tab.page.get_by_label("JSON document").element_handle()
         if add:
             tab.press(add)
         for label, value in dict(chosen).items():
@@ -424,18 +424,18 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
         tab.press("Save")
         if is_asked:
             tab.confirm("Save")
-        tab.sees(f"{title}: saved")
+        tab.sees(f"{title} saved")
         before.wait_for_element_state("hidden")
 
-    change("Lifecycle", typed={"Keys that begin with": "b/", "Expire after days": "7"}, is_asked=True)
-    change("CORS", "Add a rule", {"Origins": "https://a.org, https://b.org", "Seconds to remember it": "60"})
-    change("Policy", "Add a statement", {"Who": "*"})
-    change("Tags", "Add a tag", {"Key": "team", "Value": "a b"})
-    change("Encryption", chosen={"Method": "AES256"})
-    change("Versions", chosen={"Versioning": "Enabled"})
-    change("Object lock", typed={"For days": "2"}, chosen={"Retention of new versions": "GOVERNANCE"}, is_asked=True)
-    change("Quota", typed={"Most bytes": "1.5GiB"})
-    change("Level and class", chosen={"Storage class": "STANDARD_IA"})
+    change("Lifecycle", typed={"Prefix": "b/", "Expire current versions after (days)": "7"}, is_asked=True)
+    change("CORS", "Add rule", {"Allowed origins": "https://a.org, https://b.org", "Max age (seconds)": "60"})
+    change("Bucket policy", "Add statement", {"Principal": "*"})
+    change("Tags", "Add tag", {"Key": "team", "Value": "a b"})
+    change("Default encryption", chosen={"Encryption type": "AES256"})
+    change("Bucket versioning", chosen={"Versioning": "Enabled"})
+    change("Object Lock", typed={"Default retention period (days)": "2"}, chosen={"Default retention mode": "GOVERNANCE"}, is_asked=True)
+    change("Quota", typed={"Maximum size": "1.5GiB"})
+    change("Consistency and storage class", chosen={"Storage class": "STANDARD_IA"})
 
     changed = {**rule, "Filter": {"And": {**both["And"], "Prefix": "b/"}}, "Expiration": {"Days": 7}}
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [changed]
@@ -448,17 +448,17 @@ def test_forms_write_the_documents_that_clients_read(operator, cluster, s3, buck
     told = json.loads(cluster.nodes[0].cli("bucket", "info", bucket, "-o", "json").stdout)
     assert (told["public"], told["class"], told["quota"]["bytes"]) == (True, "STANDARD_IA", 1536 * MIB)
 
-    tab.follow("Encryption")
-    tab.choose("Method", "")
+    tab.follow("Default encryption")
+    tab.choose("Encryption type", "")
     tab.press("Save")
     tab.confirm("Remove")
     with refused("ServerSideEncryptionConfigurationNotFoundError", status=404):
         s3.get_bucket_encryption(Bucket=bucket)
 
     tab.follow("CORS")
-    expect(tab.page.get_by_label("Origins")).to_have_value("https://a.org, https://b.org")
-    tab.page.get_by_label("Document").fill(json.dumps({"CORSRules": [{**cors, "AllowedMethods": ["FETCH"]}]}))
-    expect(tab.page.get_by_label("Methods")).to_have_value("FETCH")
+    expect(tab.page.get_by_label("Allowed origins")).to_have_value("https://a.org, https://b.org")
+    tab.page.get_by_label("JSON document").fill(json.dumps({"CORSRules": [{**cors, "AllowedMethods": ["FETCH"]}]}))
+    expect(tab.page.get_by_label("Allowed methods")).to_have_value("FETCH")
     tab.press("Save")
     expect(tab.page.get_by_role("alert")).to_contain_text("FETCH")
     tab.press("Remove")
@@ -483,11 +483,11 @@ def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, 
         keyboard.press("Escape")
         return tuple(re.search(f"{part}=(.*)", lines)[1] for part in ("KEY_ID", "ACCESS_KEY"))
 
-    reach(tab.page.get_by_role("link", name="Credentials"))
-    reach(tab.page.get_by_role("button", name="Create a credential"))
+    reach(tab.page.get_by_role("link", name="Access keys"))
+    reach(tab.page.get_by_role("button", name="Create access key"))
     keyboard.type(f"{name}\n")
     key = shown_key()
-    reach(tab.row("Credentials", name).get_by_role("button", name="Grant"))
+    reach(tab.row("Access keys", name).get_by_role("button", name="Grant"))
     tab.choose("Bucket", bucket)
     reach(tab.top.get_by_role("button", name="Save"))
     tab.sees(f"{bucket}: read")
@@ -496,7 +496,7 @@ def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, 
     with refused("AccessDenied", status=403):
         node.s3(key).put_object(Bucket=bucket, Key="k")
 
-    tab.press("Rotate", within=tab.row("Credentials", name))
+    tab.press("Rotate", within=tab.row("Access keys", name))
     tab.confirm("Rotate")
     rotated = shown_key()
     assert rotated[0] == key[0]
@@ -504,7 +504,7 @@ def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, 
         other.s3(rotated).list_objects_v2(Bucket=bucket)
         with refused("SignatureDoesNotMatch", status=403):
             other.s3(key).list_buckets()
-    tab.press("Delete", within=tab.row("Credentials", name))
+    tab.press("Delete", within=tab.row("Access keys", name))
     tab.confirm("Delete")
     with refused("InvalidAccessKeyId", status=403):
         node.s3(rotated).list_buckets()
@@ -546,7 +546,7 @@ def test_the_integrity_page_names_lost_objects_and_acknowledges_the_loss(new_tab
 
     tab.follow("Integrity")
     tab.press("List lost")
-    expect(tab.row("Objects that are lost", MARKUP).first).to_contain_text("0 of 1 replicas")
+    expect(tab.row("Objects that are lost", MARKUP).first).to_contain_text("0 of 1 replica")
     tab.press("Acknowledge")
     tab.confirm("Acknowledge")
 
@@ -586,7 +586,7 @@ def test_a_killed_node_shows_within_five_seconds(new_tab, new_cluster):
     expect(tab.row("Nodes", "n2")).to_contain_text("down")
     tab.sees("2 of 3")
     cluster.nodes[0].kill()
-    tab.sees("The node that serves this page does not answer", seconds=5)
+    tab.sees("Cannot connect to the node that serves this console", seconds=5)
     cluster.nodes[0].start()
     tab.sees("Your session has ended")
 
@@ -604,13 +604,13 @@ def test_an_upload_goes_on_after_a_broken_connection_and_a_closed_page(new_tab, 
     patience = 30 + UPLOAD_BYTES // (4 * MIB)
 
     tab.upload(path)
-    tab.sees("Trying again", seconds=patience)
+    tab.sees("Retrying", seconds=patience)
     line.mend()
     until(lambda: tab.page.wait_for_timeout(50) or not line.breaks_at, patience, lambda: "the upload does not go on")
     tab.page.goto("about:blank")
     line.mend()
     tab.go(at("objects", bucket=bucket))
-    expect(tab.row("Unfinished uploads", "large.bin")).to_be_visible()
+    expect(tab.row("Incomplete multipart uploads", "large.bin")).to_be_visible()
     tab.upload(path)
     tab.sees("1 of 1 file uploaded", seconds=patience)
 
@@ -640,7 +640,7 @@ def test_a_large_folder_is_browsed_page_by_page(owner, cluster, bucket):
     shows(lambda: owner.follow("many/"), "0000099")
     shows(lambda: owner.press("Next"), "0000100")
     shows(lambda: owner.press("Previous"), "0000000")
-    shows(lambda: owner.type("Names that begin with", f"{KEYS - 1:07}"[:-1]), f"{KEYS - 1:07}")
+    shows(lambda: owner.type("Find objects by prefix", f"{KEYS - 1:07}"[:-1]), f"{KEYS - 1:07}")
 
     print(f"pages of {KEYS} keys came after {times} s")
 
@@ -654,7 +654,7 @@ def test_a_folder_is_deleted_with_all_its_pages_and_nothing_else(owner, cluster,
     put_many(cluster, bucket, 600, lambda number: f"old/a/{number % 171 if versions else number}")
     s3.put_object(Bucket=bucket, Key="older")
 
-    owner.go(at("objects", bucket=bucket, versions=versions)).page.get_by_label("Choose old/").check()
+    owner.go(at("objects", bucket=bucket, versions=versions)).page.get_by_label("Select old/").check()
     owner.press("Delete 1")
     owner.press("Delete")
 
@@ -679,17 +679,17 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     tab.confirm("Commit")
 
     expect(tab.row("Transfers", "n4")).to_be_visible()
-    tab.sees("Nothing moves.", seconds=240)
+    tab.sees("No rebalance is in progress.", seconds=240)
     expect(tab.row("Members", "n4")).to_contain_text(str(planned))
     tab.follow("Ring")
-    expect(tab.row("Shares", "n4")).to_contain_text(str(planned))
+    expect(tab.row("Partition distribution", "n4")).to_contain_text(str(planned))
     tab.follow("Repair")
     tab.press("Pause")
     tab.confirm("Pause")
     assert "REPAIR_PAUSED" in node.cli("status").stdout
-    tab.press("Prove now")
-    tab.confirm("Prove now")
-    tab.sees("has proven 1,024", seconds=120)
+    tab.press("Start repair")
+    tab.confirm("Start repair")
+    tab.sees("has verified 1,024", seconds=120)
 
 
 @pytest.mark.lengthy
@@ -706,11 +706,11 @@ def test_going_back_shows_what_would_be_lost_and_needs_consent(new_tab, new_clus
 
     tab.follow("Layout")
     tab.sees("Stalled: waiting for n4")
-    tab.press("Go back")
+    tab.press("Roll back")
     tab.sees("loses every replica of bucket single")
-    tab.page.get_by_label("I know these dangers").check()
+    tab.page.get_by_label("I understand the risks").check()
     tab.sees("quorate layout cancel --force")
-    tab.confirm("Go back")
+    tab.confirm("Roll back")
 
     assert "cancel" in node.cli("layout", "history").stdout
 
@@ -744,10 +744,10 @@ def test_the_port_of_its_own_serves_the_console_and_nothing_else(new_tab, new_cl
     tab.follow("over-tls")
     tab.upload(tmp_path / "k")
     tab.follow("k")
-    tab.press("Share a link")
-    tab.confirm("Make the link")
+    tab.press("Share")
+    tab.confirm("Create presigned URL")
 
-    link = tab.page.get_by_role("dialog", name="The link").locator("code").inner_text()
+    link = tab.page.get_by_role("dialog", name="Presigned URL", exact=True).locator("code").inner_text()
     assert link.startswith(cluster.nodes[0].tls_endpoint) and trusting.request("GET", link).data == body
     for path in ("/metrics", "/v1/status"):
         assert trusting.request("GET", url + path, headers={"authorization": f"Bearer {cluster.token}"}).status == 404
@@ -775,13 +775,13 @@ def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket
     look("sign-in", "Admin token")
     tab.as_operator(cluster.token)
     for page, text in {
-        "cluster": "quorate status", "ring": "copies agree", "layout": "Members", "repair": "Workers", "integrity": "Data loss",
+        "cluster": "quorate status", "ring": "replicas are in sync", "layout": "Members", "repair": "Background workers", "integrity": "Data loss",
         "buckets": "bucket list",
-        "objects": "aws s3 ls", "object": "quorate locate", "settings": "Origins", "credentials": "key list",
+        "objects": "aws s3 ls", "object": "quorate locate", "settings": "Allowed origins", "credentials": "key list",
     }.items():
         tab.go(at(page, bucket=bucket, key=key, setting="cors"))
         look(page, text)
-    tab.press("Create a credential")
+    tab.press("Create access key")
     look("dialog", "key create")
 
     assert {name: barriers for name, barriers in found.items() if barriers} == {}

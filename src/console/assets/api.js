@@ -15,7 +15,7 @@ export class Failure extends Error {
   }
 }
 
-export const silence = () => new Failure(0, 'SILENT', 'The node that serves this page does not answer.');
+export const silence = () => new Failure(0, 'SILENT', 'Cannot connect to the node that serves this console.');
 export const authorization = () => `Bearer ${sessionStorage.getItem(KEPT)}`;
 
 /** The failure that the console or the admin API told in `text`. */
@@ -28,7 +28,7 @@ export function refusal(status, text) {
     const { code, message, next } = JSON.parse(text);
     return new Failure(status, code, message, next);
   } catch {
-    return new Failure(status, String(status), `The node answered with status ${status}.`);
+    return new Failure(status, String(status), `The request failed with HTTP status ${status}.`);
   }
 }
 

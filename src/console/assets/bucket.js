@@ -7,11 +7,11 @@ import { to } from './routes.js';
 import { actions, badge } from './widgets.js';
 
 export const LEVELS = [
-  { value: 'strong', label: 'strong: linearizable; versions, locks, lifecycle' },
-  { value: 'strict', label: 'strict: reads see acknowledged writes' },
-  { value: 'all', label: 'all: every copy is on disk before a 200' },
-  { value: 'quorum', label: 'quorum: sloppy, majorities' },
-  { value: 'eventual', label: 'eventual: sloppy, any one node' },
+  { value: 'strong', label: 'strong: linearizable; supports versioning, Object Lock and lifecycle rules' },
+  { value: 'strict', label: 'strict: reads return all acknowledged writes' },
+  { value: 'all', label: 'all: writes wait for every replica' },
+  { value: 'quorum', label: 'quorum: a majority of nodes (sloppy quorum)' },
+  { value: 'eventual', label: 'eventual: any one node (sloppy quorum)' },
 ];
 
 export const CLASSES = ['STANDARD', 'REDUCED_REDUNDANCY', 'STANDARD_IA', 'INTELLIGENT_TIERING', 'ONEZONE_IA', 'GLACIER_IR', 'GLACIER', 'DEEP_ARCHIVE'];
@@ -20,8 +20,8 @@ export const loadBucket = (name = '') => own('GET', `buckets/${encodeURIComponen
 export const may = (bucket, right) => bucket.rights.includes(right);
 
 export function traits(bucket) {
-  return h('span.badges', null, bucket.versioning && badge(bucket.versioning === 'Enabled' ? 'versions' : 'versions suspended'),
-    bucket.is_locked && badge('object lock'), bucket.is_public && badge('public', 'warn'));
+  return h('span.badges', null, bucket.versioning && badge(bucket.versioning === 'Enabled' ? 'versioning enabled' : 'versioning suspended'),
+    bucket.is_locked && badge('Object Lock'), bucket.is_public && badge('public', 'warn'));
 }
 
 /** Links to the bucket and to each folder of `prefix`. */
@@ -35,8 +35,8 @@ export function crumbs(bucket, prefix, more = {}) {
 /** One line about the bucket. */
 export function summary(bucket) {
   const { level, n, holds, open_uploads: open } = bucket;
-  const parts = [level, counted(n, 'copy', 'copies'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`,
-    open?.uploads && `${counted(open.uploads, 'open upload')}, ${bytes(open.bytes)}`];
+  const parts = [level, counted(n, 'replica'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`,
+    open?.uploads && `${counted(open.uploads, 'incomplete upload')}, ${bytes(open.bytes)}`];
   return h('p.note.badges.summary', null, parts.filter(Boolean).join(' · '), traits(bucket));
 }
 

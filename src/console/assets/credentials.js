@@ -8,7 +8,7 @@ import { NONE, exactBytes, moment, parseBytes, quota } from './format.js';
 import { to } from './routes.js';
 import { actions, button, card, empty, field, heading, note, pasteable, table, toast } from './widgets.js';
 
-const RIGHTS = { read: 'Read: list the bucket, read objects', write: 'Write: write, tag and delete objects', owner: 'Owner: everything, also settings and deleting the bucket' };
+const RIGHTS = { read: 'Read: list and download objects', write: 'Write: upload, tag and delete objects', owner: 'Owner: full control, including changing settings and deleting the bucket' };
 const NAMED_MAX = 5;
 
 const CLIENTS = {
@@ -28,14 +28,14 @@ function showSecret({ name, access_key_id: id, secret_access_key: secret }) {
   const lines = h('div');
   const choose = (client) => fill(lines, pasteable(CLIENTS[client]({ id, secret, url: endpoint(), region: session.region })));
   choose('AWS CLI');
-  tell(`The secret of ${name}`, h('p.notice.warn', null, 'It is shown this once. Copy it now.'),
-    h('h3', null, 'Access key id'), pasteable(id), h('h3', null, 'Secret access key'), pasteable(secret),
-    field({ label: 'Lines to paste for', options: Object.keys(CLIENTS), onchange: ({ target }) => choose(target.value) }), lines);
+  tell(`Secret access key for ${name}`, h('p.notice.warn', null, 'This is the only time that the secret access key is shown. Copy it now.'),
+    h('h3', null, 'Access key ID'), pasteable(id), h('h3', null, 'Secret access key'), pasteable(secret),
+    field({ label: 'Client configuration', options: Object.keys(CLIENTS), onchange: ({ target }) => choose(target.value) }), lines);
 }
 
 // The secret is shown as soon as it comes, even if the dialog was closed meanwhile: there is no second time.
 const create = () => ask({
-  title: 'Create a credential', text: 'Give each program one of its own. Buckets that it creates are its own.', action: 'Create',
+  title: 'Create access key', text: 'Create a separate access key for each application. An access key owns the buckets that it creates.', action: 'Create',
   fields: [{ label: 'Name', name: 'name', required: true }],
   line: ({ name }) => sh`quorate key create ${name || 'NAME'}`,
   run: ({ name }) => admin('POST', 'keys', { name }).then(showSecret),
@@ -43,22 +43,22 @@ const create = () => ask({
 
 const rotate = (key) => ask({
   title: `Rotate ${key.name}`, action: 'Rotate', isDangerous: true,
-  text: 'It gets a new secret, and keeps its id, buckets and grants. The old secret ends at once, and so do its links and sessions.',
+  text: 'Rotation generates a new secret access key. The access key ID, buckets and grants do not change. The old secret, its presigned URLs and its console sessions stop working immediately.',
   line: () => sh`quorate key rotate ${key.access_key_id}`,
   run: () => admin('POST', `${path(key)}/rotate`).then(showSecret),
 });
 
 const remove = (key) => ask({
   title: `Delete ${key.name}`, action: 'Delete', isDangerous: true,
-  text: `Programs that use it are refused from now on.${key.buckets.length ? ' Its buckets stay, but only credentials with a grant can use them.' : ''}`,
+  text: `Applications that use this access key will lose access immediately.${key.buckets.length ? ' Its buckets are not deleted, but only access keys with a grant can use them.' : ''}`,
   line: () => sh`quorate key delete ${key.access_key_id}`,
   run: () => admin('DELETE', path(key)),
 });
 
 const limit = (key) => ask({
-  title: `Quota of ${key.name}`, text: 'What all its buckets may hold together. Leave a field empty for no limit.', action: 'Save',
-  fields: [{ label: 'Most bytes', name: 'bytes', placeholder: '100GiB', value: key.quota.bytes && exactBytes(key.quota.bytes) },
-    { label: 'Most objects', name: 'objects', type: 'number', min: 1, value: key.quota.objects }],
+  title: `Quota for ${key.name}`, text: 'The quota applies to the total of all buckets that this access key owns. Leave a field empty for no limit.', action: 'Save',
+  fields: [{ label: 'Maximum size', name: 'bytes', placeholder: '100GiB', value: key.quota.bytes && exactBytes(key.quota.bytes) },
+    { label: 'Maximum objects', name: 'objects', type: 'number', min: 1, value: key.quota.objects }],
   line: ({ bytes, objects }) => sh`quorate key set ${key.access_key_id} --quota ${bytes || 'none'} --max-objects ${objects || 'none'}`,
   run: ({ bytes, objects }) => admin('PATCH', path(key), { max_bytes: parseBytes(bytes || 0), max_objects: Number(objects) }),
 });
@@ -68,11 +68,11 @@ function grant(key, buckets, known) {
   const had = known?.rights ?? [];
   const change = (values) => ({ grant: Object.keys(RIGHTS).filter((it) => values[it] && !had.includes(it)), revoke: had.filter((it) => !values[it]) });
   return ask({
-    title: `Grant for ${key.name}`, text: 'With a grant it acts in the name of the bucket’s owner.', action: 'Save',
+    title: `Bucket permissions for ${key.name}`, text: 'A grant lets this access key act on behalf of the bucket owner.', action: 'Save',
     fields: [{ label: 'Bucket', name: 'bucket', options: buckets },
       ...Object.entries(RIGHTS).map(([name, label]) => ({ label, name, type: 'checkbox', value: known ? had.includes(name) : name === 'read' }))],
     line: (values) => Object.entries(change(values)).filter(([, rights]) => rights.length)
-      .map(([verb, rights]) => sh`quorate key ${verb} ${key.access_key_id} ${values.bucket} ${rights.map((it) => `--${it}`)}`).join('\n') || '# nothing changes',
+      .map(([verb, rights]) => sh`quorate key ${verb} ${key.access_key_id} ${values.bucket} ${rights.map((it) => `--${it}`)}`).join('\n') || '# no changes',
     run: (values) => admin('PATCH', `buckets/${values.bucket}/grants`, { access_key_id: key.access_key_id, ...change(values) }),
   });
 }
@@ -80,7 +80,7 @@ function grant(key, buckets, known) {
 async function grantAnother(key) {
   const has = (name) => key.buckets.includes(name) || key.grants.some((it) => it.bucket === name);
   const others = (await admin('GET', 'buckets')).map((it) => it.name).filter((name) => !has(name));
-  return others.length ? grant(key, others) : toast('There is no other bucket to grant', 'warn');
+  return others.length ? grant(key, others) : toast('There are no other buckets to grant access to', 'warn');
 }
 
 export async function show(page) {
@@ -91,10 +91,10 @@ export async function show(page) {
   const grants = (key) => (!key.grants.length ? NONE
     : h('span.badges', null, key.grants.map((it) => does(`${it.bucket}: ${it.rights.join(', ')}`, () => grant(key, [it.bucket], it), 'tag'))));
   const offers = (key) => actions(does('Grant', () => grantAnother(key)), does('Quota', () => limit(key)), does('Rotate', () => rotate(key)), does('Delete', () => remove(key)));
-  fill(page.root, heading('Credentials', does('Create a credential', create, 'primary')), card(null, { line: 'quorate key list' },
-    !keys.length ? empty('There are no credentials yet.', note('Programs sign their requests to S3 with one.')) : table('Credentials', [
+  fill(page.root, heading('Access keys', does('Create access key', create, 'primary')), card(null, { line: 'quorate key list' },
+    !keys.length ? empty('No access keys', note('Applications use access keys to sign S3 requests.')) : table('Access keys', [
       { title: 'Name', kind: 'name prose', cell: (key) => [key.name, h('code.below', { title: `Created ${moment(key.created_unix_ms)}` }, key.access_key_id)] },
-      { title: 'Owns', kind: 'prose', cell: owned },
+      { title: 'Owned buckets', kind: 'prose', cell: owned },
       { title: 'Grants', kind: 'prose', cell: grants },
       { title: 'Quota', cell: (key) => quota(key.quota) },
       { kind: 'offers', cell: offers },

@@ -42,14 +42,14 @@ function line(bucket, versions, { key, version, isFolder }) {
 }
 
 function consequence(bucket, rows, versions) {
-  const folders = rows.some((row) => row.isFolder) ? 'Folders go with everything in them. ' : '';
-  if (versions) return `${folders}These versions are deleted for good; the newest that is left of a key becomes current.`;
-  return folders + (bucket.versioning === 'Enabled' ? 'Delete markers are put on top: the versions stay, and can be restored.' : 'This cannot be undone.');
+  const folders = rows.some((row) => row.isFolder) ? 'Deleting a folder deletes all objects in it. ' : '';
+  if (versions) return `${folders}The versions will be permanently deleted. The newest remaining version of each object becomes the current version.`;
+  return folders + (bucket.versioning === 'Enabled' ? 'Deleting adds delete markers. Previous versions are retained and can be restored.' : 'This cannot be undone.');
 }
 
 /** Asks, and deletes `rows`: objects, versions of them, or folders; with `versions`, all versions in these folders. */
 export function askToDelete(bucket, rows, { versions, fields } = {}) {
-  const names = rows.slice(0, NAMED_MAX).map((row) => h('li', null, row.key || `everything in ${bucket.name}`));
+  const names = rows.slice(0, NAMED_MAX).map((row) => h('li', null, row.key || `All objects in ${bucket.name}`));
   return ask({
     title: 'Delete', action: 'Delete', isDangerous: true, fields,
     text: [h('ul.names', null, names, rows.length > NAMED_MAX && h('li', null, `and ${count(rows.length - NAMED_MAX)} more`)),
@@ -60,7 +60,7 @@ export function askToDelete(bucket, rows, { versions, fields } = {}) {
       const tell = () => {
         const endless = bar(0, 1, 'Deleting');
         endless.removeAttribute('value');
-        fill(progress, endless, h('p', { role: 'status' }, `${count(deleted)} deleted so far. Cancel stops it.`));
+        fill(progress, endless, h('p', { role: 'status' }, `${count(deleted)} deleted so far. Choose Cancel to stop.`));
       };
       tell();
       for await (const objects of batches(bucket.name, rows, versions, signal)) {
@@ -68,7 +68,7 @@ export function askToDelete(bucket, rows, { versions, fields } = {}) {
         [deleted, refused, first] = [deleted + objects.length - errors.length, refused + errors.length, first ?? errors[0]];
         tell();
       }
-      if (refused) throw new Error(`${count(deleted)} deleted, and ${count(refused)} not. The first of these is ${first.Key}: ${first.Message}`);
+      if (refused) throw new Error(`${count(deleted)} deleted, ${count(refused)} failed. The first failure was ${first.Key}: ${first.Message}`);
       toast(`${counted(deleted, versions ? 'version' : 'object')} deleted`);
     },
   });

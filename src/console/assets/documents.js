@@ -27,10 +27,10 @@ function ofS3({ resource, root, put, flag, remove }) {
 const patch = (bucket, change) => admin('PATCH', `buckets/${bucket.name}`, change);
 
 const level = {
-  title: 'Level and class', isForOperators: true,
-  about: 'The level says how many owners must answer. The class says how large objects are kept that are written without one.',
+  title: 'Consistency and storage class', isForOperators: true,
+  about: 'The consistency level sets how many replicas must respond to a request. The default storage class applies to large objects that are uploaded without a storage class.',
   fields: (now) => [
-    { label: 'Level', path: 'level', options: LEVELS.some((it) => it.value === now.level) ? LEVELS : [...LEVELS, now.level] },
+    { label: 'Consistency level', path: 'level', options: LEVELS.some((it) => it.value === now.level) ? LEVELS : [...LEVELS, now.level] },
     { label: 'Storage class', path: 'class', options: CLASSES }],
   load: async (bucket) => ({ level: bucket.level, class: bucket.class }),
   save: (bucket, wanted) => patch(bucket, Object.fromEntries(Object.entries(wanted).filter(([name, value]) => value !== bucket[name]))),
@@ -38,31 +38,31 @@ const level = {
 };
 
 const quota = {
-  title: 'Quota', isForOperators: true, about: 'Writes beyond it are refused. Each version counts as an object. Leave a field empty for no limit.',
-  fields: () => [{ label: 'Most bytes', path: 'max_bytes', placeholder: '100GiB' }, { label: 'Most objects', path: 'max_objects', kind: 'number' }],
+  title: 'Quota', isForOperators: true, about: 'Writes that exceed the quota are rejected. Each object version counts as an object. Leave a field empty for no limit.',
+  fields: () => [{ label: 'Maximum size', path: 'max_bytes', placeholder: '100GiB' }, { label: 'Maximum objects', path: 'max_objects', kind: 'number' }],
   load: async ({ quota: { bytes, objects } }) => ({ max_bytes: bytes ? exactBytes(bytes) : undefined, max_objects: objects ?? undefined }),
   save: (bucket, wanted) => patch(bucket, { ...wanted, max_bytes: parseBytes(wanted.max_bytes ?? 0), max_objects: wanted.max_objects ?? 0 }),
   line: (bucket, wanted) => sh`quorate bucket set ${bucket.name} --quota ${wanted.max_bytes ?? 'none'} --max-objects ${wanted.max_objects ?? 'none'}`,
 };
 
 const versions = {
-  title: 'Versions', about: 'With versions an overwritten or deleted object can be read again. They can be suspended, but not turned off.',
+  title: 'Bucket versioning', about: 'Versioning lets you recover overwritten and deleted objects. After you enable it, you can suspend it but not disable it.',
   ...ofS3({ resource: 'versioning', root: 'VersioningConfiguration', put: 'put-bucket-versioning', flag: '--versioning-configuration' }),
-  fields: (now) => [{ label: 'Versioning', path: 'Status', options: now.Status ? ['Enabled', 'Suspended'] : orNone(['Enabled'], 'never kept') }],
+  fields: (now) => [{ label: 'Versioning', path: 'Status', options: now.Status ? ['Enabled', 'Suspended'] : orNone(['Enabled'], 'Disabled') }],
 };
 
 const lock = {
-  title: 'Object lock', about: 'A locked version cannot be deleted before its date. Object lock needs versions, and can never be turned off.',
+  title: 'Object Lock', about: 'Object Lock prevents an object version from being deleted until its retention period ends. It requires versioning and cannot be disabled.',
   ...ofS3({ resource: 'object-lock', root: 'ObjectLockConfiguration', put: 'put-object-lock-configuration', flag: '--object-lock-configuration' }),
   blank: () => ({ ObjectLockEnabled: 'Enabled' }),
-  warning: 'Object lock can never be turned off. In mode COMPLIANCE nobody can delete a new version before its date.',
+  warning: 'Object Lock cannot be disabled after you enable it. In COMPLIANCE mode, no user can delete a new object version until its retention period ends.',
   fields: () => [
-    { label: 'Retention of new versions', path: 'Rule.DefaultRetention.Mode', options: orNone(['GOVERNANCE', 'COMPLIANCE']) },
-    { label: 'For days', path: 'Rule.DefaultRetention.Days', kind: 'number' }],
+    { label: 'Default retention mode', path: 'Rule.DefaultRetention.Mode', options: orNone(['GOVERNANCE', 'COMPLIANCE']) },
+    { label: 'Default retention period (days)', path: 'Rule.DefaultRetention.Days', kind: 'number' }],
 };
 
 const policy = {
-  title: 'Policy', about: 'Who else may do what. What a policy denies is denied to the owner, too.',
+  title: 'Bucket policy', about: 'The bucket policy controls access to this bucket and its objects. Deny statements also apply to the bucket owner.',
   ...ofS3({ resource: 'policy', put: 'put-bucket-policy', flag: '--policy', remove: 'delete-bucket-policy' }),
   load: async (bucket) => {
     const found = await request('GET', { bucket: bucket.name, query: { policy: '' } }).then((answer) => answer.json(), absent);
@@ -73,58 +73,58 @@ const policy = {
   each: { list: 'Statement', noun: 'statement', fresh: (bucket) => ({ Effect: 'Allow', Action: ['s3:GetObject'], Resource: [`arn:aws:s3:::${bucket.name}/*`] }) },
   fields: () => [
     { label: 'Effect', path: 'Effect', options: ['Allow', 'Deny'] },
-    { label: 'Who', path: 'Principal', kind: 'principal', placeholder: 'access key ids, or * for everybody' },
+    { label: 'Principal', path: 'Principal', kind: 'principal', placeholder: 'Access key IDs, or * for everyone' },
     { label: 'Actions', path: 'Action', kind: 'list' }, { label: 'Resources', path: 'Resource', kind: 'list' }],
 };
 
 const publicAccess = {
-  title: 'Public access', about: 'Keeps the bucket from becoming public by mistake.',
+  title: 'Block public access', about: 'These settings prevent the bucket from being made public by accident.',
   ...ofS3({ resource: 'publicAccessBlock', root: 'PublicAccessBlockConfiguration', put: 'put-public-access-block', flag: '--public-access-block-configuration', remove: 'delete-public-access-block' }),
   fields: () => Object.entries({
-    BlockPublicAcls: 'Refuse public access control lists', IgnorePublicAcls: 'Ignore those that are there',
-    BlockPublicPolicy: 'Refuse public policies', RestrictPublicBuckets: 'Let a public policy open it to nobody',
+    BlockPublicAcls: 'Block new public ACLs', IgnorePublicAcls: 'Ignore existing public ACLs',
+    BlockPublicPolicy: 'Block new public bucket policies', RestrictPublicBuckets: 'Block access granted by existing public bucket policies',
   }).map(([path, label]) => ({ label, path, kind: 'truth' })),
 };
 
 const cors = {
-  title: 'CORS', about: 'Lets pages of other origins read what their requests get. It opens nothing by itself.',
+  title: 'CORS', about: 'Cross-origin resource sharing (CORS) lets web applications on other origins read responses from this bucket. It does not grant any permissions.',
   ...ofS3({ resource: 'cors', root: 'CORSConfiguration', put: 'put-bucket-cors', flag: '--cors-configuration', remove: 'delete-bucket-cors' }),
   each: { list: 'CORSRules', noun: 'rule', fresh: () => ({ AllowedMethods: ['GET'] }) },
   fields: () => [
-    { label: 'Origins', path: 'AllowedOrigins', kind: 'list', placeholder: 'https://example.org' }, { label: 'Methods', path: 'AllowedMethods', kind: 'list' },
-    { label: 'Headers that may be sent', path: 'AllowedHeaders', kind: 'list' }, { label: 'Headers that may be read', path: 'ExposeHeaders', kind: 'list' },
-    { label: 'Seconds to remember it', path: 'MaxAgeSeconds', kind: 'number' }],
+    { label: 'Allowed origins', path: 'AllowedOrigins', kind: 'list', placeholder: 'https://example.org' }, { label: 'Allowed methods', path: 'AllowedMethods', kind: 'list' },
+    { label: 'Allowed headers', path: 'AllowedHeaders', kind: 'list' }, { label: 'Exposed headers', path: 'ExposeHeaders', kind: 'list' },
+    { label: 'Max age (seconds)', path: 'MaxAgeSeconds', kind: 'number' }],
 };
 
 const lifecycle = {
-  title: 'Lifecycle', about: 'Rules delete what has expired, or move it to another storage class.',
+  title: 'Lifecycle', about: 'Lifecycle rules expire objects or transition them to another storage class.',
   ...ofS3({ resource: 'lifecycle', root: 'LifecycleConfiguration', put: 'put-bucket-lifecycle-configuration', flag: '--lifecycle-configuration', remove: 'delete-bucket-lifecycle' }),
-  warning: 'Rules also hold for the objects that are there already: what has expired by them is deleted.',
+  warning: 'Lifecycle rules also apply to existing objects. Objects that have already expired under these rules will be deleted.',
   each: { list: 'Rules', noun: 'rule', fresh: () => ({ Status: 'Enabled', Filter: {} }) },
   fields: (rule) => [
-    { label: 'Name', path: 'ID' }, { label: 'Status', path: 'Status', options: ['Enabled', 'Disabled'] },
-    { label: 'Keys that begin with', path: !rule.Filter ? 'Prefix' : rule.Filter.And ? 'Filter.And.Prefix' : 'Filter.Prefix', kind: 'verbatim' },
-    { label: 'Expire after days', path: 'Expiration.Days', kind: 'number' },
-    { label: 'Delete old versions after days', path: 'NoncurrentVersionExpiration.NoncurrentDays', kind: 'number' },
-    { label: 'Abort uploads after days', path: 'AbortIncompleteMultipartUpload.DaysAfterInitiation', kind: 'number' },
-    { label: 'Move to class', path: 'Transitions.0.StorageClass', options: orNone(CLASSES.slice(2)) },
-    { label: 'Move after days', path: 'Transitions.0.Days', kind: 'number' }],
+    { label: 'Rule name', path: 'ID' }, { label: 'Status', path: 'Status', options: ['Enabled', 'Disabled'] },
+    { label: 'Prefix', path: !rule.Filter ? 'Prefix' : rule.Filter.And ? 'Filter.And.Prefix' : 'Filter.Prefix', kind: 'verbatim' },
+    { label: 'Expire current versions after (days)', path: 'Expiration.Days', kind: 'number' },
+    { label: 'Delete noncurrent versions after (days)', path: 'NoncurrentVersionExpiration.NoncurrentDays', kind: 'number' },
+    { label: 'Abort incomplete multipart uploads after (days)', path: 'AbortIncompleteMultipartUpload.DaysAfterInitiation', kind: 'number' },
+    { label: 'Transition to storage class', path: 'Transitions.0.StorageClass', options: orNone(CLASSES.slice(2)) },
+    { label: 'Transition after (days)', path: 'Transitions.0.Days', kind: 'number' }],
 };
 
 const DEFAULT = 'Rules.0.ApplyServerSideEncryptionByDefault';
 const encryption = {
-  title: 'Encryption', about: 'How new objects are encrypted if their writers do not say. Those that are there stay as they are.',
+  title: 'Default encryption', about: 'Default encryption applies to new objects that are uploaded without encryption headers. Existing objects are not changed.',
   ...ofS3({ resource: 'encryption', root: 'ServerSideEncryptionConfiguration', put: 'put-bucket-encryption', flag: '--server-side-encryption-configuration', remove: 'delete-bucket-encryption' }),
   isEmpty: ({ Rules: rules }) => !rules?.[0]?.ApplyServerSideEncryptionByDefault?.SSEAlgorithm
     && !rules?.[0]?.BlockedEncryptionTypes?.EncryptionType?.includes('SSE-C'),
   fields: () => [
-    { label: 'Method', path: `${DEFAULT}.SSEAlgorithm`, options: orNone([{ value: 'AES256', label: 'AES256: the cluster’s key' }, { value: 'aws:kms', label: 'aws:kms: a key by name' }]) },
-    { label: 'Name of the key', path: `${DEFAULT}.KMSMasterKeyID`, placeholder: 'for aws:kms' },
-    { label: 'Customer keys (SSE-C)', path: 'Rules.0.BlockedEncryptionTypes.EncryptionType.0', options: orNone([{ value: 'NONE', label: 'allowed' }, { value: 'SSE-C', label: 'blocked' }], 'not set: allowed') }],
+    { label: 'Encryption type', path: `${DEFAULT}.SSEAlgorithm`, options: orNone([{ value: 'AES256', label: 'SSE-S3 (AES256): cluster-managed key' }, { value: 'aws:kms', label: 'SSE-KMS (aws:kms): named key' }]) },
+    { label: 'KMS key ID', path: `${DEFAULT}.KMSMasterKeyID`, placeholder: 'SSE-KMS only' },
+    { label: 'Customer-provided keys (SSE-C)', path: 'Rules.0.BlockedEncryptionTypes.EncryptionType.0', options: orNone([{ value: 'NONE', label: 'allowed' }, { value: 'SSE-C', label: 'blocked' }], 'not set (allowed)') }],
 };
 
 const tags = {
-  title: 'Tags', about: 'Names and values for your own order.',
+  title: 'Tags', about: 'Tags are key-value pairs that help you organize buckets.',
   ...ofS3({ resource: 'tagging', root: 'Tagging', put: 'put-bucket-tagging', flag: '--tagging', remove: 'delete-bucket-tagging' }),
   each: { list: 'TagSet', noun: 'tag', fresh: () => ({ Key: '', Value: '' }) },
   fields: () => [{ label: 'Key', path: 'Key' }, { label: 'Value', path: 'Value', kind: 'verbatim' }],

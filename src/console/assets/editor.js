@@ -37,7 +37,7 @@ class Editor {
   form = h('div.stack.tight');
   same = h('div');
   outcome = h('div');
-  text = h('textarea', { 'aria-label': 'Document', spellcheck: 'false', oninput: () => this.readText() });
+  text = h('textarea', { 'aria-label': 'JSON document', spellcheck: 'false', oninput: () => this.readText() });
   save = button('Save', () => this.store(), { class: 'primary' });
 
   constructor(bucket, setting, stored, saved) {
@@ -55,13 +55,13 @@ class Editor {
   readText() {
     try {
       const content = JSON.parse(this.text.value);
-      if (!isObject(content) || Array.isArray(content)) throw new Error('it must begin with {');
+      if (!isObject(content) || Array.isArray(content)) throw new Error('the document must be a JSON object');
       this.content = content;
       this.drawForm();
       this.follow();
     } catch (error) {
       this.save.disabled = true;
-      update(this.outcome, h('p.notice.warn', null, `The document is no JSON object: ${error.message}`));
+      update(this.outcome, h('p.notice.warn', null, `Invalid JSON: ${error.message}`));
     }
   }
 
@@ -93,9 +93,9 @@ class Editor {
       this.form.querySelector(focused)?.focus();
     };
     const rule = (it, at) => h('fieldset', null, h('legend', null, `${each.noun} ${at + 1}`), this.fields(it),
-      actions(button(`Take this ${each.noun} out`, () => change(rules.toSpliced(at, 1), '.add'), { class: 'quiet' })));
-    return fill(this.form, rules.length ? rules.map(rule) : note(`There is no ${each.noun}.`), h('div', null,
-      button(`Add a ${each.noun}`, () => change([...rules, each.fresh(this.bucket)], 'fieldset:last-of-type :is(input, select)'), { class: 'add' })));
+      actions(button(`Remove ${each.noun}`, () => change(rules.toSpliced(at, 1), '.add'), { class: 'quiet' })));
+    return fill(this.form, rules.length ? rules.map(rule) : note(`No ${each.noun}s are configured.`), h('div', null,
+      button(`Add ${each.noun}`, () => change([...rules, each.fresh(this.bucket)], 'fieldset:last-of-type :is(input, select)'), { class: 'add' })));
   }
 
   async store() {
@@ -109,7 +109,7 @@ class Editor {
       const line = () => setting.line(bucket, content);
       if (!setting.warning) await run();
       else if (!await ask({ title: setting.title, text: setting.warning, action: 'Save', isDangerous: true, line, run })) return undefined;
-      toast(`${setting.title}: saved`);
+      toast(`${setting.title} saved`);
       return this.saved();
     } catch (error) {
       return fill(this.outcome, problem(error));
@@ -121,7 +121,7 @@ class Editor {
   async remove() {
     const { bucket, setting } = this;
     const removed = await ask({
-      title: `${setting.title}: remove the setting`, action: 'Remove', isDangerous: true,
+      title: `${setting.title}: remove configuration`, action: 'Remove', isDangerous: true,
       line: () => setting.removeLine(bucket), run: () => setting.remove(bucket),
     });
     if (removed) this.saved();
@@ -132,7 +132,7 @@ class Editor {
 export async function editorCard(bucket, setting, saved) {
   const stored = await setting.load(bucket);
   const editor = new Editor(bucket, setting, stored, saved);
-  return card([setting.title, ' ', !stored && badge('not set')], {}, note(setting.about),
-    h('div.columns', null, editor.form, h('label.document', null, 'Document', editor.text)), editor.same, editor.outcome,
+  return card([setting.title, ' ', !stored && badge('not configured')], {}, note(setting.about),
+    h('div.columns', null, editor.form, h('label.document', null, 'JSON document', editor.text)), editor.same, editor.outcome,
     actions(stored && setting.remove && button('Remove', () => editor.remove()), editor.save));
 }

@@ -20,7 +20,7 @@ export function exactBytes(amount) {
 /** `1.5GiB` and `10G` count in 1024s, `2TB` in 1000s. */
 export function parseBytes(text) {
   const found = /^(\d+(?:\.\d+)?)\s*(?:([kmgtp])(ib|b)?|b)?$/i.exec(String(text).trim());
-  if (!found) throw new Error(`'${text}' is no size: write it as 500MiB or 2TB`);
+  if (!found) throw new Error(`'${text}' is not a valid size: use a value such as 500MiB or 2TB`);
   const power = found[2] ? 'kmgtp'.indexOf(found[2].toLowerCase()) + 1 : 0;
   return Math.round(found[1] * (found[3]?.toLowerCase() === 'b' ? 1000 : 1024) ** power);
 }
@@ -28,7 +28,7 @@ export function parseBytes(text) {
 export const count = (number) => (number == null ? NONE : number.toLocaleString('en-US'));
 export const counted = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 /** A bucket's replicas, with its replication factor if the cluster is too small for that. */
-export const replicaCount = ({ n, replicas }) => (replicas < n ? `${replicas} (${n} with enough nodes)` : n);
+export const replicaCount = ({ n, replicas }) => (replicas < n ? `${replicas} (${n} configured, too few nodes)` : n);
 export const percent = (part) => (part == null ? NONE : `${short(part * 100)}%`);
 export const rate = (number) => (number >= 1000 ? count(Math.round(number)) : short(number));
 

@@ -50,7 +50,7 @@ async function leave() {
 function healthSign(signal) {
   const sign = h('a.health', { href: to('cluster'), 'aria-live': 'polite' });
   onStatus(signal, ({ status, error }) => {
-    const { word, tone } = error ? { word: 'No answer', tone: 'bad' } : HEALTH[status.health.level];
+    const { word, tone } = error ? { word: 'Unreachable', tone: 'bad' } : HEALTH[status.health.level];
     update(sign, badge(word, tone));
   });
   watchCluster(signal);
@@ -66,15 +66,15 @@ function menu(chosen) {
 
 async function draw(page, known) {
   if (!known || !isAllowed(known)) {
-    page.title('No such page');
-    fill(page.root, heading('No such page'), empty(known ? 'This page is for operators.' : 'The address names no page.'));
+    page.title('Page not found');
+    fill(page.root, heading('Page not found'), empty(known ? 'Sign in with the admin token to view this page.' : 'Check the URL and try again.'));
     return;
   }
   try {
     page.title(known.menu ?? page.parameters.bucket);
     await (await known.load()).show(page);
   } catch (error) {
-    fill(page.root, heading('This cannot be shown'), problem(error), h('p', null, button('Try again', page.reload)));
+    fill(page.root, heading('Cannot load this page'), problem(error), h('p', null, button('Try again', page.reload)));
   }
 }
 
@@ -101,7 +101,7 @@ export function show(signal) {
   if (localStorage.getItem(THEME)) document.documentElement.dataset.theme = localStorage.getItem(THEME);
   const who = h('div.who', null, session.is_operator && healthSign(signal),
     h('span.note.wide-only', null, session.name ?? 'operator'),
-    button('◐', switchTheme, { class: 'quiet', 'aria-label': 'Switch between light and dark', title: 'Light or dark' }),
+    button('◐', switchTheme, { class: 'quiet', 'aria-label': 'Switch between light and dark theme', title: 'Switch theme' }),
     button('Sign out', leave, { class: 'quiet' }));
   const brand = h('a.brand', { href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Quorate');
   fill(document.body, h('header', null, brand, nav, who), main, tray(), h('div.toasts', { role: 'status' }));

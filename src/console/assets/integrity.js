@@ -19,13 +19,13 @@ import { badge, button, card, heading, note, problem, table } from './widgets.js
  */
 
 const TONES = { degraded: 'warn', unreadable: 'bad', lost: 'bad' };
-const PARTS = { metadata: 'metadata replicas', replicas: 'replicas', fragments: 'fragments' };
+const PARTS = { metadata: 'metadata replica', replicas: 'replica', fragments: 'fragment' };
 /** The page stops listing after this many objects. The command line has no limit. */
 const LISTED_MAX = 1000;
 
 const acknowledge = () => ask({
   title: 'Acknowledge data loss',
-  text: 'This clears DATA_LOST for the listed buckets. It restores nothing and deletes nothing.',
+  text: 'This clears the DATA_LOST health finding for the listed buckets. It does not restore or delete any data.',
   isDangerous: false,
   action: 'Acknowledge',
   line: () => 'quorate loss acknowledge',
@@ -63,7 +63,7 @@ function lossCard(losses, refresh) {
     { title: 'Acknowledged', cell: (it) => (it.acknowledged ? 'yes' : 'no') },
   ];
   return card('Data loss', { controls, line: 'quorate loss list' },
-    losses.length ? table('Data loss', columns, losses) : note('No data loss is known, or all of it was acknowledged.'));
+    losses.length ? table('Data loss', columns, losses) : note('There is no unacknowledged data loss.'));
 }
 
 /**
@@ -78,12 +78,12 @@ function listingCard(state, { objects, skipped, next }) {
     { title: 'Version', cell: (it) => it.version_id ?? NONE },
     { title: 'Size', kind: 'number', cell: (it) => bytes(it.size) },
     { title: 'State', cell: (it) => badge(it.state, TONES[it.state]) },
-    { title: 'Available', cell: (it) => `${it.available} of ${it.wanted} ${PARTS[it.part]}` },
+    { title: 'Available', cell: (it) => `${it.available} of ${counted(it.wanted, PARTS[it.part])}` },
   ];
   const title = `Objects that are ${state}${state === 'lost' ? '' : ' or worse'}`;
   return card(title, { line: `quorate object list --${state}` },
-    objects.length ? h('div.limited', null, table(title, columns, objects)) : note(next ? 'Searching…' : 'None were found.'),
-    next && objects.length >= LISTED_MAX && note('More objects follow. The command below lists all of them.'),
+    objects.length ? h('div.limited', null, table(title, columns, objects)) : note(next ? 'Searching…' : 'No objects were found.'),
+    next && objects.length >= LISTED_MAX && note('The list is truncated. Run the command below to list all objects.'),
     skipped.length > 0 && h('p.notice.warn', null, `${counted(skipped.length, 'index shard')} could not be examined.`));
 }
 

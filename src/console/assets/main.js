@@ -5,7 +5,7 @@ import { askToSignIn } from './sign-in.js';
 
 let why = '';
 let isSignedIn = await resume().catch((error) => {
-  why = error.status === 401 ? 'Your session has ended.' : error.message;
+  why = error.status === 401 ? 'Your session has ended. Sign in again.' : error.message;
   return false;
 });
 for (;;) {
@@ -15,5 +15,5 @@ for (;;) {
   (await import('./frame.js')).show(ended.signal);
   await end;
   ended.abort();
-  [isSignedIn, why] = [false, 'Your session has ended.'];
+  [isSignedIn, why] = [false, 'Your session has ended. Sign in again.'];
 }

@@ -20,10 +20,10 @@ const save = (object) => download(object).catch((error) => toast(error.message, 
 
 async function share({ bucket, key, version }) {
   const made = await ask({
-    title: 'Share a link', action: 'Make the link',
-    text: 'Whoever has the link can read this object until it expires. It ends earlier only with the secret of the credential that signs it.',
+    title: 'Share with a presigned URL', action: 'Create presigned URL',
+    text: 'Anyone with the presigned URL can read this object until the URL expires. To revoke the URL earlier, rotate or delete the access key that signed it.',
     fields: [{ label: 'Expires after', name: 'seconds', options: LIVES },
-      { label: 'S3 endpoint', name: 'at', type: 'url', required: true, value: endpoint(), help: 'Where those who get the link reach S3.' }],
+      { label: 'S3 endpoint', name: 'at', type: 'url', required: true, value: endpoint(), help: 'The address that recipients use to reach the S3 API.' }],
     line: ({ seconds, at }) => (version ? sh`mc share download --expire ${`${seconds}s`} --version-id ${version} ${`quorate/${bucket}/${key}`}`
       : sh`aws --endpoint-url ${at} s3 presign ${s3Url(bucket, key)} --expires-in ${seconds}`),
     run: async ({ seconds, at }) => {
@@ -34,7 +34,7 @@ async function share({ bucket, key, version }) {
       return { url, until: Date.now() + seconds * 1000 };
     },
   });
-  if (made) tell('The link', pasteable(made.result.url), note(`It expires at ${moment(made.result.until)}.`));
+  if (made) tell('Presigned URL', pasteable(made.result.url), note(`The URL expires at ${moment(made.result.until)}.`));
 }
 
 /** A copy is encrypted as its request says, not as its source is: these headers say it, and these flags. */
@@ -50,7 +50,7 @@ async function restore(bucket, { key, version, class: kept }) {
   };
   const flags = ['--storage-class', kept, ...encrypted.flatMap((it) => [it.flag, it.value])];
   return ask({
-    title: 'Restore this version', text: 'A copy of it becomes the current version.', action: 'Restore',
+    title: 'Restore this version', text: 'A copy of this version will become the current version.', action: 'Restore',
     line: () => sh`aws s3api copy-object --bucket ${bucket} --key ${key} --copy-source ${`${bucket}/${key}?versionId=${version}`} ${flags}`,
     run: () => call('PUT', { bucket, key, headers }),
   });
@@ -67,13 +67,13 @@ function detailsCard({ bucket, key, version }, headers, tags) {
   return card('Details', { line }, facts({
     Key: key,
     Size: size < 1024 ? bytes(size) : `${bytes(size)} (${count(size)} bytes)`,
-    Modified: moment(get('last-modified')),
-    Type: get('content-type'),
-    Encoding: get('x-stored-content-encoding'),
+    'Last modified': moment(get('last-modified')),
+    'Content type': get('content-type'),
+    'Content encoding': get('x-stored-content-encoding'),
     'Cache control': get('x-stored-cache-control'),
     ETag: get('etag'),
-    Version: get('x-amz-version-id'),
-    Class: get('x-amz-storage-class') ?? 'STANDARD',
+    'Version ID': get('x-amz-version-id'),
+    'Storage class': get('x-amz-storage-class') ?? 'STANDARD',
     Encryption: get('x-amz-server-side-encryption'),
     Retention: get('x-amz-object-lock-mode') && `${get('x-amz-object-lock-mode')} until ${moment(get('x-amz-object-lock-retain-until-date'))}`,
     'Legal hold': get('x-amz-object-lock-legal-hold'),
@@ -91,17 +91,17 @@ async function versionsCard(bucket, key, changed) {
     does(it.isMarker ? 'Remove' : 'Delete', () => askToDelete(bucket, [it], { versions: true })));
   const written = (it) => (it.isMarker ? moment(it.modified) : h('a', { href: to('object', { bucket: bucket.name, key, version: it.version }) }, moment(it.modified)));
   return versions.length > 0 && card('Versions', { line: sh`aws s3api list-object-versions --bucket ${bucket.name} --prefix ${key}` }, table('Versions', [
-    { title: 'Written', cell: (it) => [written(it), ' ', it.isLatest && badge('current', 'info')] },
+    { title: 'Last modified', cell: (it) => [written(it), ' ', it.isLatest && badge('current', 'info')] },
     { title: 'Size', kind: 'number', cell: (it) => (it.isMarker ? badge('delete marker', 'warn') : bytes(it.size)) },
     { kind: 'offers', cell: offers },
-  ], versions), page.next && versions.length === VERSIONS_MAX && note(`The newest ${VERSIONS_MAX}. The folder shows all with “Show versions”.`));
+  ], versions), page.next && versions.length === VERSIONS_MAX && note(`Showing the newest ${VERSIONS_MAX} versions. To see all versions, open the folder and select “Show versions”.`));
 }
 
 /** A HEAD has no room for a reason, so its status is all that there is. */
 function absence({ status, message }, bucket) {
-  if (status === 404) return empty(bucket.versioning ? 'This key has no current object.' : 'There is no such object.');
-  if (status === 403) return empty('You may not read this object.');
-  return status === 400 ? empty('This object cannot be read here.', note('Either its writer encrypted it with a key of their own, or there is no such version.')) : problem({ message });
+  if (status === 404) return empty(bucket.versioning ? 'This object has no current version.' : 'This object does not exist.');
+  if (status === 403) return empty('You do not have permission to read this object.');
+  return status === 400 ? empty('The console cannot read this object.', note('The object is encrypted with a customer-provided key (SSE-C), or the version does not exist.')) : problem({ message });
 }
 
 /** A place for what comes later, or fails by itself. */
@@ -113,7 +113,7 @@ function later(coming) {
 
 export async function show(page) {
   const { bucket: name, key, version } = page.parameters;
-  if (!key) throw new Error('the address names no key');
+  if (!key) throw new Error('the URL does not specify an object key');
   const object = { bucket: name, key, version };
   const target = (query) => ({ bucket: name, key, query: { ...query, versionId: version } });
   const [bucket, head] = await Promise.all([loadBucket(name), request('HEAD', target()).catch((error) => ({ error }))]);
@@ -123,11 +123,11 @@ export async function show(page) {
     if (await askToDelete(bucket, [{ key, version }], { versions: Boolean(version) })) location.hash = to('objects', { bucket: name, prefix: folder });
   };
   const changed = () => (version ? location.assign(to('object', { bucket: name, key })) : page.reload());
-  const controls = !head.error && [may(bucket, 'write') && button('Delete', remove), button('Share a link', () => share(object)),
+  const controls = !head.error && [may(bucket, 'write') && button('Delete', remove), button('Share', () => share(object)),
     button('Download', () => save(object), { class: 'primary' })];
   page.title(key);
   fill(page.root, crumbs(name, folder), heading(key.slice(folder.length) || key, controls),
-    version && h('p.notice.info', null, 'This is one version of the object. ', h('a', { href: to('object', { bucket: name, key }) }, 'Show the current one')),
+    version && h('p.notice.info', null, 'You are viewing a specific version of this object. ', h('a', { href: to('object', { bucket: name, key }) }, 'View the current version')),
     h('div.columns', null,
       h('div.stack', null, head.error ? card(null, {}, absence(head.error, bucket))
         : [detailsCard(object, head.headers, tags ?? []), card('Preview', {}, later(preview(target(), head.headers)))]),

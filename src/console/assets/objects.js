@@ -51,8 +51,8 @@ class Listing {
   }
 
   nothing() {
-    if (this.next || this.trail.length > 1) return empty('Nothing on this page.');
-    if (this.start) return empty('No name here begins with that.');
+    if (this.next || this.trail.length > 1) return empty('No objects on this page.');
+    if (this.start) return empty('No objects match this prefix.');
     return empty(this.prefix ? 'This folder is empty.' : 'This bucket is empty.', may(this.bucket, 'write') && note('Drop files or folders here to upload them.'));
   }
 
@@ -60,7 +60,7 @@ class Listing {
     const { bucket: { name: bucket }, prefix, versions } = this;
     const href = row.isFolder ? to('objects', { bucket, prefix: row.key, versions }) : to('object', { bucket, key: row.key, version: !row.isMarker && row.version });
     return [h('a', { href, class: row.isFolder ? 'folder' : 'file' }, row.key.slice(prefix.length) || '(this folder)'),
-      row.version && [' ', row.isMarker ? badge('delete marker', 'warn') : !row.isLatest && badge('older version')]];
+      row.version && [' ', row.isMarker ? badge('delete marker', 'warn') : !row.isLatest && badge('noncurrent version')]];
   }
 
   table() {
@@ -69,11 +69,11 @@ class Listing {
       this.showChosen();
     } });
     return table('Objects', [
-      may(this.bucket, 'write') && { title: box('Choose all on this page', this.rows), kind: 'choice', cell: (row) => box(`Choose ${row.key}`, [row]) },
+      may(this.bucket, 'write') && { title: box('Select all on this page', this.rows), kind: 'choice', cell: (row) => box(`Select ${row.key}`, [row]) },
       { title: 'Name', kind: 'long', cell: (row) => this.link(row) },
       { title: 'Size', kind: 'number', cell: (row) => row.size != null && bytes(row.size) },
-      { title: 'Class', kind: 'wide-only', cell: (row) => row.class },
-      { title: 'Modified', kind: 'number wide-only', cell: (row) => row.modified && moment(row.modified) },
+      { title: 'Storage class', kind: 'wide-only', cell: (row) => row.class },
+      { title: 'Last modified', kind: 'number wide-only', cell: (row) => row.modified && moment(row.modified) },
     ].filter(Boolean), this.rows);
   }
 
@@ -109,14 +109,14 @@ function toolbar(listing) {
     timer = setTimeout(() => listing.load([null]), TYPING_MS);
   };
   const onchange = () => { location.hash = to('objects', { bucket: bucket.name, prefix, versions: !versions && 'yes' }); };
-  return h('div.toolbar', null, h('input', { type: 'search', 'aria-label': 'Names that begin with', placeholder: 'Names that begin with…', oninput }),
+  return h('div.toolbar', null, h('input', { type: 'search', 'aria-label': 'Find objects by prefix', placeholder: 'Find objects by prefix', oninput }),
     bucket.versioning && field({ label: 'Show versions', type: 'checkbox', value: versions, onchange }), may(bucket, 'write') && listing.remove);
 }
 
 async function createFolder(bucket, prefix) {
   const key = ({ name }) => `${prefix}${name.replace(/\/+$/, '')}/`;
   const made = await ask({
-    title: 'Create a folder', text: 'S3 has no folders: this puts an empty object whose key ends with a slash.', action: 'Create',
+    title: 'Create folder', text: 'A folder is stored as an empty object whose key ends with a slash.', action: 'Create',
     fields: [{ label: 'Name', name: 'name', required: true }],
     line: (values) => sh`aws s3api put-object --bucket ${bucket} --key ${key(values)}`,
     run: (values) => request('PUT', { bucket, key: key(values) }).then(() => key(values)),
@@ -130,13 +130,13 @@ async function unfinished(bucket, prefix, changed) {
   const { Uploads: all = [] } = await call('GET', { bucket: bucket.name, query }).catch(() => ({}));
   const uploads = all.map((it) => ({ ...it, key: decoded(it.Key) })).filter((it) => !isUploading(bucket.name, it.key));
   const abort = async ({ key, UploadId: uploadId }) => (await ask({
-    title: 'Abort the upload', text: `The parts of ${key} are deleted. If a program is still uploading it, that fails.`, action: 'Abort', isDangerous: true,
+    title: 'Abort multipart upload', text: `The uploaded parts of ${key} will be deleted. If a client is still uploading this object, its upload will fail.`, action: 'Abort', isDangerous: true,
     line: () => sh`aws s3api abort-multipart-upload --bucket ${bucket.name} --key ${key} --upload-id ${uploadId}`,
     run: () => request('DELETE', { bucket: bucket.name, key, query: { uploadId } }),
   })) && changed();
-  return uploads.length > 0 && card('Unfinished uploads', {}, note('One that this browser began goes on where it stopped if you upload the same file here again.'), table('Unfinished uploads', [
+  return uploads.length > 0 && card('Incomplete multipart uploads', {}, note('To resume an upload that was started in this browser, upload the same file to this folder again.'), table('Incomplete multipart uploads', [
     { title: 'Name', kind: 'long', cell: (it) => it.key.slice(prefix.length) },
-    { title: 'Begun', kind: 'number', cell: (it) => moment(it.Initiated) },
+    { title: 'Started', kind: 'number', cell: (it) => moment(it.Initiated) },
     { kind: 'offers', cell: (it) => may(bucket, 'write') && button('Abort', () => abort(it), { class: 'quiet' }) },
   ], uploads));
 }
@@ -153,9 +153,9 @@ function acceptFiles(page, bucket, prefix) {
   on('dragleave', () => page.root.classList.remove('dropping'));
   on('drop', ({ dataTransfer }) => {
     page.root.classList.remove('dropping');
-    droppedFiles(dataTransfer).then(take, (error) => toast(`What was dropped cannot be read: ${error.message}`, 'bad'));
+    droppedFiles(dataTransfer).then(take, (error) => toast(`Cannot read the dropped files: ${error.message}`, 'bad'));
   });
-  return [button('Create a folder', () => createFolder(bucket.name, prefix)), button('Upload', () => chooser.click(), { class: 'primary' }), chooser];
+  return [button('Create folder', () => createFolder(bucket.name, prefix)), button('Upload', () => chooser.click(), { class: 'primary' }), chooser];
 }
 
 export async function show(page) {
@@ -164,8 +164,8 @@ export async function show(page) {
   const [listing, open] = [new Listing(bucket, { prefix, versions }), h('div')];
   const head = bucketHeading(bucket, 'objects', may(bucket, 'write') && acceptFiles(page, bucket, prefix));
   if (!may(bucket, 'read')) {
-    const why = bucket.rights.length ? empty('You may write into this bucket, but not read it.')
-      : empty('No credential may use this bucket.', note('Objects are reached as a credential: ', h('a', { href: to('credentials') }, 'grant it to one'), '.'));
+    const why = bucket.rights.length ? empty('You have permission to upload to this bucket, but not to list or read its objects.')
+      : empty('No access key has permissions on this bucket.', note('The console needs an access key to browse objects. To continue, ', h('a', { href: to('credentials') }, 'grant an access key permissions on this bucket'), '.'));
     fill(page.root, head, card(null, {}, why));
     return;
   }

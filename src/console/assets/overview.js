@@ -34,11 +34,11 @@ function figures({ nodes, redundancy: proofs, layout_version: version, plan }) {
   return h('div.figures', null,
     figure('Nodes up', `${members.filter((node) => node.liveness === 'up').length} of ${members.length}`,
       `in ${zones} ${zones === 1 ? 'zone' : 'zones'}`, to('ring')),
-    figure('Partitions proven', proofs ? `${count(proofs.proven)} of ${count(proofs.partitions)}` : NONE,
-      oldest == null ? 'some have no proof' : `oldest proof ${span(oldest)} ago`, to('repair')),
-    figure('Used', bytes(sum(members, (node) => node.used)), `of ${bytes(sum(members, (node) => node.capacity))}, all copies`, to('buckets')),
-    figure('Layout', version ? `version ${version}` : 'none yet',
-      plan ? `${count(plan.done)} of ${count(plan.partitions)} partitions moved` : 'nothing moves', to('layout')));
+    figure('Partitions in sync', proofs ? `${count(proofs.proven)} of ${count(proofs.partitions)}` : NONE,
+      oldest == null ? 'some not yet verified' : `oldest verification ${span(oldest)} ago`, to('repair')),
+    figure('Used', bytes(sum(members, (node) => node.used)), `of ${bytes(sum(members, (node) => node.capacity))}, including replicas`, to('buckets')),
+    figure('Layout', version ? `version ${version}` : 'not initialized',
+      plan ? `partitions moved: ${count(plan.done)} of ${count(plan.partitions)}` : 'no rebalance in progress', to('layout')));
 }
 
 function state(node) {
@@ -46,12 +46,12 @@ function state(node) {
     node.member !== 'member' && badge(node.member, 'info'),
     node.disk !== 'ok' && badge(`disk ${node.disk}`, node.disk === 'nearfull' ? 'warn' : 'bad'),
     node.rebuilding && badge(`rebuilding ${node.rebuilding.done}/${node.rebuilding.total}`, 'warn'),
-    !node.votes && badge('no vote', 'warn'));
+    !node.votes && badge('not voting', 'warn'));
 }
 
 function use(node) {
   if (!node.capacity) return 'gateway';
-  return h('span.meter', null, bar(node.used, node.capacity, `Use of ${node.name}`), `${bytes(node.used)} of ${bytes(node.capacity)}`);
+  return h('span.meter', null, bar(node.used, node.capacity, `Storage usage of ${node.name}`), `${bytes(node.used)} of ${bytes(node.capacity)}`);
 }
 
 function nodeTable(nodes, report) {
@@ -63,14 +63,14 @@ function nodeTable(nodes, report) {
     { title: 'Node', kind: 'name', cell: (node) => h('a', { href: to('ring', { node: node.node_id }) }, node.name) },
     { title: 'State', cell: state },
     { title: 'Zone', cell: (node) => node.zone },
-    { title: 'Use', cell: use },
-    { title: 'Disk free', kind: 'number', cell: (node) => bytes(node.free) },
-    { title: 'Owns', kind: 'number', cell: (node) => percent(node.owns) },
+    { title: 'Usage', cell: use },
+    { title: 'Free space', kind: 'number', cell: (node) => bytes(node.free) },
+    { title: 'Ring share', kind: 'number', cell: (node) => percent(node.owns) },
     { title: 'Hints', kind: 'number', cell: waiting },
-    { title: 'Clock', kind: 'number', cell: offset },
-    { title: 'Up for', kind: 'number', cell: (node) => (node.liveness === 'up' ? span(node.uptime_seconds) : NONE) },
+    { title: 'Clock offset', kind: 'number', cell: offset },
+    { title: 'Uptime', kind: 'number', cell: (node) => (node.liveness === 'up' ? span(node.uptime_seconds) : NONE) },
     { title: 'Address', cell: (node) => node.address },
-    { title: 'Release', cell: (node) => node.software_version || NONE },
+    { title: 'Version', cell: (node) => node.software_version || NONE },
   ], nodes));
 }
 
@@ -83,7 +83,7 @@ export async function show(page) {
     update(nodes, status && nodeTable(status.nodes, hints));
     page.root.classList.toggle('stale', Boolean(error));
   };
-  fill(page.root, heading('Cluster'), top, card('Requests to all nodes', {}, plots.element), nodes);
+  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes);
   draw({ status: await lastStatus() });
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.

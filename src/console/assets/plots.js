@@ -39,7 +39,7 @@ function plot({ title, least, base, text, lines }, view) {
   });
   const picture = svg('svg', {
     viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: 'none', role: 'img', onpointermove: view.point, onpointerleave: view.leave,
-    'aria-label': `${title} of the last ${minutes} minutes, at most ${text(Math.max(0, ...values.flat()))}`,
+    'aria-label': `${title} over the last ${minutes} minutes, peak ${text(Math.max(0, ...values.flat()))}`,
   },
   svg('path', { class: 'grid', d: `M0 0H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT}H${WIDTH}` }),
   values.map((line, at) => svg('path', { class: `line series-${at}`, d: path(line.map((value, place) => ({ x: x(samples[place]), y: y(value) }))) })),
@@ -56,7 +56,7 @@ export function trafficPlots() {
   const draw = (fresh = report) => {
     report = fresh;
     const { samples, step_seconds: step } = report;
-    if (!samples.length) return update(element, note(`The first sample is taken ${step} seconds after the node's start.`));
+    if (!samples.length) return update(element, note(`No data yet. The first sample is taken ${step} seconds after the node starts.`));
     const end = samples.at(-1).unix_ms;
     const minutes = WINDOWS.find((it) => end - samples[0].unix_ms <= it * 60000) ?? WINDOWS.at(-1);
     const x = (sample) => Math.max(0, WIDTH * (1 - (end - sample.unix_ms) / (minutes * 60000))).toFixed(1);

@@ -36,11 +36,11 @@ export async function preview(target, headers) {
   const size = Number(headers.get('content-length'));
   if (!size) return note('The object is empty.');
   const type = pictureType(target.key, headers.get('content-type'));
-  if (type && size > PICTURE_BYTES_MAX) return note(`Pictures are shown up to ${bytes(PICTURE_BYTES_MAX)}.`);
+  if (type && size > PICTURE_BYTES_MAX) return note(`Image previews are limited to ${bytes(PICTURE_BYTES_MAX)}.`);
   const range = `bytes=0-${(type ? PICTURE_BYTES_MAX : TEXT_BYTES_MAX) - 1}`;
   const data = await (await request('GET', { ...target, headers: { range } })).arrayBuffer();
   if (type) return sandbox({ data, type });
   const text = textOf(data);
-  if (text == null) return note('This is neither text nor a picture.');
-  return [sandbox({ text }), size > TEXT_BYTES_MAX && note(`The first ${bytes(TEXT_BYTES_MAX)}.`)];
+  if (text == null) return note('Previews are available only for text and images.');
+  return [sandbox({ text }), size > TEXT_BYTES_MAX && note(`Showing the first ${bytes(TEXT_BYTES_MAX)}.`)];
 }

@@ -7,30 +7,30 @@ import { NONE, bytes, count, counted, span } from './format.js';
 import { badge, bar, button, card, heading, note, table } from './widgets.js';
 
 const ORDERS = {
-  start: { title: 'Prove now', text: 'The owners of every partition compare their copies, and repair what differs.' },
-  pause: { title: 'Pause', text: 'No node begins to compare copies, and no data moves to new owners, until repair is resumed.' },
-  resume: { title: 'Resume', text: 'Repair goes on.' },
+  start: { title: 'Start repair', text: 'The replicas of every partition will compare their data and repair any differences.' },
+  pause: { title: 'Pause', text: 'Until you resume repair, no new repair rounds start and no data moves to new replicas.' },
+  resume: { title: 'Resume', text: 'Repair and rebalancing will continue.' },
 };
 
 const order = (action) => ask({
   ...ORDERS[action], action: ORDERS[action].title, line: () => `quorate repair ${action}`, run: () => admin('POST', 'repair', { action }),
 });
 
-const silence = (names) => names.length > 0 && h('p.notice.warn', null, `No answer from ${names.join(', ')}.`);
+const silence = (names) => names.length > 0 && h('p.notice.warn', null, `No response from ${names.join(', ')}.`);
 
 function nodeState(node) {
-  return [node.paused ? badge('paused', 'warn') : node.building ? badge('builds its trees', 'info')
-    : node.rounds_under_way ? badge('compares', 'info') : badge('idle'), node.purge_blocked && ` Purges nothing: ${node.purge_blocked}`];
+  return [node.paused ? badge('paused', 'warn') : node.building ? badge('building Merkle trees', 'info')
+    : node.rounds_under_way ? badge('repairing', 'info') : badge('idle'), node.purge_blocked && ` Tombstone purging is blocked: ${node.purge_blocked}`];
 }
 
 function proofsCard({ redundancy: proofs, interval_seconds: interval, run, nodes, silent }, does) {
   const controls = [does(nodes.some((node) => node.paused) ? 'resume' : 'pause'), does('start', 'primary')];
-  return card('Proofs', { controls, line: 'quorate repair status' },
-    h('p', null, h('strong', null, `${count(proofs.proven)} of ${count(proofs.partitions)} partitions`), ' have a fresh proof that all their copies agree and are whole.'),
-    bar(proofs.proven, proofs.partitions, 'Partitions proven'),
-    note(`Each is proven every ${span(interval)}.`, proofs.oldest_proof_seconds != null && ` The oldest proof is ${span(proofs.oldest_proof_seconds)} old.`,
-      run && ` The run that was started ${span(run.elapsed_seconds)} ago has proven ${count(run.done)}.`),
-    proofs.rows_missing > 0 && h('p.notice.warn', null, `The bytes of ${counted(proofs.rows_missing, 'row')} are not on all their owners.`),
+  return card('Anti-entropy repair', { controls, line: 'quorate repair status' },
+    h('p', null, h('strong', null, `${count(proofs.proven)} of ${counted(proofs.partitions, 'partition')}`), ' recently verified as complete and in sync on all replicas.'),
+    bar(proofs.proven, proofs.partitions, 'Partitions in sync'),
+    note(`Each partition is verified every ${span(interval)}.`, proofs.oldest_proof_seconds != null && ` The oldest verification is ${span(proofs.oldest_proof_seconds)} old.`,
+      run && ` The repair that started ${span(run.elapsed_seconds)} ago has verified ${counted(run.done, 'partition')}.`),
+    proofs.rows_missing > 0 && h('p.notice.warn', null, `Some replicas are missing the data of ${counted(proofs.rows_missing, 'row')}.`),
     silence(silent), table('Repair by node', [
       { title: 'Node', kind: 'name', cell: (it) => it.name },
       { title: 'State', kind: 'prose', cell: nodeState },
@@ -41,35 +41,35 @@ function proofsCard({ redundancy: proofs, interval_seconds: interval, run, nodes
     ], nodes));
 }
 
-const unprovenCard = ({ unproven, redundancy: { partitions, proven } }) => card('Not proven', {}, h('div.limited', null, table('Partitions that are not proven', [
+const unprovenCard = ({ unproven, redundancy: { partitions, proven } }) => card('Unverified partitions', {}, h('div.limited', null, table('Unverified partitions', [
   { title: 'Partition', cell: (it) => it.partition },
-  { title: 'Copies compared', kind: 'number', cell: (it) => `${it.copies} of ${it.wanted}` },
-  { title: 'Last full proof', kind: 'number', cell: (it) => (it.full_proof_seconds == null ? 'none' : `${span(it.full_proof_seconds)} ago`) },
-  { title: 'Rows without bytes', kind: 'number', cell: (it) => count(it.rows_missing) },
-], unproven)), partitions - proven > unproven.length && note(`The first ${unproven.length} of ${count(partitions - proven)}.`));
+  { title: 'Replicas compared', kind: 'number', cell: (it) => `${it.copies} of ${it.wanted}` },
+  { title: 'Last full verification', kind: 'number', cell: (it) => (it.full_proof_seconds == null ? 'never' : `${span(it.full_proof_seconds)} ago`) },
+  { title: 'Rows with missing data', kind: 'number', cell: (it) => count(it.rows_missing) },
+], unproven)), partitions - proven > unproven.length && note(`Showing the first ${unproven.length} of ${counted(partitions - proven, 'partition')}.`));
 
-const hintsCard = ({ hints, unheard }) => card('Hints', { line: 'quorate hints' }, !hints.length ? note('No node that answered keeps anything for another.') : table('Hints', [
-  { title: 'Kept by', kind: 'name', cell: (it) => it.kept_by },
-  { title: 'For', cell: (it) => [it.kept_for, ' ', it.liveness !== 'up' && badge('down', 'bad')] },
+const hintsCard = ({ hints, unheard }) => card('Hints', { line: 'quorate hints' }, !hints.length ? note('The responding nodes have no pending hints.') : table('Hints', [
+  { title: 'Stored on', kind: 'name', cell: (it) => it.kept_by },
+  { title: 'Target node', cell: (it) => [it.kept_for, ' ', it.liveness !== 'up' && badge('down', 'bad')] },
   { title: 'Rows', kind: 'number', cell: (it) => count(it.rows) },
   { title: 'Bytes', kind: 'number', cell: (it) => bytes(it.bytes) },
   { title: 'Oldest', kind: 'number', cell: (it) => span(it.oldest_seconds) },
-  { title: 'Damaged', kind: 'number', cell: (it) => count(it.damaged) },
+  { title: 'Corrupt', kind: 'number', cell: (it) => count(it.damaged) },
 ], hints), silence(unheard));
 
 function doing({ activity, working_ms: since, next_in_ms: next, error }) {
   if (error) return [badge('failed', 'bad'), ` ${error}`];
-  if (activity === 'working') return badge(`works for ${span(since / 1000)}`, 'info');
-  return activity === 'done' ? 'done' : next == null ? 'waits to be called' : `next in ${span(Math.ceil(next / 1000))}`;
+  if (activity === 'working') return badge(`running for ${span(since / 1000)}`, 'info');
+  return activity === 'done' ? 'done' : next == null ? 'idle' : `next run in ${span(Math.ceil(next / 1000))}`;
 }
 
-const workersCard = ({ node, workers }) => card(`Workers of ${node}`, { line: 'quorate workers' }, table('Workers', [
+const workersCard = ({ node, workers }) => card(`Background workers on ${node}`, { line: 'quorate workers' }, table('Workers', [
   { title: 'Worker', kind: 'name', cell: (it) => it.name },
-  { title: 'Now', kind: 'prose', cell: doing },
+  { title: 'Status', kind: 'prose', cell: doing },
   { title: 'Steps', kind: 'number', cell: (it) => count(it.steps) },
   { title: 'Errors', kind: 'number', cell: (it) => count(it.errors) },
-  { title: 'Last step took', kind: 'number', cell: (it) => (it.last ? `${count(it.last.took_ms)} ms` : NONE) },
-  { title: 'Since the start', kind: 'number', cell: (it) => (it.counts ? `${count(it.total)} ${it.counts}` : NONE) },
+  { title: 'Last step duration', kind: 'number', cell: (it) => (it.last ? `${count(it.last.took_ms)} ms` : NONE) },
+  { title: 'Total since startup', kind: 'number', cell: (it) => (it.counts ? `${count(it.total)} ${it.counts}` : NONE) },
 ], workers));
 
 export async function show(page) {

@@ -34,27 +34,27 @@ const names = (nodes) => nodes.length > 0 && h('span.badges', null, nodes.map((n
 
 function shares({ ring, nodes }, chosen, choose) {
   const name = (node) => button([swatch(node), node.name], () => choose(node.node_id), { class: 'quiet', 'aria-pressed': String(chosen === node.node_id) });
-  return card('Shares', { line: 'quorate ring' }, table('Shares', [
+  return card('Partition distribution', { line: 'quorate ring' }, table('Partition distribution', [
     { title: 'Node', cell: (node) => [name(node), node.liveness !== 'up' && badge('down', 'bad')] },
     { title: 'Zone', cell: (node) => node.zone },
     { title: 'Partitions', kind: 'number', cell: (node) => count(node.partitions) },
-    { title: 'Owns', kind: 'number', cell: (node) => percent(node.owns) },
-    { title: 'Fair', kind: 'number', cell: (node) => percent(node.fair) },
-  ], nodes), note(`Balance ${ring.balance.toFixed(2)}, where 1 is perfect. ${count(ring.zone_spread)} of ${count(ring.partitions)} partitions are in as many zones as they can be.`));
+    { title: 'Actual share', kind: 'number', cell: (node) => percent(node.owns) },
+    { title: 'Ideal share', kind: 'number', cell: (node) => percent(node.fair) },
+  ], nodes), note(`Balance: ${ring.balance.toFixed(2)} (1.00 is ideal). Partitions spread across the maximum number of zones: ${count(ring.zone_spread)} of ${count(ring.partitions)}.`));
 }
 
 function legend({ nodes }) {
   const rim = (tone, text) => h('span', null, h('span.swatch', { class: tone }), text);
   return [
-    h('p.note.badges', null, 'The rim:', rim('good', 'proven'), rim('warn', 'not proven, or an owner is down'), rim('bad', 'no majority')),
-    note(nodes.length <= LANES_MAX ? 'Each node has a lane: strong where it is the first owner, paler where it is another, pulsing where it is to become one.'
-      : 'The outer lane shows each partition’s first owner, the inner ones the others.'),
+    h('p.note.badges', null, 'Outer ring:', rim('good', 'in sync'), rim('warn', 'not verified, or a replica is down'), rim('bad', 'no quorum')),
+    note(nodes.length <= LANES_MAX ? 'Each track represents a node. Solid segments mark partitions where it is the first replica, pale segments where it is another replica, and pulsing segments where it is joining.'
+      : 'The outer track shows the first replica of each partition. The inner tracks show the other replicas.'),
   ];
 }
 
 /** The form for a key. It tells `found` of the key's partition. */
 function finder(buckets, { bucket, key }, found) {
-  if (!buckets.length) return note('There is no bucket yet, so no key has a place.');
+  if (!buckets.length) return note('Create a bucket before you look up a key.');
   const result = h('div.stack.tight', { 'aria-live': 'polite' });
   const form = h('form.row', { onsubmit: (event) => event.preventDefault() },
     field({ label: 'Bucket', name: 'bucket', options: buckets.map((it) => it.name), value: bucket }),
@@ -82,15 +82,15 @@ export async function show(page) {
   let [node, number] = [page.parameters.node, null];
   const all = model.partitions.length;
   const [drawn, marked, sharesPlace, details, explained] = [svg('g'), svg('g'), h('div'), h('div'), h('div')];
-  const numberField = field({ label: 'Number', type: 'number', min: 0, max: all - 1, placeholder: `0 to ${all - 1}`,
+  const numberField = field({ label: 'Partition number', type: 'number', min: 0, max: all - 1, placeholder: `0 to ${all - 1}`,
     oninput: ({ target }) => target.value && target.validity.valid && point(Number(target.value)) });
   const mark = () => {
     const partition = model.partitions[number];
-    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${counted(model.ring.n, 'copy', 'copies')}`));
-    update(details, !partition ? note('Choose one in the ring, or type its number.') : facts({
-      Owners: names(partition.owners),
-      'To come': names(partition.coming),
-      Proof: partition.age == null ? 'none' : `all copies agreed ${span(partition.age)} ago`,
+    update(marked, partition ? marks(number, all, String(number), 'partition') : marks(null, all, count(all), `partitions, ${counted(model.ring.n, 'replica')}`));
+    update(details, !partition ? note('Select a partition in the ring, or enter its number.') : facts({
+      Replicas: names(partition.owners),
+      'Joining replicas': names(partition.coming),
+      'Last verified in sync': partition.age == null ? 'never' : `${span(partition.age)} ago`,
     }));
   };
   const point = (at) => {
@@ -107,11 +107,11 @@ export async function show(page) {
     update(explained, legend(model));
     mark();
   };
-  const picture = svg('svg', { class: 'ring', viewBox: '-208 -208 416 416', role: 'img', 'aria-label': 'The ring; the tables beside it say the same',
+  const picture = svg('svg', { class: 'ring', viewBox: '-208 -208 416 416', role: 'img', 'aria-label': 'Ring diagram. The tables on this page contain the same information.',
     onclick: (event) => point(partitionAt(event, all)) }, drawn, marked);
   fill(page.root, heading('Ring'), h('div.columns', null,
     h('div.stack', null, card(null, {}, picture, explained), card('Partition', {}, h('div.row', null, numberField, details))),
-    h('div.stack', null, sharesPlace, card('Where a key lies', {}, finder(buckets, page.parameters, point)))));
+    h('div.stack', null, sharesPlace, card('Locate a key', {}, finder(buckets, page.parameters, point)))));
   draw();
   page.every(3000, async () => {
     model = await survey();

@@ -11,7 +11,7 @@ export const PAGES = {
   objects: { load: () => import('./objects.js'), under: 'buckets' },
   object: { load: () => import('./object.js'), under: 'buckets' },
   settings: { load: () => import('./settings.js'), under: 'buckets' },
-  credentials: { load: () => import('./credentials.js'), menu: 'Credentials', isForOperators: true },
+  credentials: { load: () => import('./credentials.js'), menu: 'Access keys', isForOperators: true },
 };
 
 /** The address of a page; parameters without a value are left out. */

@@ -35,7 +35,7 @@ export async function call(method, { root, content, ...options }) {
   const text = await (await request(method, { ...options, headers, body })).text();
   if (!text.trim()) return {};
   const answer = parse(text.trim());
-  if (!answer) throw new Failure(502, 'Unreadable', 'The answer of S3 cannot be read.');
+  if (!answer) throw new Failure(502, 'Unreadable', 'Cannot parse the response from the S3 API.');
   // What takes long is answered with 200 before its end is known.
   if (answer.root === 'Error') throw failure(/InternalError|Unavailable|SlowDown/.test(answer.content.Code) ? 500 : 400, text.trim());
   return answer.content;

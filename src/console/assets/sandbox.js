@@ -4,8 +4,8 @@ addEventListener('message', ({ source, data: { text, data, type, scheme } }) => 
   if (source !== parent) return;
   const shown = document.createElement(type ? 'img' : 'pre');
   if (type) {
-    shown.alt = 'The object as a picture';
-    shown.onerror = () => { shown.alt = 'This picture cannot be shown.'; };
+    shown.alt = 'Image preview';
+    shown.onerror = () => { shown.alt = 'This image cannot be displayed.'; };
     shown.src = URL.createObjectURL(new Blob([data], { type }));
   } else shown.textContent = text;
   document.documentElement.style.colorScheme = scheme;

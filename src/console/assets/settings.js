@@ -15,12 +15,12 @@ import { actions, button, card, facts, note, problem } from './widgets.js';
 
 /** What cannot be undone is done only by who types the bucket's name. */
 function confirmation(name) {
-  return { label: `Type ${name} to go on`, name: 'name', required: true, pattern: name.replaceAll('.', '\\.') };
+  return { label: `Enter ${name} to confirm`, name: 'name', required: true, pattern: name.replaceAll('.', '\\.') };
 }
 
 async function deleteBucket({ name }) {
   const deleted = await ask({
-    title: `Delete ${name}`, text: 'Only an empty bucket can be deleted. Its settings go with it.', action: 'Delete', isDangerous: true,
+    title: `Delete ${name}`, text: 'The bucket must be empty. Its configuration will also be deleted.', action: 'Delete', isDangerous: true,
     fields: [confirmation(name)],
     line: () => (session.is_operator ? sh`quorate bucket delete ${name}` : sh`aws s3 rb ${`s3://${name}`}`),
     run: () => (session.is_operator ? admin('DELETE', `buckets/${name}`) : request('DELETE', { bucket: name })),
@@ -34,16 +34,16 @@ async function generalCard(bucket, changed) {
   const empty = () => askToDelete(bucket, everything, { versions: Boolean(bucket.versioning), fields: [confirmation(bucket.name)] }).then(changed);
   return card('General', { line: told && sh`quorate bucket info ${bucket.name}` }, facts({
     Created: moment(bucket.created_unix_ms),
-    Level: bucket.level,
-    Promise: told?.label,
-    Copies: replicaCount(bucket),
-    'Storage class': told ? `${bucket.class}, kept as ${told.kept_as}` : bucket.class,
+    'Consistency level': bucket.level,
+    Guarantee: told?.label,
+    'Replication factor': replicaCount(bucket),
+    'Storage class': told ? `${bucket.class}, stored as ${told.kept_as}` : bucket.class,
     Quota: quota(bucket.quota),
-    [told ? 'Used as' : 'Your rights']: told ? bucket.used_as ?? 'no credential' : bucket.rights.join(', '),
-    Grants: told?.grants.map((it) => `${it.name ?? 'a deleted credential'}: ${it.rights.join(', ')}`).join('; '),
-  }), !told && note('Level, class and quota are set by operators.'),
-  actions(may(bucket, 'read') && may(bucket, 'write') && button('Delete all objects', empty),
-    (told || may(bucket, 'owner')) && button('Delete the bucket', () => deleteBucket(bucket))));
+    [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
+    Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
+  }), !told && note('Only operators can change the consistency level, storage class and quota.'),
+  actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
+    (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));
 }
 
 export async function show(page) {

@@ -8,8 +8,8 @@ const secret = { type: 'password', required: true, autocomplete: 'current-passwo
 
 function operatorFields() {
   return [
-    field({ label: 'Admin token', name: 'token', ...secret, help: '“quorate env” prints it on a node; a local cluster has it in .local/admin-token.' }),
-    !isSecureContext && h('p.notice.warn', null, 'This connection is not encrypted: whoever can listen to it reads the token.'),
+    field({ label: 'Admin token', name: 'token', ...secret, help: 'Run “quorate env” on a node to print the token. A local cluster stores it in .local/admin-token.' }),
+    !isSecureContext && h('p.notice.warn', null, 'This connection is not encrypted. Anyone who can intercept it can read the token.'),
     h('button.primary', null, 'Sign in'),
   ];
 }
@@ -17,11 +17,11 @@ function operatorFields() {
 function ownerFields() {
   // S3 never sends a secret, so nobody would expect that it crosses the network in clear here.
   if (!isSecureContext) {
-    return h('p.notice.warn', null, 'This connection is not encrypted, so no secret is sent over it. ',
-      'Open the console over HTTPS (console.tls_listen), or at localhost.');
+    return h('p.notice.warn', null, 'This connection is not encrypted, so sign-in with an access key is disabled. ',
+      'Open the console over HTTPS (console.tls_listen) or on localhost.');
   }
   return [
-    field({ label: 'Access key id', name: 'access_key_id', required: true, autocomplete: 'username' }),
+    field({ label: 'Access key ID', name: 'access_key_id', required: true, autocomplete: 'username' }),
     field({ label: 'Secret access key', name: 'secret_access_key', ...secret }),
     h('button.primary', null, 'Sign in'),
   ];
@@ -37,11 +37,11 @@ export function askToSignIn(why) {
     form.elements[0]?.focus();
   };
   ways.append(button('Operator', (event) => choose(event.target, operatorFields)),
-    button('Credential', (event) => choose(event.target, ownerFields)));
+    button('Access key', (event) => choose(event.target, ownerFields)));
   document.title = 'Sign in · Quorate';
   fill(document.body, h('main.door', null, h('h1.brand', null, h('img', { src: 'icon.svg', alt: '' }), 'Quorate'),
     h('div.card', null, why && h('p.notice.warn', { role: 'status' }, why), ways, form, outcome),
-    note('Operators see the whole cluster. A credential sees its own buckets.')));
+    note('Operators can manage the entire cluster. An access key can use only the buckets that it has permissions on.')));
   choose(ways.firstChild, operatorFields);
   return new Promise((resolve) => {
     form.onsubmit = (event) => {

@@ -51,16 +51,16 @@ function cancel(some) {
 
 function status({ state, trouble, sent, file }) {
   if (state === 'failed') return `Failed: ${trouble.message}`;
-  if (state === 'exists') return 'There is an object of this name already.';
-  if (state !== 'sending') return state === 'done' ? `Uploaded, ${bytes(file.size)}` : 'Waits';
-  return `${bytes(sent)} of ${bytes(file.size)}${trouble ? `. ${trouble.message} Trying again…` : ''}`;
+  if (state === 'exists') return 'An object with this name already exists.';
+  if (state !== 'sending') return state === 'done' ? `Uploaded, ${bytes(file.size)}` : 'Queued';
+  return `${bytes(sent)} of ${bytes(file.size)}${trouble ? `. ${trouble.message} Retrying…` : ''}`;
 }
 
 function entry(upload) {
   const { state, key, file } = upload;
   const quiet = (label, act) => button(label, act, { class: 'quiet', 'aria-label': `${label} ${key}` });
   return h('li', { class: state }, h('div', null, h('p.long', null, key), h('p.note', null, status(upload))),
-    actions(state === 'failed' && quiet('Go on', () => again([upload])),
+    actions(state === 'failed' && quiet('Retry', () => again([upload])),
       state === 'exists' && quiet('Replace', () => again([upload], { mayReplace: true })),
       state !== 'done' && quiet(state === 'exists' ? 'Skip' : 'Cancel', () => cancel([upload]))),
     state === 'sending' && bar(upload.sent, file.size, `Upload of ${key}`));
@@ -78,7 +78,7 @@ function draw() {
   };
   update(element, h('div.card-head', null, h('h2', { 'aria-live': 'polite' }, `${count(done.length)} of ${counted(uploads.length, 'file')} uploaded`),
     actions(existing.length > 1 && quiet('Replace all', () => again(existing, { mayReplace: true })),
-      failed.length > 1 && quiet('Go on with all', () => again(failed)),
+      failed.length > 1 && quiet('Retry all', () => again(failed)),
       running ? quiet('Cancel all', () => cancel(uploads.filter((it) => it.state !== 'done'))) : quiet('Close', close))),
   h('ul', { tabindex: 0, 'aria-label': 'Files' }, shown.map(entry)),
   shown[0] && command(sh`aws s3 cp ${`./${shown[0].file.name}`} ${s3Url(shown[0].bucket.name, shown[0].key)}`));

@@ -62,7 +62,7 @@ export function write(name, value) {
     const known = Object.keys(LISTS).find((it) => it.startsWith(`${name}/`) && LISTS[it] === key);
     return inner.map((item) => write(known?.split('/')[1] ?? key, item)).join('');
   };
-  if (!/^[A-Za-z0-9]+$/.test(name)) throw new Error(`'${name}' is no name in a document of S3`);
+  if (!/^[A-Za-z0-9]+$/.test(name)) throw new Error(`'${name}' is not a valid element name in an S3 XML document`);
   const content = Array.isArray(value) ? value.map((tag) => write('Tag', tag)).join('')
     : typeof value === 'object' ? Object.entries(value).map(member).join('')
       : String(value).replace(/[<>&\r\n\t]/g, (character) => `&#${character.charCodeAt(0)};`);
