@@ -8,6 +8,9 @@ use crate::ring::Epoch;
 use crate::types::{DiskId, NodeId};
 
 use super::record::Seats;
+use super::rules::{
+    Agreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,
+};
 
 /// What a copy is worth in the epoch that its node serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,15 +21,6 @@ pub enum Worth {
     Joins,
     /// Of a node without a seat: it takes nothing. What it has is for the owners.
     Spare,
-}
-
-/// That all owners of a partition were found to hold the same, up to the time of a purge.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Agreement {
-    /// The epoch that all of them served, from their fences to the last comparison.
-    pub epoch: Epoch,
-    /// Those that took part, and counted.
-    pub owners: BTreeSet<NodeId>,
 }
 
 /// What a node knows of its copy of one partition. Durable before anything is answered by it.
@@ -109,7 +103,7 @@ impl Holding {
     pub fn worth_in(&self, seats: &Seats) -> Worth {
         match seats.seat(self.node) {
             None => Worth::Spare,
-            Some(seat) if self.whole_since == Some(seat.since) => Worth::Counts,
+            Some(seat) if replica_counts(seat.since, self.whole_since) => Worth::Counts,
             Some(_) => Worth::Joins,
         }
     }
@@ -118,7 +112,7 @@ impl Holding {
     #[must_use]
     pub fn counted_before(&self) -> bool {
         let mut before = self.seats.before.iter();
-        before.any(|seat| seat.node == self.node && Some(seat.since) == self.whole_since)
+        before.any(|seat| seat.node == self.node && replica_counts(seat.since, self.whole_since))
     }
 
     /// Notes that all of another node's copy, promises too, was merged into this one. That node
@@ -139,26 +133,19 @@ impl Holding {
     /// Whether it holds all that was decided before this epoch.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        let own = self.counted_before().then_some(self.node);
-        self.seats.is_enough(&self.merged.iter().copied().chain(own).collect())
+        has_merged_enough(&self.seats, &self.merged, self.counted_before().then_some(self.node))
     }
 
     /// Whether the copy of a node without a seat may go. `counting` are the owners that count,
     /// `merged_by` those that merged this copy in this epoch.
     #[must_use]
     pub fn may_drop(&self, counting: &BTreeSet<NodeId>, merged_by: &BTreeSet<NodeId>) -> bool {
-        let owners = self.seats.electorate();
-        self.worth() == Worth::Spare
-            && owners.is_everybody(counting)
-            && owners.is_majority(merged_by)
+        may_drop_replica(&self.seats, self.node, counting, merged_by)
     }
 
     /// Whether this node may purge what the owners agreed on.
     #[must_use]
     pub fn may_purge(&self, agreed: &Agreement) -> bool {
-        self.worth() == Worth::Counts
-            && self.serves(agreed.epoch)
-            && self.seats.leaving.is_empty()
-            && self.seats.electorate().is_everybody(&agreed.owners)
+        self.worth() == Worth::Counts && may_purge_tombstones(&self.seats, agreed)
     }
 }

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use crate::env::{Next, Step, Worker, probe};
 use crate::replication::{EVERYBODY, ReplicationError};
 use crate::ring::{Epoch, Layout, Partition, Shift};
-use crate::seats::Seats;
+use crate::seats::{Seats, has_merged_enough};
 
 use super::service::Topology;
 
@@ -139,7 +139,7 @@ impl Topology {
         let circle = layout.deciders();
         let (seats, mut merged) = (Seats::of_deciders(&circle), BTreeSet::new());
         for source in circle.shift.before.iter().map(|tenure| tenure.node) {
-            if source == self.me() || seats.is_enough(&merged) {
+            if source == self.me() || has_merged_enough(&seats, &merged, None) {
                 continue;
             }
             if self.directory.agrees_with(source).await.unwrap_or(false)
@@ -148,7 +148,7 @@ impl Topology {
                 merged.insert(source);
             }
         }
-        if !seats.is_enough(&merged) {
+        if !has_merged_enough(&seats, &merged, None) {
             return Ok(false);
         }
         tenures.note(EVERYBODY, since).await?;

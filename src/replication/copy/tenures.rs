@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 
 use crate::membership::LayoutHolder;
 use crate::ring::{Circle, Epoch, Layout, LayoutVersion, Partition, Shift};
+use crate::seats::replica_counts;
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 use crate::types::NodeId;
 
@@ -111,9 +112,11 @@ impl Tenures {
             EVERYBODY => since(&layout.course().deciders.as_ref()?.shift, self.node),
             _ => since(layout.shift(partition)?, self.node),
         };
+        // The first layout has no earlier data to merge. `Rebuilt` tracks the assignments that
+        // predate a wiped data directory.
         let is_whole = since == Epoch::FIRST
             || since.version().0 <= self.returned.load(Ordering::Acquire)
-            || self.whole.read().get(&partition) == Some(&since);
+            || replica_counts(since, self.whole.read().get(&partition).copied());
         (!is_whole).then_some(since)
     }
 

@@ -22,6 +22,7 @@ use crate::replication::copy::guests::Guest;
 use crate::replication::copy::message::{HandedRow, RowName, Want};
 use crate::replication::copy::table::{RowKey, TableId};
 use crate::ring::Partition;
+use crate::seats::{Seats, may_drop_replica};
 use crate::types::NodeId;
 
 use super::exchange::{RowDigest, RowPage};
@@ -54,6 +55,7 @@ impl Repair {
         let (partition, mut left) = (scope.partition, 0);
         let kept_for: Vec<NodeId> = self.hints.figures().into_keys().collect();
         let guest = Guest { of: &kept_for, epoch: scope.epoch() };
+        let assignments = Seats::of(&scope.layout, partition, usize::from(tree.n));
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
             let first = start.clone();
@@ -64,9 +66,9 @@ impl Repair {
             let lacking = self.bring_to_owners(scope, tree, &start, &page).await?;
             probe::crash_point("rows handed on, not let go");
             let let_go = page.rows.iter().map(|row| async {
-                let is_there = !lacking.contains(&row.key);
+                let may_drop = may_drop_row(&assignments, self.me(), lacking.get(&row.key));
                 let replica = self.coordinator.replica();
-                match RowKey::parse(tree.table, &row.key).filter(|_| is_there) {
+                match RowKey::parse(tree.table, &row.key).filter(|_| may_drop) {
                     Some(key) => replica.let_go(&key, partition, row.digest, guest).await,
                     None => Ok(false),
                 }
@@ -91,8 +93,8 @@ impl Repair {
         tree: TreeName,
         start: &Bytes,
         page: &RowPage,
-    ) -> Result<BTreeSet<Bytes>, ReplicationError> {
-        let mut lacking = BTreeSet::new();
+    ) -> Result<BTreeMap<Bytes, BTreeSet<NodeId>>, ReplicationError> {
+        let mut lacking: BTreeMap<Bytes, BTreeSet<NodeId>> = BTreeMap::new();
         for &owner in scope.keepers().owners(usize::from(tree.n)) {
             let theirs = self.rows_of(scope, owner, tree, start, page).await?;
             let has = |row: &&RowDigest| {
@@ -101,7 +103,9 @@ impl Repair {
             };
             let wanted: Vec<&RowDigest> = page.rows.iter().filter(|row| !has(row)).collect();
             for some in wanted.chunks(BROUGHT_AT_ONCE) {
-                lacking.extend(self.bring(scope, owner, tree, some, &theirs).await?);
+                for key in self.bring(scope, owner, tree, some, &theirs).await? {
+                    lacking.entry(key).or_default().insert(owner);
+                }
             }
         }
         Ok(lacking)
@@ -187,4 +191,16 @@ impl Repair {
         self.pause_for(Duration::from_millis(u64::from(pause_millis))).await;
         Ok(lacking)
     }
+}
+
+/// Returns whether `node` may delete a row that it has sent to all replicas. `lacking` are the
+/// replicas that still lack the row or its bytes, if there are any.
+fn may_drop_row(assignments: &Seats, node: NodeId, lacking: Option<&BTreeSet<NodeId>>) -> bool {
+    let replicas: BTreeSet<NodeId> = assignments.owners.iter().map(|seat| seat.node).collect();
+    let merged_by = lacking.map_or_else(|| replicas.clone(), |lacking| &replicas - lacking);
+    // Weaker than the model: this assumes that every replica counts. Only the regular handoff waits
+    // for that before it starts; the final sweep of a leaving node does not.
+    let counting = &replicas;
+    // Stricter than the model: a majority is not enough, because all replicas must have the row.
+    may_drop_replica(assignments, node, counting, &merged_by) && merged_by == replicas
 }

@@ -9,7 +9,7 @@ use crate::env::probe;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::message::ReplicaStanding;
 use crate::ring::{Layout, Partition, Tenure};
-use crate::seats::Seats;
+use crate::seats::{Seat, Seats, has_merged_enough};
 use crate::types::NodeId;
 
 use super::message::{Ask, RepairReply};
@@ -106,8 +106,8 @@ impl Repair {
 /// Whether who merged what these hold, besides its own, has all that was decided before.
 fn is_enough(seats: &[Seats], merged: &BTreeSet<NodeId>, me: NodeId) -> bool {
     seats.iter().all(|seats| {
-        let stayed = |seat: &&crate::seats::Seat| seat.node == me && seats.seat(me) == Some(*seat);
+        let stayed = |seat: &&Seat| seat.node == me && seats.seat(me) == Some(*seat);
         let own = seats.before.iter().find(stayed).map(|seat| seat.node);
-        seats.before.is_empty() || seats.is_enough(&merged.iter().copied().chain(own).collect())
+        seats.before.is_empty() || has_merged_enough(seats, merged, own)
     })
 }

@@ -14,9 +14,24 @@ use crate::replication::copy::digest::digest_of;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::table::TableId;
 use crate::ring::Partition;
+use crate::seats::{Agreement, Seats, may_purge_tombstones};
+use crate::types::NodeId;
 
-use super::service::Repair;
+use super::service::{Repair, Scope};
 use super::{figures, local};
+
+impl Scope {
+    /// Returns whether a repair round may purge tombstones after every pair of the replicas in
+    /// `in_sync` has completed an exchange.
+    ///
+    /// The caller must have raised the fence on all members first. A replica that does not count
+    /// toward quorums rejects the fence, and every exchange checks the epoch.
+    pub(super) fn may_purge(&self, replication_factor: usize, in_sync: &[NodeId]) -> bool {
+        let assignments = Seats::of(&self.layout, self.partition, replication_factor);
+        let owners = in_sync.iter().copied().collect();
+        may_purge_tombstones(&assignments, &Agreement { epoch: self.epoch(), owners })
+    }
+}
 
 impl Repair {
     /// Raises the purge floor durably, then erases this node's tombstones that are not above it.

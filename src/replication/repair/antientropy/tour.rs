@@ -111,8 +111,9 @@ impl Repair {
         probe::crash_point("partition verified, tombstones not purged yet");
         // A purge requires equal rows but not complete object data. Some data may be permanently
         // lost, and orphaned extents are freed only when the watermark rises.
-        let same_rows = living.len() == owners.len() && all_met(&living, &exchanges.complete);
-        if let (true, Some(fence)) = (same_rows || by_age, fence) {
+        let may_purge =
+            all_met(&living, &exchanges.complete) && scope.may_purge(owners.len(), &living);
+        if let (true, Some(fence)) = (may_purge || by_age, fence) {
             self.purge_all(&scope, &owners, fence).await;
         }
         let outcome =
