@@ -1,4 +1,4 @@
-//! How the owners of a cluster's partitions came to be who they are, and where they are going.
+//! Rebalance state stored in a layout: past reassignments, the target layout and staged changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,26 +9,27 @@ use super::member::Member;
 use super::token::Partition;
 use crate::types::NodeId;
 
-/// Names the owners of a partition between two changes of them. Requests carry it, and a node serves those of
-/// one epoch only.
+/// Identifier of a partition's replica set between two reassignments. Requests carry the epoch, and
+/// a node serves only one epoch of a partition at a time.
 ///
-/// It is the version of the layout that began it, and a word that was drawn for that version: deciders that were
-/// set back to an earlier state might give a number a second time.
+/// An epoch combines the layout version that started it with that version's random nonce. The nonce
+/// is needed because metadata voters that were rolled back could issue the same version number
+/// twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// That of the owners whom the first layout named.
+    /// The epoch of the replicas in the first layout.
     pub const FIRST: Self = Self(1);
 
-    /// The epoch that begins with this version of a layout.
+    /// Returns the epoch that starts at layout `version`, given that layout's nonce.
     #[must_use]
     pub const fn of(version: LayoutVersion, word: u32) -> Self {
         Self(((word as u64) << 32) | (version.0 & 0xffff_ffff))
     }
 
-    /// The version of the layout that began it.
+    /// Returns the layout version that started this epoch.
     #[must_use]
     pub const fn version(self) -> LayoutVersion {
         LayoutVersion(self.0 & 0xffff_ffff)
@@ -47,30 +48,33 @@ impl PartialOrd for Epoch {
     }
 }
 
-/// An owner, and since when it is one without a break.
+/// A replica assignment as stored in a layout: the node and the epoch in which the assignment
+/// began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tenure {
-    /// Who.
+    /// The assigned node.
     #[serde(rename = "n")]
     pub node: NodeId,
-    /// The epoch in which it got the seat, or one for rows of fewer copies.
+    /// The epoch in which the node became a replica, or last became one for a lower replication
+    /// factor.
     #[serde(rename = "s")]
     pub since: Epoch,
 }
 
-/// What became of the owners of one partition since the first layout.
+/// The reassignment state of a partition whose replicas have changed since the first layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shift {
-    /// The epoch that its owners are in.
+    /// The partition's current epoch.
     #[serde(rename = "e")]
     pub epoch: Epoch,
-    /// Owners whose seats were given later than in the first layout.
+    /// The current assignments that began after the first layout.
     #[serde(rename = "t")]
     pub tenures: Vec<Tenure>,
-    /// The owners of the epoch before, in order, until what they decided is where it belongs.
+    /// The replicas of the previous epoch, in preference order. The list is cleared once the
+    /// current replicas hold all values decided in that epoch.
     #[serde(rename = "b", default, skip_serializing_if = "Vec::is_empty")]
     pub before: Vec<Tenure>,
-    /// Nodes that lost a seat and may still hold rows that they do not own.
+    /// Former replicas that may still hold rows of the partition.
     #[serde(rename = "l", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub leaving: BTreeSet<NodeId>,
 }
@@ -87,42 +91,44 @@ impl Default for Shift {
 }
 
 impl Shift {
-    /// Since when an owner has its seat.
+    /// Returns the epoch in which the assignment of `node` began, or [`Epoch::FIRST`] if none is
+    /// recorded.
     #[must_use]
     pub fn since(&self, node: NodeId) -> Epoch {
         let later = self.tenures.iter().find(|tenure| tenure.node == node);
         later.map_or(Epoch::FIRST, |tenure| tenure.since)
     }
 
-    /// Whether nothing is under way in the partition.
+    /// Returns whether the last reassignment has finished, including the handoff by former
+    /// replicas.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.before.is_empty() && self.leaving.is_empty()
     }
 }
 
-/// The members that decide what every member keeps.
+/// The metadata voters: the members that vote on the tables that every member stores.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Circle {
-    /// Who, in order.
+    /// The voters, in order.
     #[serde(rename = "n")]
     pub nodes: Vec<NodeId>,
-    /// How they came to be that.
+    /// The reassignment state of the voter set.
     #[serde(rename = "s")]
     pub shift: Shift,
 }
 
-/// One thing that an operator wants of the members.
+/// A membership change requested by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// This node joins; if it is a member, it has this zone and capacity from now on.
+    /// Adds the node, or updates its zone and capacity if it is already a member.
     Put(Member),
-    /// This node leaves.
+    /// Removes the node.
     Remove(NodeId),
 }
 
 impl MemberChange {
-    /// The node that it is about.
+    /// Returns the node that the change affects.
     #[must_use]
     pub const fn node(&self) -> NodeId {
         match self {
@@ -132,56 +138,56 @@ impl MemberChange {
     }
 }
 
-/// A plan that was committed.
+/// A history entry for a committed plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
-    /// The version that began it.
+    /// The layout version that started the plan.
     #[serde(rename = "v")]
     pub version: LayoutVersion,
-    /// When, in milliseconds since 1970.
+    /// The commit time, in milliseconds since the Unix epoch.
     #[serde(rename = "t")]
     pub at: u64,
-    /// What it changes, as people read it.
+    /// Human-readable descriptions of the changes.
     #[serde(rename = "w")]
     pub what: Vec<String>,
 }
 
-/// What tells a layout from the first one of its cluster, besides members and lists.
+/// The rebalance state of a layout. It has the default value in a cluster's first layout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Course {
-    /// Drawn for this version: no other has it.
+    /// A random nonce that distinguishes this layout from any other with the same version number.
     #[serde(rename = "w")]
     pub word: u32,
-    /// Partitions whose owners are not as in the first layout, or were others for a while.
+    /// The state of every partition that has been reassigned since the first layout.
     #[serde(rename = "s", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shifts: BTreeMap<Partition, Shift>,
-    /// Who decides; as long as nobody is named, the first members of the first layout.
+    /// The metadata voters. `None` means the first members of the first layout.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub deciders: Option<Circle>,
-    /// The layout that all partitions are on their way to.
+    /// The target layout of the rebalance in progress.
     #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Box<Layout>>,
-    /// The members before the plan that is being carried out: those to go back to if it is cancelled.
+    /// The members before the current plan was committed. Cancelling the plan restores them.
     #[serde(rename = "o", default, skip_serializing_if = "Vec::is_empty")]
     pub origin: Vec<Member>,
-    /// Members that are to go, and of which nothing is awaited: they were down.
+    /// Abandoned members, which the plan removes without waiting for them because they were down.
     #[serde(rename = "x", default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<NodeId>,
-    /// What is wanted next, and not committed.
+    /// Changes that are staged but not yet committed.
     #[serde(rename = "p", default, skip_serializing_if = "Vec::is_empty")]
     pub staged: Vec<MemberChange>,
-    /// The last plans that were committed, the latest last.
+    /// The most recently committed plans, oldest first.
     #[serde(rename = "h", default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<Commit>,
 }
 
-/// The parts of the layout that follows another one.
+/// The contents of the next layout version, before validation.
 #[derive(Clone, Debug)]
 pub struct Successor {
-    /// All members.
+    /// All members, including gateways.
     pub members: Vec<Member>,
-    /// For each partition its owners and those behind them, in order.
+    /// The preference list of each partition: replicas first, then fallback nodes.
     pub lists: Vec<Vec<NodeId>>,
-    /// The rest.
+    /// The rebalance state.
     pub course: Course,
 }

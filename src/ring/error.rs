@@ -1,37 +1,40 @@
-//! Why a layout cannot be made or is not believed.
+//! Errors from computing or validating a layout.
 
 use crate::types::NodeId;
 
-/// A layout that cannot be made from what was given, or stored bytes that are no sound layout.
+/// An invalid input to layout computation, or an invalid stored layout.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LayoutError {
-    /// Not a number of partitions.
-    #[error("a cluster cannot have {0} partitions: take a power of two from 1 to 65536")]
+    /// The partition count is not a power of two from 1 to 65,536.
+    #[error("invalid partition count {0}: use a power of two from 1 to 65536")]
     PartitionCount(u32),
-    /// Nobody could own anything.
-    #[error("no member has capacity: give at least one node a capacity above 0")]
+    /// All members are gateways, or there are no members.
+    #[error("no member has capacity: set the capacity of at least one node above 0")]
     NoStorage,
-    /// Two entries for one node.
+    /// The member list contains a node twice.
     #[error("node {0} is listed twice: remove one of its entries")]
     DuplicateNode(NodeId),
-    /// More members than a layout holds.
-    #[error("{count} members are more than a layout holds: at most {limit}")]
+    /// The member list exceeds the size limit of a layout.
+    #[error("too many members: a layout supports at most {limit}, but {count} were given")]
     TooManyMembers {
-        /// How many were given.
+        /// The number of members given.
         count: usize,
-        /// How many are allowed.
+        /// The maximum number of members.
         limit: usize,
     },
-    /// A zone name or tags beyond their limits.
-    #[error("node {node} has a zone or tags beyond 255 bytes or 64 tags: shorten them")]
+    /// A member's zone name or tags exceed their limits.
+    #[error(
+        "zone or tags of node {node} are too long: use at most 64 tags, and at most 255 bytes \
+         for the zone and for each tag"
+    )]
     TextTooLong {
-        /// The node in question.
+        /// The affected node.
         node: NodeId,
     },
-    /// The last version number was reached.
-    #[error("layout version {0} has no successor")]
+    /// The version number would overflow.
+    #[error("cannot create a layout after layout version {0}: the version number would overflow")]
     NoNextVersion(u64),
-    /// Stored bytes that break an invariant.
-    #[error("a stored layout is unsound: {0}; fetch it from another node")]
+    /// A stored layout violates an invariant.
+    #[error("stored layout is invalid: {0}; fetch the layout from another node")]
     Unsound(&'static str),
 }

@@ -1,4 +1,4 @@
-//! Which erasure codes a layout can hold, judged by the placement of every partition.
+//! Erasure code placement checks: whether a code fits a layout and survives the loss of a zone.
 
 use std::collections::BTreeMap;
 
@@ -6,31 +6,34 @@ use super::layout::Layout;
 use super::token::Partition;
 use crate::types::{Code, Zone};
 
-/// A code is compared with this many replicas: it must survive the loss of a zone wherever they do.
+/// The replication factor used as the baseline. A code must survive a zone loss wherever this many
+/// replicas would.
 const REPLICAS: usize = 3;
 
-/// How a layout spreads the fragments of erasure codes over zones.
+/// A summary of how a layout spreads erasure-coded fragments over zones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FragmentPlacement {
-    /// Element `i` is the highest zone load of any partition for a code of `i + 1` fragments. The length is that of
-    /// the shortest preference list.
+    /// Element `i` is the highest zone load of any partition for a code with `i + 1` fragments. The
+    /// length equals the length of the shortest preference list.
     zone_loads: Vec<usize>,
 }
 
 impl FragmentPlacement {
-    /// Whether every partition has a node for each fragment of `code`.
+    /// Returns whether every partition has a node for each fragment of `code`.
     #[must_use]
     pub const fn fits(&self, code: Code) -> bool {
         code.fragments() <= self.zone_loads.len()
     }
 
-    /// The highest [`Layout::zone_load`] of any partition; `None` if `code` does not fit.
+    /// Returns the highest [`Layout::zone_load`] of any partition, or `None` if `code` does not
+    /// fit.
     #[must_use]
     pub fn zone_load(&self, code: Code) -> Option<usize> {
         self.zone_loads.get(code.fragments() - 1).copied()
     }
 
-    /// Whether `code` fits, and survives the loss of a zone in every partition in which three replicas would.
+    /// Returns whether `code` fits, and survives the loss of a zone in every partition where three
+    /// replicas would.
     #[must_use]
     pub fn is_zone_safe(&self, code: Code) -> bool {
         self.zone_load(code).is_some_and(|load| load <= code.parity())
@@ -38,26 +41,28 @@ impl FragmentPlacement {
 }
 
 impl Layout {
-    /// The target layout of the plan in progress, or this layout if there is no plan.
+    /// Returns the target layout of the plan in progress, or this layout if there is no plan.
     #[must_use]
     pub fn target(&self) -> &Self {
         self.course().goal.as_deref().unwrap_or(self)
     }
 
-    /// Whether a plan is in progress that has yet to shorten every preference list.
+    /// Returns whether a plan is in progress whose shortest preference list is shorter than any
+    /// current list.
     #[must_use]
     pub fn is_shrinking(&self) -> bool {
         self.course().goal.as_ref().is_some_and(|goal| goal.shortest_list() < self.shortest_list())
     }
 
-    /// The most fragments of `code` that one zone holds in `partition`. It is zero where three replicas would share
-    /// one zone, because no way of storing the data survives the loss of that zone.
+    /// Returns the largest number of fragments of `code` that one zone holds in `partition`.
+    /// Returns zero if three replicas would all be in one zone, because replication would not
+    /// survive the loss of that zone either.
     #[must_use]
     pub fn zone_load(&self, partition: Partition, code: Code) -> usize {
         self.zone_loads(partition).into_iter().take(code.fragments()).max().unwrap_or(0)
     }
 
-    /// How this layout spreads fragments. The computation visits every partition.
+    /// Computes how this layout spreads fragments. The computation visits every partition.
     #[must_use]
     pub fn fragment_placement(&self) -> FragmentPlacement {
         let worst = |one: Vec<usize>, other: Vec<usize>| {
@@ -72,7 +77,7 @@ impl Layout {
         self.partitions().iter().map(length).min().unwrap_or(0)
     }
 
-    /// The zone load of each prefix of the preference list of `partition`.
+    /// Returns the zone load of each prefix of the preference list of `partition`.
     fn zone_loads(&self, partition: Partition) -> Vec<usize> {
         let list = self.preference_list(partition);
         let members = list.all().iter().filter_map(|node| self.member(*node));

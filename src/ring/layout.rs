@@ -1,4 +1,4 @@
-//! The frozen result of placement: which node owns which partition.
+//! The cluster layout: an immutable, versioned assignment of partitions to nodes.
 
 use std::fmt;
 
@@ -14,10 +14,10 @@ use super::token::{Partition, PartitionCount, Token};
 use crate::codec::encode_message;
 use crate::types::{ClusterId, NodeId};
 
-/// The most members of one layout, gateways included.
+/// The maximum number of members in a layout, including gateways.
 pub const MEMBERS_MAX: usize = 10_000;
 
-/// Numbers the layouts of a cluster: the first is 1, each change adds one.
+/// A layout's version number. The first layout is version 1, and each change adds one.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -30,20 +30,22 @@ impl fmt::Display for LayoutVersion {
     }
 }
 
-/// Members that decide what every member keeps: beyond these more would only be slower.
+/// The maximum number of metadata voters. More voters would only slow down decisions.
 pub const DECIDERS_MAX: usize = 7;
 
-/// Who owns what, in one version. Immutable; share it in an `Arc`.
+/// One version of the assignment of partitions to nodes. A layout is immutable, so share it in an
+/// `Arc`.
 ///
-/// At its largest (65,536 partitions, lists of 20) it takes 2.6 MB, in memory and shipped.
+/// The largest layout (65,536 partitions with 20 nodes per list) takes 2.6 MB, both in memory and
+/// on the wire.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Layout {
     cluster: ClusterId,
     version: LayoutVersion,
     partitions: PartitionCount,
     members: Vec<Member>,
-    // Row after row: the preference list of each partition as indexes into `members`. While owners change, some
-    // are shorter than others, and end in vacant places.
+    // The concatenated preference lists, as indexes into `members`. During a rebalance, shorter
+    // lists are padded with `VACANT`.
     lists: Vec<u16>,
     list_length: usize,
     course: Course,
@@ -51,10 +53,11 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// The first layout of a cluster, version 1.
+    /// Computes the first layout of a cluster, which has version 1.
     ///
     /// # Errors
-    /// [`LayoutError`] if nobody has capacity, a node is listed twice, or a limit is passed.
+    /// Returns [`LayoutError`] if no member has capacity, a node is listed twice, or a limit is
+    /// exceeded.
     pub fn first(
         cluster: ClusterId,
         partitions: PartitionCount,
@@ -66,11 +69,12 @@ impl Layout {
         Self::of_table(cluster, LayoutVersion(1), partitions, members, &roster, table)
     }
 
-    /// The layout that follows this one, with other members. Placement keeps what still fits, so
-    /// that little moves: see [`Layout::movement`].
+    /// Computes the next layout for a new set of members. Placement keeps existing assignments
+    /// where possible to minimize data movement (see [`Layout::movement`]).
     ///
     /// # Errors
-    /// [`LayoutError`] if nobody has capacity, a node is listed twice, or a limit is passed.
+    /// Returns [`LayoutError`] if no member has capacity, a node is listed twice, or a limit is
+    /// exceeded.
     pub fn next(&self, members: Vec<Member>) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
@@ -81,17 +85,17 @@ impl Layout {
         Self::of_table(self.cluster, version, self.partitions, members, &roster, table)
     }
 
-    /// The layout that follows this one and consists of these parts, whatever placement would say.
+    /// Builds the next layout version from the given contents, without running placement.
     ///
     /// # Errors
-    /// [`LayoutError`] if they make no sound layout.
+    /// Returns [`LayoutError`] if the contents do not form a valid layout.
     pub fn succeeded(&self, next: Successor) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
         let Successor { members, lists, course } = next;
         let members = in_id_order(members)?;
         if course.deciders.as_ref().is_some_and(|circle| circle.nodes.is_empty()) {
-            return Err(LayoutError::Unsound("nobody would decide the layout after it"));
+            return Err(LayoutError::Unsound("it has no metadata voters"));
         }
         let width = lists.iter().map(Vec::len).max().unwrap_or(0).min(LIST_LENGTH_MAX);
         let place = |node: &NodeId| {
@@ -101,7 +105,9 @@ impl Layout {
         let mut cells = Vec::with_capacity(width * lists.len());
         for list in &lists {
             let row = list.iter().take(width).map(|node| {
-                place(node).ok_or(LayoutError::Unsound("a list names a node that is no member"))
+                place(node).ok_or(LayoutError::Unsound(
+                    "a preference list contains a node that is not a member",
+                ))
             });
             let filled = cells.len() + width;
             for cell in row {
@@ -113,25 +119,25 @@ impl Layout {
         Self::checked(self.cluster, version, self.partitions, members, Lists { cells, course })
     }
 
-    /// How its owners came to be who they are, and where they are going.
+    /// Returns the rebalance state.
     #[must_use]
     pub const fn course(&self) -> &Course {
         &self.course
     }
 
-    /// What became of the owners of a partition since the first layout; `None` if nothing did.
+    /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
     pub fn shift(&self, partition: Partition) -> Option<&Shift> {
         self.course.shifts.get(&partition)
     }
 
-    /// The epoch that the owners of a partition are in.
+    /// Returns the current epoch of a partition.
     #[must_use]
     pub fn epoch(&self, partition: Partition) -> Epoch {
         self.shift(partition).map_or(Epoch::FIRST, |shift| shift.epoch)
     }
 
-    /// The members that decide what every member keeps.
+    /// Returns the metadata voters.
     #[must_use]
     pub fn deciders(&self) -> Circle {
         self.course.deciders.clone().unwrap_or_else(|| Circle {
@@ -140,57 +146,58 @@ impl Layout {
         })
     }
 
-    /// The cluster that this layout belongs to.
+    /// Returns the ID of the cluster that this layout belongs to.
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// Its version.
+    /// Returns the layout version.
     #[must_use]
     pub const fn version(&self) -> LayoutVersion {
         self.version
     }
 
-    /// How many partitions the ring is cut into; the same in all versions.
+    /// Returns the number of partitions, which is the same in all versions.
     #[must_use]
     pub const fn partitions(&self) -> PartitionCount {
         self.partitions
     }
 
-    /// All members, gateways included, in id order.
+    /// Returns all members, including gateways, sorted by node ID.
     #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// A member by its id.
+    /// Returns the member with the given node ID.
     #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         let index = self.members.binary_search_by_key(&node, |member| member.node);
         index.ok().and_then(|index| self.members.get(index))
     }
 
-    /// How many members have capacity.
+    /// Returns the number of members with nonzero capacity.
     #[must_use]
     pub fn storage_nodes(&self) -> usize {
         self.members.iter().filter(|member| member.capacity.owns()).count()
     }
 
-    /// The partition of a routing key.
+    /// Returns the partition of a routing key.
     #[must_use]
     pub fn partition_of(&self, routing_key: &[u8]) -> Partition {
         self.partitions.partition_of(Token::of(routing_key))
     }
 
-    /// Owners and fallbacks of a partition; empty if the layout has no such partition.
+    /// Returns the replicas and fallback nodes of a partition. The list is empty if the partition
+    /// does not exist.
     #[must_use]
     pub fn preference_list(&self, partition: Partition) -> PreferenceList {
         let row = self.row(partition);
         PreferenceList::new(row.iter().map(|index| self.members[usize::from(*index)].node))
     }
 
-    /// The partitions of which `node` is among the first `n` owners, ascending.
+    /// Returns the partitions that `node` stores at replication factor `n`, in ascending order.
     pub fn owned_by(&self, node: NodeId, n: usize) -> impl Iterator<Item = Partition> + '_ {
         let index = self.members.binary_search_by_key(&node, |member| member.node).ok();
         self.partitions.iter().filter(move |partition| {
@@ -199,47 +206,49 @@ impl Layout {
         })
     }
 
-    /// A digest over everything in this layout: equal on all nodes for equal layouts, different
-    /// for different ones.
+    /// Returns a digest of the entire layout. Every node computes the same digest for equal
+    /// layouts, and different layouts have different digests.
     #[must_use]
     pub const fn digest(&self) -> [u8; 16] {
         self.digest
     }
 
-    /// How many nodes a preference list has at most.
+    /// Returns the length of the longest preference list.
     pub(super) const fn list_length(&self) -> usize {
         self.list_length
     }
 
-    /// What follows this layout if nothing changes: the start of every other successor.
+    /// Returns a draft of the next version with unchanged contents, for the caller to modify.
     #[must_use]
     pub fn successor(&self) -> Successor {
         let list = |partition| self.preference_list(partition).all().to_vec();
         Successor {
             members: self.members().to_vec(),
             lists: self.partitions().iter().map(list).collect(),
-            // Named, or members that only just joined would be among the first ones.
+            // Record the voters explicitly. Otherwise, a new member could become a voter by
+            // default.
             course: Course { deciders: Some(self.deciders()), ..self.course().clone() },
         }
     }
 
-    /// All preference lists, row after row, as indexes into the members.
+    /// Returns the concatenated preference lists, as indexes into the members.
     pub(super) fn lists(&self) -> &[u16] {
         &self.lists
     }
 
-    /// One preference list, as indexes into the members.
+    /// Returns one preference list, as indexes into the members.
     pub(super) fn row(&self, partition: Partition) -> &[u16] {
         let start = partition.0 as usize * self.list_length;
         filled(self.lists.get(start..start + self.list_length).unwrap_or(&[]))
     }
 
-    /// The preference lists of all partitions, as indexes into the members.
+    /// Iterates over the preference lists of all partitions, as indexes into the members.
     pub(super) fn rows(&self) -> impl Iterator<Item = &[u16]> {
         self.lists.chunks_exact(self.list_length).map(filled)
     }
 
-    /// How many partitions each member owns at `n` copies, in member order.
+    /// Returns the number of partitions that each member stores at replication factor `n`, in
+    /// member order.
     pub(super) fn loads(&self, n: usize) -> Vec<usize> {
         let mut loads = vec![0; self.members.len()];
         for row in self.rows() {
@@ -250,7 +259,8 @@ impl Layout {
         loads
     }
 
-    /// Puts a layout together and checks it, whether it was placed here or read from bytes.
+    /// Assembles and validates a layout. Both computed and decoded layouts pass through this
+    /// function.
     pub(super) fn checked(
         cluster: ClusterId,
         version: LayoutVersion,
@@ -269,7 +279,7 @@ impl Layout {
         }
         let is_whole = lists.len() == list_length * partitions.get() as usize;
         if !is_whole || !(1..=LIST_LENGTH_MAX).contains(&list_length) {
-            return Err(LayoutError::Unsound("its lists have another length than its members say"));
+            return Err(LayoutError::Unsound("its preference lists have the wrong length"));
         }
         let mut layout = Self {
             cluster,
@@ -289,17 +299,19 @@ impl Layout {
     fn check_rows(&self) -> Result<(), LayoutError> {
         for row in self.rows() {
             if row.is_empty() {
-                return Err(LayoutError::Unsound("a partition has no owner"));
+                return Err(LayoutError::Unsound("a partition has no replicas"));
             }
             for (slot, index) in row.iter().enumerate() {
                 let Some(member) = self.members.get(usize::from(*index)) else {
-                    return Err(LayoutError::Unsound("a list names a node that is no member"));
+                    return Err(LayoutError::Unsound(
+                        "a preference list contains a node that is not a member",
+                    ));
                 };
                 if !member.capacity.owns() {
-                    return Err(LayoutError::Unsound("a list names a gateway"));
+                    return Err(LayoutError::Unsound("a preference list contains a gateway"));
                 }
                 if row[..slot].contains(index) {
-                    return Err(LayoutError::Unsound("a list names a node twice"));
+                    return Err(LayoutError::Unsound("a preference list contains a node twice"));
                 }
             }
         }
@@ -325,7 +337,8 @@ impl Layout {
         Self::checked(cluster, version, partitions, members, Lists { cells, course })
     }
 
-    /// The lists of this layout in the ranks of another roster; nodes that it lacks are vacant.
+    /// Translates this layout's lists into the ranks of `roster`. Slots of nodes that are not in
+    /// `roster` become vacant.
     fn table_for(&self, roster: &Roster) -> Table {
         let ranks: Vec<_> = self
             .members
@@ -341,8 +354,8 @@ impl Layout {
         table
     }
 
-    /// SHA-256 over the layout's own bytes rather than its encoding, so that a later format with
-    /// the same content has the same digest.
+    /// Computes a truncated SHA-256 of the layout's fields. Hashing the fields instead of the
+    /// stored encoding keeps the digest stable across format changes.
     fn computed_digest(&self) -> [u8; 16] {
         let mut bytes = Vec::with_capacity(self.lists.len() * 2 + self.members.len() * 64);
         let text = |bytes: &mut Vec<u8>, text: &str| {
@@ -363,7 +376,7 @@ impl Layout {
         }
         self.lists.iter().for_each(|index| bytes.extend_from_slice(&index.to_le_bytes()));
         if self.course != Course::default() {
-            // It consists of numbers, ids and text: all of that can be encoded.
+            // Encoding cannot fail, because the value contains only numbers, IDs and strings.
             bytes.extend_from_slice(&encode_message(&self.course).unwrap_or_default());
         }
         let sum = ::ring::digest::digest(&::ring::digest::SHA256, &bytes);
@@ -374,7 +387,7 @@ impl Layout {
 }
 
 impl fmt::Debug for Layout {
-    // Without the lists, which may be megabytes.
+    // The lists are omitted because they can take megabytes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Layout")
             .field("cluster", &self.cluster)
@@ -386,19 +399,19 @@ impl fmt::Debug for Layout {
     }
 }
 
-/// The preference lists of a layout, row after row, and how they came to be.
+/// The concatenated preference lists of a layout, together with its rebalance state.
 pub(super) struct Lists {
     pub(super) cells: Vec<u16>,
     pub(super) course: Course,
 }
 
-/// A preference list without the vacant places behind it.
+/// Returns a preference list without its trailing vacant slots.
 fn filled(row: &[u16]) -> &[u16] {
     let length = row.iter().position(|cell| *cell == VACANT).unwrap_or(row.len());
     &row[..length]
 }
 
-/// Sorts members by id and checks them.
+/// Sorts members by node ID and validates them.
 fn in_id_order(mut members: Vec<Member>) -> Result<Vec<Member>, LayoutError> {
     if members.len() > MEMBERS_MAX {
         return Err(LayoutError::TooManyMembers { count: members.len(), limit: MEMBERS_MAX });

@@ -1,4 +1,4 @@
-//! The nodes of a layout and what they contribute.
+//! Cluster members and their capacities.
 
 use std::fmt;
 
@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{NodeId, Zone};
 
-/// How much a node contributes, in any unit that the whole cluster shares (GiB, say): only
-/// ratios matter. Zero makes a gateway, which coordinates and owns nothing.
+/// A node's relative storage capacity. Only ratios matter, so any unit works (GiB, for example) if
+/// all nodes use it. A node with zero capacity is a gateway, which coordinates requests but stores
+/// no partitions.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -15,10 +16,10 @@ use crate::types::{NodeId, Zone};
 pub struct Capacity(pub u32);
 
 impl Capacity {
-    /// A gateway's capacity: none.
+    /// The capacity of a gateway, which is zero.
     pub const GATEWAY: Self = Self(0);
 
-    /// Whether a node of this capacity owns partitions.
+    /// Returns whether a node with this capacity stores partitions.
     #[must_use]
     pub const fn owns(self) -> bool {
         self.0 > 0
@@ -31,28 +32,28 @@ impl fmt::Display for Capacity {
     }
 }
 
-/// One node of a layout.
+/// A node in a layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// What it fails together with. At most 255 bytes.
+    /// The node's failure domain, at most 255 bytes.
     pub zone: Zone,
-    /// What it contributes.
+    /// The node's relative storage capacity.
     pub capacity: Capacity,
-    /// Words that administrators attach to it; placement does not read them. At most 64 of at
-    /// most 255 bytes.
+    /// Labels set by the operator and ignored by placement. At most 64 tags of at most 255 bytes
+    /// each.
     #[serde(default)]
     pub tags: Vec<String>,
 }
 
 impl Member {
-    /// The longest zone name or tag, in bytes.
+    /// The maximum length of a zone name or tag, in bytes.
     const TEXT_BYTES_MAX: usize = 255;
-    /// The most tags of one node.
+    /// The maximum number of tags per node.
     const TAGS_MAX: usize = 64;
 
-    /// Whether zone and tags keep to their limits.
+    /// Returns whether the zone name and the tags are within their limits.
     pub(super) fn text_is_bounded(&self) -> bool {
         self.zone.as_str().len() <= Self::TEXT_BYTES_MAX
             && self.tags.len() <= Self::TAGS_MAX

@@ -1,21 +1,24 @@
-//! Who owns which slice of the key space (Dynamo §4.2, §4.3, §6.2). Pure and deterministic.
+//! The hash ring, which maps keys to partitions and partitions to nodes (Dynamo §4.2, §4.3, §6.2).
+//! This module is deterministic and performs no I/O.
 //!
-//! A routing key hashes to a [`Token`], the token's top bits name a [`Partition`], and the
-//! [`Layout`] holds one [`PreferenceList`] per partition: owners first, fallbacks after them.
-//! A layout is computed once, by the administrator's node, then shipped and never recomputed.
+//! A routing key hashes to a [`Token`], and the token's top bits select a [`Partition`]. The
+//! [`Layout`] holds one [`PreferenceList`] per partition, with the replicas first and the fallback
+//! nodes after them. One node computes a layout and sends it to the others, which never recompute
+//! it.
 //!
 //! # Invariants
-//! 1. The nodes of a preference list are distinct, and each has capacity: gateways own nothing
-//!    (`ring::properties`).
-//! 2. Zones before capacity: the first `n` nodes of a list take at most `L` nodes of a zone, and
-//!    at least `min(nodes of the zone, L - 1)`, where `L` is the least number with
-//!    `sum over zones of min(nodes of the zone, L) >= n`. For three copies: three zones where
-//!    there are three, both zones where there are two.
-//! 3. Capacity within that: a node's fair share is its capacity's part of all copies, clipped to
-//!    what invariants 1 and 2 permit. At three copies no node holds more than
-//!    `ceil(1.05 * fair)` or fewer than `floor(0.95 * fair)` partitions.
-//! 4. The same members in any order give the same layout, and equal layouts have equal digests.
-//! 5. Bytes that are no sound layout are refused; none make a node panic.
+//! 1. The nodes of a preference list are distinct and have nonzero capacity, so gateways store no
+//!    partitions (tested in `ring::properties`).
+//! 2. Zone spread takes priority over capacity. The first `n` nodes of a list include at most `L`
+//!    nodes of each zone, and at least `min(nodes of the zone, L - 1)`, where `L` is the smallest
+//!    number with `sum over zones of min(nodes of the zone, L) >= n`. At replication factor 3, the
+//!    replicas span three zones if the cluster has three, and both zones if it has two.
+//! 3. A node's fair share of all replicas is proportional to its capacity, within the limits of
+//!    invariants 1 and 2. At replication factor 3, no node holds more than `ceil(1.05 * fair)` or
+//!    fewer than `floor(0.95 * fair)` partitions.
+//! 4. The same members produce the same layout in any input order, and equal layouts have equal
+//!    digests.
+//! 5. Decoding rejects bytes that are not a valid layout, and never panics.
 
 mod course;
 mod error;

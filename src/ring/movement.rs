@@ -1,4 +1,4 @@
-//! What a change of layout copies, against what it would have to.
+//! Data movement between two layouts, compared with the theoretical minimum.
 
 use serde::Serialize;
 
@@ -6,22 +6,23 @@ use super::layout::Layout;
 use super::roster::Roster;
 use super::share::Shares;
 
-/// The copies that a change of layout moves.
+/// The number of partition replicas that a layout change moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Movement {
-    /// Copies of partitions that a node gains.
+    /// The number of partition replicas assigned to a node that did not have them before.
     pub moved: usize,
-    /// The fewest that any layout of the same members could gain that keeps every node within
-    /// the same bounds: 5 % around its fair share, or what the new layout gives it. Never more
-    /// than `moved`. New zones may demand more, for they split copies that lie together.
+    /// A lower bound on `moved` for any layout with the same members and the same load bounds. A
+    /// node's bounds are 5 % around its fair share, widened to include its load in the new layout.
+    /// New zones can force more movement, because replicas that share a zone must then be
+    /// separated.
     pub minimum: usize,
 }
 
 impl Layout {
-    /// What the change from this layout to `to` moves, at `n` copies.
+    /// Returns the data movement from this layout to `to` at replication factor `n`.
     ///
-    /// Meant for two layouts of one cluster; if they differ in their number of partitions, every
-    /// copy moves.
+    /// Both layouts should belong to the same cluster. If their partition counts differ, every
+    /// replica counts as moved.
     #[must_use]
     pub fn movement(&self, to: &Self, n: usize) -> Movement {
         if self.partitions() != to.partitions() {
@@ -36,8 +37,8 @@ impl Layout {
         Movement { moved, minimum: self.movement_minimum(to, n) }
     }
 
-    /// Every node below its bounds must gain up to them, and of what is wanted nothing is there
-    /// already but what the nodes hold within theirs; whichever is more.
+    /// Returns the larger of two lower bounds: the replicas that underloaded nodes must gain, and
+    /// the replicas that remain after each node keeps as many as its upper bound allows.
     fn movement_minimum(&self, to: &Self, n: usize) -> usize {
         let roster = Roster::of(to.members());
         let shares = Shares::new(&roster, to.partitions().get(), n);

@@ -1,18 +1,19 @@
-//! The first slots of each list, under bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
+//! Placement of the first three slots of each preference list, using consistent hashing with
+//! bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
 //!
 //! # Invariants
-//! 1. A filled row has distinct nodes, and no more of one zone than the roster's limit.
-//! 2. `loads` counts exactly the filled slots of each node.
+//! 1. The nodes of a filled row are distinct, and no zone exceeds the roster's zone limit.
+//! 2. `loads` equals the number of filled slots of each node.
 
 use super::placement::{Ground, Table, VACANT};
 use super::repair;
 use super::roster::{Rank, Roster};
 use super::share::Shares;
 
-/// How many slots are placed under bounded loads: the default number of copies.
+/// The number of slots placed with bounded loads, which equals the default replication factor.
 pub(super) const OWNERS_PLACED: usize = 3;
 
-/// Fills the first slots of `table`.
+/// Fills the first slots of every row of `table`.
 pub(super) fn place(ground: &Ground<'_>, table: &mut Table) {
     let mut owners = Owners::new(ground.roster, table.partitions(), table.width());
     owners.keep(&ground.previous);
@@ -26,7 +27,7 @@ pub(super) fn place(ground: &Ground<'_>, table: &mut Table) {
     }
 }
 
-/// The owners while they are being placed.
+/// The state of a replica placement in progress.
 pub(super) struct Owners<'a> {
     pub(super) roster: &'a Roster,
     pub(super) shares: Shares,
@@ -47,17 +48,17 @@ impl<'a> Owners<'a> {
         }
     }
 
-    /// How many partitions a node holds.
+    /// Returns the number of partitions assigned to a node.
     pub(super) fn load(&self, rank: Rank) -> usize {
         self.loads[usize::from(rank)]
     }
 
-    /// How full a node is, against its fair share.
+    /// Returns a node's load divided by its fair share.
     fn fullness(&self, rank: Rank) -> f64 {
         self.load(rank) as f64 / self.shares.fair(rank).max(f64::MIN_POSITIVE)
     }
 
-    /// Whether `rank` may take `slot` of a row, whoever has that slot now.
+    /// Returns whether `rank` may take `slot` of a row, ignoring the slot's current node.
     pub(super) fn admits(&self, partition: u32, slot: usize, rank: Rank) -> bool {
         let zone = self.roster.zone(rank);
         let mut of_zone = 0;
@@ -73,7 +74,7 @@ impl<'a> Owners<'a> {
         of_zone < self.zone_limit
     }
 
-    /// Gives a slot to `rank`, which the row admits, in place of whoever has it.
+    /// Assigns a slot to `rank`, replacing its current node. The caller must have checked `admits`.
     pub(super) fn assign(&mut self, partition: u32, slot: usize, rank: Rank) {
         let before = std::mem::replace(self.table.slot_mut(partition, slot), rank);
         if before != VACANT {
@@ -82,7 +83,8 @@ impl<'a> Owners<'a> {
         self.loads[usize::from(rank)] += 1;
     }
 
-    /// Takes over the owners of an earlier layout, wherever distinctness still permits them.
+    /// Copies the assignments of the previous layout that still satisfy the node and zone
+    /// constraints.
     fn keep(&mut self, previous: &Table) {
         let slots = self.table.width().min(previous.width());
         for partition in 0..self.table.partitions() {
@@ -95,7 +97,7 @@ impl<'a> Owners<'a> {
         }
     }
 
-    /// Fills what is vacant, along each partition's walk.
+    /// Fills the vacant slots, following each partition's ring walk.
     fn fill(&mut self, walks: &[Vec<Rank>]) {
         for (partition, walk) in (0..).zip(walks) {
             for slot in 0..self.table.width() {
@@ -108,8 +110,8 @@ impl<'a> Owners<'a> {
 
     fn fill_slot(&mut self, partition: u32, slot: usize, walk: &[Rank]) {
         let admitted = |rank: &Rank| self.admits(partition, slot, *rank);
-        // Nodes short of their least share come first, or they would take partitions from others
-        // later: a second move for what one would do.
+        // Prefer nodes below their lower bound. Otherwise, they would take partitions from other
+        // nodes later, which causes a second move.
         let short = |rank: &Rank| self.load(*rank) < self.shares.least(*rank);
         let room = |rank: &Rank| self.load(*rank) < self.shares.most(*rank);
         let met = |fits: &dyn Fn(&Rank) -> bool| {
@@ -118,8 +120,8 @@ impl<'a> Owners<'a> {
         let choice = met(&short)
             .or_else(|| met(&room))
             .or_else(|| self.emptiest(|rank| room(rank) && admitted(rank)));
-        // Where nobody admitted has room, somebody takes more than it should until `level`: fair
-        // shares are a feasible flow, so there is a chain of moves that relieves it.
+        // If no eligible node has spare capacity, overload one node until `level` runs. The fair
+        // shares form a feasible flow, so a chain of moves exists that removes the overload.
         if let Some(rank) = choice.or_else(|| self.emptiest(admitted)) {
             self.assign(partition, slot, rank);
         }
@@ -130,7 +132,8 @@ impl<'a> Owners<'a> {
         self.roster.ranks().filter(fits).min_by(by_fullness)
     }
 
-    /// Brings every node within its band: first by single moves, then by chains of moves.
+    /// Brings every node's load within its bounds, first with single moves and then with chains of
+    /// moves.
     fn level(&mut self) {
         for rank in self.roster.ranks() {
             self.pull(rank);
@@ -141,7 +144,7 @@ impl<'a> Owners<'a> {
         repair::level(self);
     }
 
-    /// Lets a node short of its least share take partitions over from nodes above theirs.
+    /// Moves partitions to a node below its lower bound from nodes above their fair share.
     fn pull(&mut self, rank: Rank) {
         if self.load(rank) >= self.shares.least(rank) {
             return;
@@ -156,7 +159,7 @@ impl<'a> Owners<'a> {
         }
     }
 
-    /// The slot of a row that `taker` may take from a node above its fair share.
+    /// Returns the slot of the most overloaded node in a row that `taker` may replace.
     fn fullest_slot(&self, partition: u32, taker: Rank) -> Option<usize> {
         let row = self.table.row(partition);
         if row.contains(&taker) {
@@ -168,7 +171,7 @@ impl<'a> Owners<'a> {
             .max_by(|a, b| self.fullness(row[*a]).total_cmp(&self.fullness(row[*b])))
     }
 
-    /// Lets a node above its most hand partitions to nodes below their fair share.
+    /// Moves partitions from a node above its upper bound to nodes below their fair share.
     fn push(&mut self, rank: Rank) {
         for partition in self.roster.orbit(rank, self.table.partitions()) {
             if self.load(rank) <= self.shares.most(rank) {
@@ -186,8 +189,8 @@ impl<'a> Owners<'a> {
         }
     }
 
-    /// Puts the first two owners of each row in different zones where the row has two, so that
-    /// buckets of two copies are spread as well.
+    /// Puts the first two replicas of each row in different zones where possible, so that buckets
+    /// with replication factor 2 also span zones.
     fn spread_first_two(&mut self) {
         for partition in 0..self.table.partitions() {
             let [first, second, third] = *self.table.row(partition) else { return };

@@ -1,8 +1,8 @@
-//! From members to preference lists: the walk, the owners, the fallbacks.
+//! The placement algorithm, which computes preference lists from the members.
 //!
-//! The first three slots of each list are placed under bounded loads and repaired until they
-//! fit (`owners`, `repair`); the slots behind them follow, best effort (`tail`). Lists of an
-//! earlier layout are kept slot by slot wherever they still fit, so a change moves little.
+//! The first three slots of each list are placed with bounded loads and then balanced (`owners`,
+//! `repair`). The remaining slots are filled on a best-effort basis (`tail`). Assignments from the
+//! previous layout keep their slots where possible, so a change moves little data.
 
 use super::owners::{self, OWNERS_PLACED};
 use super::preference::LIST_LENGTH_MAX;
@@ -10,13 +10,13 @@ use super::roster::{Rank, Roster};
 use super::tail;
 use super::token::PartitionCount;
 
-/// A slot that nobody has taken yet. No rank is this large (`MEMBERS_MAX`).
+/// The marker for an unassigned slot. `MEMBERS_MAX` keeps every real rank below this value.
 pub(super) const VACANT: Rank = Rank::MAX;
 
-/// How many nodes of a walk are remembered for each partition.
+/// The number of nodes retained from each partition's ring walk.
 const WALK_LENGTH: usize = 32;
 
-/// Rows of ranks, one row per partition, all of one width.
+/// A table of node ranks with one fixed-width row per partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Table {
     width: usize,
@@ -24,51 +24,50 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// A table of vacant slots.
+    /// Creates a table in which all slots are vacant.
     pub(super) fn vacant(partitions: u32, width: usize) -> Self {
         Self { width, cells: vec![VACANT; partitions as usize * width] }
     }
 
-    /// How many slots a row has.
+    /// Returns the number of slots per row.
     pub(super) fn width(&self) -> usize {
         self.width
     }
 
-    /// How many rows there are.
+    /// Returns the number of rows.
     pub(super) fn partitions(&self) -> u32 {
         (self.cells.len() / self.width) as u32
     }
 
-    /// One partition's slots.
+    /// Returns the slots of one partition.
     pub(super) fn row(&self, partition: u32) -> &[Rank] {
         let start = partition as usize * self.width;
         &self.cells[start..start + self.width]
     }
 
-    /// One slot, to be written.
     pub(super) fn slot_mut(&mut self, partition: u32, slot: usize) -> &mut Rank {
         &mut self.cells[partition as usize * self.width + slot]
     }
 
-    /// All slots, row after row.
+    /// Returns all slots in row-major order.
     pub(super) fn into_cells(self) -> Vec<Rank> {
         self.cells
     }
 }
 
-/// What placement works from.
+/// The input of the placement algorithm.
 pub(super) struct Ground<'a> {
-    /// The nodes to place on.
+    /// The storage nodes.
     pub(super) roster: &'a Roster,
-    /// The nodes met from each partition's token, in order.
+    /// For each partition, the nodes found by walking the ring from its first token.
     pub(super) walks: Vec<Vec<Rank>>,
-    /// The lists to stay close to, in ranks of `roster`; vacant where a node is gone.
+    /// The previous preference lists, as ranks of `roster`. Slots of removed nodes are vacant.
     pub(super) previous: Table,
 }
 
-/// Places all partitions on the nodes of `roster`, close to `previous` if there is one.
+/// Places all partitions on the nodes of `roster`, changing `previous` as little as possible.
 ///
-/// `previous` has a row per partition, of any width, in ranks of `roster`.
+/// `previous` has one row per partition, may have any width, and contains ranks of `roster`.
 pub(super) fn place(roster: &Roster, partitions: PartitionCount, previous: Option<Table>) -> Table {
     let ring = roster.vnode_ring();
     let walk = |partition| ring.walk(partitions.start_of(partition), WALK_LENGTH);

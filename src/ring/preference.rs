@@ -1,13 +1,15 @@
-//! The nodes that a partition's records go to, in order (Dynamo §4.6).
+//! Preference lists: the ordered nodes that store a partition's records (Dynamo §4.6).
 
 use crate::types::NodeId;
 
-/// The longest preference list: enough for the widest erasure code (14) and its fallbacks.
+/// The maximum length of a preference list, which covers the widest erasure code (14 fragments) and
+/// its fallback nodes.
 pub const LIST_LENGTH_MAX: usize = 20;
 
-/// A partition's nodes: the first `n` are its owners, the rest its fallbacks, best first.
+/// The nodes of a partition in order of preference. At replication factor `n`, the first `n` are
+/// the replicas and the rest are fallback nodes.
 ///
-/// Empty only for a partition that the layout does not have.
+/// The list is empty only for a partition that does not exist in the layout.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PreferenceList {
     nodes: [NodeId; LIST_LENGTH_MAX],
@@ -15,7 +17,7 @@ pub struct PreferenceList {
 }
 
 impl PreferenceList {
-    /// The list of these nodes; what goes beyond [`LIST_LENGTH_MAX`] is left out.
+    /// Creates a list from the first [`LIST_LENGTH_MAX`] of these nodes.
     #[must_use]
     pub fn new(ids: impl Iterator<Item = NodeId>) -> Self {
         let mut list = Self { nodes: [NodeId::from_bytes([0; 16]); LIST_LENGTH_MAX], length: 0 };
@@ -26,25 +28,26 @@ impl PreferenceList {
         list
     }
 
-    /// The owners of a record with `n` copies: the first `n` nodes, or all if there are fewer.
+    /// Returns the replicas at replication factor `n`: the first `n` nodes, or all nodes if the
+    /// list is shorter.
     #[must_use]
     pub fn owners(&self, n: usize) -> &[NodeId] {
         &self.nodes[..n.min(self.length)]
     }
 
-    /// Who stands in for an owner, nearest first: the nodes after the owners.
+    /// Returns the fallback nodes at replication factor `n`, in order of preference.
     #[must_use]
     pub fn fallbacks(&self, n: usize) -> &[NodeId] {
         &self.nodes[n.min(self.length)..self.length]
     }
 
-    /// Owners and fallbacks together.
+    /// Returns the replicas followed by the fallback nodes.
     #[must_use]
     pub fn all(&self) -> &[NodeId] {
         &self.nodes[..self.length]
     }
 
-    /// Whether `node` is among the owners of a record with `n` copies.
+    /// Returns whether `node` is a replica at replication factor `n`.
     #[must_use]
     pub fn is_owner(&self, node: NodeId, n: usize) -> bool {
         self.owners(n).contains(&node)

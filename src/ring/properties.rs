@@ -1,4 +1,4 @@
-//! What must hold of placement, checked over random clusters.
+//! Property tests of placement on random clusters, and fixtures for the other ring tests.
 
 use proptest::prelude::{ProptestConfig, Strategy, any, proptest};
 use proptest::sample::Index;
@@ -8,12 +8,12 @@ use super::share::Shares;
 use super::{Capacity, Layout, Member, PartitionCount};
 use crate::types::{ClusterId, NodeId, Zone};
 
-/// A cluster id.
+/// Returns a fixed cluster ID.
 pub(super) fn cluster_id() -> ClusterId {
     ClusterId::from_bytes([7; 16])
 }
 
-/// A node of capacity 100. Ids look random, as real ones do.
+/// Returns a member with capacity 100. Its ID is a hash, so it is distributed like a real one.
 pub(super) fn member(number: u32, zone: usize) -> Member {
     let token = super::Token::of(&number.to_le_bytes());
     Member {
@@ -24,7 +24,7 @@ pub(super) fn member(number: u32, zone: usize) -> Member {
     }
 }
 
-/// That many nodes, dealt out to zones in turn.
+/// Returns `count` members, assigned to zones round-robin.
 pub(super) fn members(count: u32, zones: usize) -> Vec<Member> {
     (1..=count).map(|number| member(number, number as usize % zones)).collect()
 }
@@ -33,7 +33,7 @@ fn first(partitions: u32, members: &[Member]) -> Layout {
     Layout::first(cluster_id(), PartitionCount::new(partitions).unwrap(), members.to_vec()).unwrap()
 }
 
-/// Clusters of 1 to 24 nodes in 1 to 6 zones, some nodes large, some gateways.
+/// Generates clusters of 1 to 24 nodes in 1 to 6 zones, including large nodes and gateways.
 fn clusters() -> impl Strategy<Value = Vec<Member>> {
     let node = (0_usize..6, 0_u32..12);
     (1_usize..=6, proptest::collection::vec(node, 1..=24)).prop_map(|(zones, nodes)| {
@@ -66,12 +66,15 @@ fn assert_sound(layout: &Layout) {
             let limit = roster.zone_limit(n);
             let mut zones = vec![0; roster.zone_count()];
             for node in list.owners(n) {
-                // A gateway has no rank.
+                // The unwrap fails for a gateway, which has no rank.
                 zones[roster.zone(roster.rank_of(*node).unwrap())] += 1;
             }
             for (zone, count) in zones.iter().enumerate() {
                 let size = roster.zone_size(zone);
-                assert!(*count <= limit && *count >= size.min(limit - 1), "{zones:?} of {n}");
+                assert!(
+                    *count <= limit && *count >= size.min(limit - 1),
+                    "zone counts {zones:?} at replication factor {n}"
+                );
             }
         }
         let mut distinct = list.all().to_vec();
@@ -87,8 +90,16 @@ fn assert_balanced(layout: &Layout) {
     let loads = layout.loads(3);
     for rank in roster.ranks() {
         let load = loads[usize::from(roster.member_index(rank))];
-        assert!(load <= shares.most(rank), "{load} above {}", shares.most(rank));
-        assert!(load >= shares.least(rank), "{load} below {}", shares.least(rank));
+        assert!(
+            load <= shares.most(rank),
+            "load {load} is above the upper bound {}",
+            shares.most(rank)
+        );
+        assert!(
+            load >= shares.least(rank),
+            "load {load} is below the lower bound {}",
+            shares.least(rank)
+        );
     }
 }
 
@@ -145,7 +156,7 @@ proptest! {
         }
         for n in 1..=20 {
             let movement = layout.movement(&next, n);
-            assert!(movement.minimum <= movement.moved, "{movement:?} at {n}");
+            assert!(movement.minimum <= movement.moved, "{movement:?} at replication factor {n}");
         }
     }
 
@@ -155,7 +166,7 @@ proptest! {
         zones in 1_usize..=6,
         sizes in proptest::collection::vec(1_u32..=4, 25),
     ) {
-        // At least three zones' worth of nodes stay, so that the zones demand no movement.
+        // Keep at least three nodes per zone, so that the zone constraints force no movement.
         let mut members = members(count + 1, zones.min(count as usize / 3).max(1));
         for (member, size) in members.iter_mut().zip(&sizes) {
             member.capacity = Capacity(size * 100);

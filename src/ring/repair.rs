@@ -1,9 +1,9 @@
-//! Chains of moves, for where no single move brings a node within its band.
+//! Load balancing by chains of moves, for nodes that no single move can bring within their bounds.
 //!
-//! Placing copies is a flow from partitions through zones to nodes, and a chain found by
-//! breadth-first search is a shortest augmenting path (Edmonds and Karp, 1972): if any sequence
-//! of moves helps, one is found. Each chain is applied from its far end, so the rows are sound
-//! after every single move.
+//! Placement is a flow from partitions through zones to nodes. A chain found by breadth-first
+//! search is a shortest augmenting path (Edmonds and Karp, 1972), so the search succeeds whenever
+//! any sequence of moves would help. A chain is applied in reverse order, which keeps the rows
+//! valid after every move.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use super::owners::Owners;
 use super::placement::VACANT;
 use super::roster::Rank;
 
-/// One node hands one slot to another.
+/// The transfer of one slot from one node to another.
 #[derive(Clone, Copy)]
 struct Move {
     from: Rank,
@@ -20,7 +20,7 @@ struct Move {
     slot: usize,
 }
 
-/// How a search reached a node.
+/// The way in which the search reached a node.
 #[derive(Clone, Copy)]
 enum Reached {
     Not,
@@ -28,10 +28,11 @@ enum Reached {
     By(Move),
 }
 
-/// How often all nodes are gone through: a chain may take a node that was done out of its band.
+/// The maximum number of passes over all nodes. A chain can push an already balanced node out of
+/// its bounds, so one pass may not be enough.
 const ROUNDS_MAX: usize = 3;
 
-/// Brings every node within its band as far as any chain can.
+/// Brings every node's load within its bounds, as far as chains of moves allow.
 pub(super) fn level(owners: &mut Owners<'_>) {
     for _ in 0..ROUNDS_MAX {
         for rank in owners.roster.ranks() {
@@ -44,7 +45,7 @@ pub(super) fn level(owners: &mut Owners<'_>) {
     }
 }
 
-/// Chains away what a node holds above its most.
+/// Moves partitions away from a node until its load is at most its upper bound.
 fn shed(owners: &mut Owners<'_>, rank: Rank) {
     while owners.load(rank) > owners.shares.most(rank) {
         let chain = search(owners, &[rank], &|owners, rank| has_room(owners, rank));
@@ -58,7 +59,7 @@ fn shed(owners: &mut Owners<'_>, rank: Rank) {
     }
 }
 
-/// Chains in what a node lacks to its least.
+/// Moves partitions to a node until its load reaches its lower bound.
 fn gather(owners: &mut Owners<'_>, rank: Rank) {
     while owners.load(rank) < owners.shares.least(rank) {
         let givers: Vec<Rank> = owners
@@ -90,7 +91,7 @@ fn has_room(owners: &Owners<'_>, rank: Rank) -> bool {
     owners.load(rank) < owners.shares.most(rank)
 }
 
-/// The shortest chain of moves from one of `starts` to a node that is a `goal`.
+/// Returns the shortest chain of moves from one of `starts` to a node that satisfies `goal`.
 fn search(
     owners: &Owners<'_>,
     starts: &[Rank],
@@ -125,7 +126,7 @@ fn search(
     None
 }
 
-/// The filled slots of every node.
+/// Returns the partition and slot of every assignment, grouped by node.
 fn slots_held(owners: &Owners<'_>) -> Vec<Vec<(u32, usize)>> {
     let mut held = vec![Vec::new(); owners.roster.len()];
     for partition in 0..owners.table.partitions() {
@@ -149,8 +150,8 @@ fn chain_to(reached: &[Reached], end: Rank) -> Vec<Move> {
     chain
 }
 
-/// Applies a chain, then the same chain of nodes through other partitions, for as long as there
-/// is `more` to do: one search serves many moves. False if not even the first chain fits.
+/// Applies a chain, and then reuses its sequence of nodes on other partitions while `more` returns
+/// true. One search thus serves many moves. Returns false if the first application fails.
 fn repeat(
     owners: &mut Owners<'_>,
     mut chain: Vec<Move>,
@@ -171,7 +172,8 @@ fn repeat(
     true
 }
 
-/// Finds the next partition, from the step's own on, in which the step fits.
+/// Advances `step` to the first partition, starting at its current one, in which the move is
+/// allowed.
 fn advance(owners: &Owners<'_>, step: &mut Move) -> bool {
     for partition in step.partition..owners.table.partitions() {
         let held = owners.table.row(partition).iter().position(|rank| *rank == step.from);
@@ -183,7 +185,8 @@ fn advance(owners: &Owners<'_>, step: &mut Move) -> bool {
     false
 }
 
-/// Applies a chain from its far end; false if a move no longer fits (what was moved stays).
+/// Applies a chain in reverse order. Returns false if a move is no longer allowed, without undoing
+/// the earlier moves.
 fn apply(owners: &mut Owners<'_>, chain: &[Move]) -> bool {
     for step in chain.iter().rev() {
         let held = owners.table.row(step.partition)[step.slot] == step.from;

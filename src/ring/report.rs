@@ -1,4 +1,4 @@
-//! What administrators read before they commit a layout, and watch afterwards.
+//! Balance and zone spread statistics of a layout, shown to operators before and after a commit.
 
 use std::collections::BTreeSet;
 
@@ -10,59 +10,61 @@ use super::roster::Roster;
 use super::share::Shares;
 use crate::types::{NodeId, Zone};
 
-/// How many copies the figures per node are for: the default of new buckets.
+/// The replication factor used for per-node statistics, which is the default for new buckets.
 const COPIES_DEFAULT: usize = 3;
 
-/// How well a layout serves its members.
+/// Balance and zone spread statistics of a layout.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct LayoutReport {
-    /// The layout's version.
+    /// The layout version.
     pub version: LayoutVersion,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// Every member, gateways included, in id order, at three copies.
+    /// Statistics for every member at replication factor 3, including gateways, sorted by node ID.
     pub nodes: Vec<NodeReport>,
-    /// The whole, for buckets of one, two and three copies (as far as there are nodes).
+    /// Cluster-wide statistics for replication factors 1 to 3, limited by the number of storage
+    /// nodes.
     pub copies: Vec<CopiesReport>,
 }
 
-/// One member's part, at three copies (or as many as there are storage nodes).
+/// Statistics for one member at replication factor 3, or lower if there are fewer storage nodes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct NodeReport {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Zone,
-    /// What it contributes.
+    /// The node's relative storage capacity.
     pub capacity: Capacity,
-    /// How many partitions it holds a copy of.
+    /// The number of partitions that the node stores.
     pub partitions: usize,
-    /// How many it should hold: its capacity's part of all copies, within what distinct nodes
-    /// and zones permit.
+    /// The node's fair share in partitions: proportional to its capacity, within the node and zone
+    /// constraints.
     pub fair: f64,
-    /// With how many other nodes it shares a partition: who helps to rebuild it.
+    /// The number of other nodes that share a partition with this node, and so can help to rebuild
+    /// it.
     pub scatter_width: usize,
 }
 
-/// The whole, at some number of copies.
+/// Cluster-wide statistics at one replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct CopiesReport {
-    /// The number of copies; fewer than asked for if there are fewer storage nodes.
+    /// The replication factor, capped at the number of storage nodes.
     pub n: usize,
-    /// The fullest node's partitions against its fair share: 1.0 is perfect. A share below one
-    /// partition counts as one.
+    /// The highest ratio of any node's partitions to its fair share, where 1.0 is perfect balance.
+    /// A share below one partition counts as one.
     pub balance: f64,
-    /// In how many zones the copies of the worst partition lie.
+    /// The smallest number of zones that the replicas of any partition span.
     pub zone_spread: usize,
-    /// The least scatter width of any storage node.
+    /// The smallest scatter width of any storage node.
     pub scatter_width: usize,
-    /// How much client data fits before the first node is full, in units of capacity, if keys
-    /// spread evenly.
+    /// The amount of client data that fits before the first node is full, in units of capacity,
+    /// assuming evenly distributed keys.
     pub usable_capacity: f64,
 }
 
 impl Layout {
-    /// How well this layout serves its members.
+    /// Computes the balance and zone spread statistics of this layout.
     #[must_use]
     pub fn report(&self) -> LayoutReport {
         let n = COPIES_DEFAULT;
@@ -84,7 +86,8 @@ impl Layout {
         }
     }
 
-    /// The figures for buckets (or codes) of `n` copies; at least one.
+    /// Computes cluster-wide statistics for `n` replicas or fragments. `n` is clamped to between 1
+    /// and the list length.
     #[must_use]
     pub fn copies_report(&self, n: usize) -> CopiesReport {
         let n = n.clamp(1, self.list_length());
@@ -107,14 +110,14 @@ impl Layout {
         }
     }
 
-    /// In how many zones the copies of the worst partition lie.
+    /// Returns the smallest number of zones that the replicas of any partition span.
     fn zone_spread(&self, n: usize) -> usize {
         let zone = |index: &u16| &self.members()[usize::from(*index)].zone;
         let spread = |row: &[u16]| row.iter().take(n).map(zone).collect::<BTreeSet<_>>().len();
         self.rows().map(spread).min().unwrap_or(0)
     }
 
-    /// With how many other members each member shares a partition, in member order.
+    /// Returns the scatter width of each member, in member order.
     fn scatter(&self, n: usize) -> Vec<usize> {
         let mut partners = vec![BTreeSet::<u16>::new(); self.members().len()];
         for row in self.rows() {

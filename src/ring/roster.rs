@@ -1,4 +1,4 @@
-//! The storage nodes of a layout as small numbers, for placement to count with.
+//! A dense numbering of a layout's storage nodes and zones, which placement uses as array indexes.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use super::member::Member;
 use super::vnodes::VnodeRing;
 use crate::types::{NodeId, Zone};
 
-/// A storage node by its rank among the storage nodes of a layout, in id order.
+/// The index of a storage node among a layout's storage nodes, sorted by node ID.
 pub(super) type Rank = u16;
 
-/// The storage nodes of a layout: gateways are left out.
+/// The storage nodes of a layout, excluding gateways.
 #[derive(Debug)]
 pub(super) struct Roster {
     nodes: Vec<NodeId>,
@@ -20,7 +20,8 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// The storage nodes among `members`, which are in id order and at most `MEMBERS_MAX`.
+    /// Collects the storage nodes of `members`, which must be sorted by node ID and number at most
+    /// `MEMBERS_MAX`.
     pub(super) fn of(members: &[Member]) -> Self {
         let mut roster = Self {
             nodes: Vec::new(),
@@ -48,64 +49,63 @@ impl Roster {
         roster
     }
 
-    /// How many storage nodes there are.
+    /// Returns the number of storage nodes.
     pub(super) fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// All ranks.
+    /// Iterates over all ranks.
     pub(super) fn ranks(&self) -> impl Iterator<Item = Rank> + use<> {
         (0..).take(self.nodes.len())
     }
 
-    /// How many zones have storage nodes.
+    /// Returns the number of zones that have storage nodes.
     pub(super) fn zone_count(&self) -> usize {
         self.zone_sizes.len()
     }
 
-    /// How many storage nodes a zone has.
+    /// Returns the number of storage nodes in a zone.
     pub(super) fn zone_size(&self, zone: usize) -> usize {
         self.zone_sizes[zone]
     }
 
-    /// The number of a node's zone, below [`Roster::zone_count`].
+    /// Returns the index of a node's zone, which is below [`Roster::zone_count`].
     pub(super) fn zone(&self, rank: Rank) -> usize {
         usize::from(self.zones[usize::from(rank)])
     }
 
-    /// A node's capacity.
     pub(super) fn capacity(&self, rank: Rank) -> u32 {
         self.capacities[usize::from(rank)]
     }
 
-    /// A node's place among all members, gateways included.
+    /// Returns a node's index among all members, including gateways.
     pub(super) fn member_index(&self, rank: Rank) -> u16 {
         self.member_indexes[usize::from(rank)]
     }
 
-    /// The rank of a node, if it is a storage node of this roster.
+    /// Returns the rank of a node, or `None` if it is not a storage node of this roster.
     pub(super) fn rank_of(&self, node: NodeId) -> Option<Rank> {
         self.nodes.binary_search(&node).ok().map(|rank| rank as Rank)
     }
 
-    /// The most nodes of one zone among `copies`: the least number at which all zones together
-    /// have room for them.
+    /// Returns the maximum number of nodes per zone in a replica set of size `copies`. This is the
+    /// smallest limit at which the zones together can hold all replicas.
     pub(super) fn zone_limit(&self, copies: usize) -> usize {
         let room =
             |limit: usize| self.zone_sizes.iter().map(|size| limit.min(*size)).sum::<usize>();
         (1..copies).find(|limit| room(*limit) >= copies).unwrap_or(copies.max(1))
     }
 
-    /// The consistent-hashing ring of these nodes.
+    /// Builds the consistent-hashing ring of these nodes.
     pub(super) fn vnode_ring(&self) -> VnodeRing {
         VnodeRing::new(&self.nodes, &self.capacities)
     }
 
-    /// An order of `partitions` (a power of two) that is this node's own, so that nodes which
-    /// take over partitions do not all take the same ones.
+    /// Returns a node-specific permutation of the partitions, so that different nodes try to take
+    /// over different partitions. `partitions` must be a power of two.
     pub(super) fn orbit(&self, rank: Rank, partitions: u32) -> impl Iterator<Item = u32> + use<> {
         let seed = super::token::Token::of(self.nodes[usize::from(rank)].as_bytes()).0;
-        // An odd stride visits every residue of a power of two.
+        // An odd stride visits every residue modulo a power of two.
         let (start, stride) = (seed as u32, (seed >> 32) as u32 | 1);
         (0..partitions)
             .map(move |step| start.wrapping_add(step.wrapping_mul(stride)) & (partitions - 1))

@@ -1,15 +1,16 @@
-//! How many partitions each node should hold: capacity, clipped to what distinctness permits.
+//! Fair shares: the number of partitions that each node should store, given its capacity and the
+//! node and zone constraints.
 
 use super::roster::{Rank, Roster};
 
-/// A node above its fair share by more than this factor hands partitions over.
+/// The upper bound on a node's load, as a multiple of its fair share.
 const MOST_FACTOR: f64 = 1.05;
-/// A node below its fair share by more than this factor takes partitions over.
+/// The lower bound on a node's load, as a multiple of its fair share.
 const LEAST_FACTOR: f64 = 0.95;
-/// Shares are sums of products of floats; a hair above a whole number is that number.
+/// The tolerance for floating-point error when a share is rounded to an integer.
 const ROUNDING: f64 = 1e-6;
 
-/// The band in which each node's number of partitions should lie, by rank.
+/// The fair share and the load bounds of each node in partitions, indexed by rank.
 #[derive(Debug, Clone)]
 pub(super) struct Shares {
     fair: Vec<f64>,
@@ -18,10 +19,11 @@ pub(super) struct Shares {
 }
 
 impl Shares {
-    /// The shares of all nodes for `copies` copies of each of `partitions` partitions.
+    /// Computes the shares of all nodes for `partitions` partitions at replication factor `copies`.
     ///
-    /// Water-filling: shares rise in proportion to capacity until all copies are placed; a node
-    /// stops at one copy of everything, a zone between the bounds of invariant 2.
+    /// This is a water-filling algorithm: shares grow in proportion to capacity until all replicas
+    /// are placed. A node is capped at one replica of every partition, and a zone stays within the
+    /// bounds of invariant 2 of the `ring` module.
     pub(super) fn new(roster: &Roster, partitions: u32, copies: usize) -> Self {
         let zones = zones_of(roster, partitions, copies);
         let target = f64::from(partitions) * copies.min(roster.len()) as f64;
@@ -44,23 +46,23 @@ impl Shares {
         }
     }
 
-    /// A node's fair share, in partitions.
+    /// Returns a node's fair share, in partitions.
     pub(super) fn fair(&self, rank: Rank) -> f64 {
         self.fair[usize::from(rank)]
     }
 
-    /// The fewest partitions a node should hold.
+    /// Returns the minimum number of partitions that a node should store.
     pub(super) fn least(&self, rank: Rank) -> usize {
         self.least[usize::from(rank)]
     }
 
-    /// The most partitions a node should hold.
+    /// Returns the maximum number of partitions that a node should store.
     pub(super) fn most(&self, rank: Rank) -> usize {
         self.most[usize::from(rank)]
     }
 }
 
-/// One zone as the water sees it.
+/// The water-filling state of one zone.
 struct ZoneShare {
     nodes: Vec<(Rank, f64)>,
     per_node: f64,
@@ -69,12 +71,13 @@ struct ZoneShare {
 }
 
 impl ZoneShare {
-    /// What the nodes of the zone hold at a level, each clipped to one copy of everything.
+    /// Returns the total share of the zone's nodes at `level`, with each node capped at one replica
+    /// of every partition.
     fn free(&self, level: f64) -> f64 {
         self.nodes.iter().map(|(_, capacity)| (level * capacity).min(self.per_node)).sum()
     }
 
-    /// The same within the bounds of the zone.
+    /// Returns the total share at `level`, clamped to the zone's bounds.
     fn bounded(&self, level: f64) -> f64 {
         self.free(level).clamp(self.at_least, self.at_most)
     }
@@ -97,11 +100,12 @@ fn zones_of(roster: &Roster, partitions: u32, copies: usize) -> Vec<ZoneShare> {
     zones
 }
 
-/// The least level at which `filled`, which never falls, reaches `target`.
+/// Returns the lowest level at which the non-decreasing function `filled` reaches `target`.
 fn level_at(target: f64, filled: impl Fn(f64) -> f64) -> f64 {
     let enough = |level: f64| filled(level) >= target * (1.0 - 1e-12);
     let mut high = 1e-9;
-    // Shares are at most 65,536 and capacities at least 1, so doubling ends long before this.
+    // Shares are at most 65,536 and capacities are at least 1, so the loop ends long before this
+    // limit.
     for _ in 0..128 {
         if enough(high) {
             break;
@@ -145,7 +149,7 @@ mod tests {
         let shares = Shares::new(&roster, 1024, copies);
         for (rank, expected) in roster.ranks().zip(expected) {
             let fair = shares.fair(rank) / 1024.0;
-            assert!((fair - expected).abs() < 1e-6, "{nodes:?}: rank {rank} has {fair}");
+            assert!((fair - expected).abs() < 1e-6, "{nodes:?}: rank {rank} has share {fair}");
         }
     }
 

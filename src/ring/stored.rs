@@ -1,4 +1,5 @@
-//! A layout as it is stored and shipped, and the way back, which believes nothing.
+//! Serialization of a layout for storage and transfer. Decoding validates the layout and its
+//! digest.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::{ByteArray, ByteBuf, Bytes};
@@ -11,7 +12,8 @@ use super::token::PartitionCount;
 use crate::codec::Format;
 use crate::types::ClusterId;
 
-/// What is written. `lists` holds little-endian indexes into `members`, row after row.
+/// The serialized form. `lists` holds the concatenated preference lists as little-endian indexes
+/// into `members`.
 #[derive(Serialize)]
 struct Written<'a> {
     cluster: ClusterId,
@@ -24,7 +26,7 @@ struct Written<'a> {
     digest: &'a Bytes,
 }
 
-/// What is read, before it is believed.
+/// The deserialized form, before validation.
 #[derive(Deserialize)]
 struct Read {
     cluster: ClusterId,
@@ -32,7 +34,8 @@ struct Read {
     partitions: PartitionCount,
     members: Vec<Member>,
     lists: ByteBuf,
-    /// Layouts that follow a first one have it. Releases that do not know it find the digest wrong.
+    /// Absent in a first layout. Releases that predate this field report a digest mismatch when it
+    /// is present.
     #[serde(default)]
     course: Option<Course>,
     digest: ByteArray<16>,
@@ -68,18 +71,19 @@ impl TryFrom<Read> for Layout {
     fn try_from(read: Read) -> Result<Self, LayoutError> {
         let (pairs, rest) = read.lists.as_chunks::<2>();
         if !rest.is_empty() {
-            return Err(LayoutError::Unsound("its lists are cut in the middle of an entry"));
+            return Err(LayoutError::Unsound("its preference lists end in the middle of an entry"));
         }
         if !read.members.is_sorted_by(|a, b| a.node < b.node) {
-            // Lists name members by place, so another order would be another layout.
-            return Err(LayoutError::Unsound("its members are not in id order"));
+            // The lists refer to members by index, so reordering the members would change the
+            // layout.
+            return Err(LayoutError::Unsound("its members are not sorted by node ID"));
         }
         let cells = pairs.iter().map(|pair| u16::from_le_bytes(*pair)).collect();
         let lists = Lists { cells, course: read.course.unwrap_or_default() };
         let (cluster, version, partitions) = (read.cluster, read.version, read.partitions);
         let layout = Self::checked(cluster, version, partitions, read.members, lists)?;
         if layout.digest() != *read.digest {
-            return Err(LayoutError::Unsound("its digest does not match its content"));
+            return Err(LayoutError::Unsound("its checksum does not match its contents"));
         }
         Ok(layout)
     }
@@ -156,17 +160,17 @@ mod tests {
             assert!(error.to_string().contains(expected), "{error}");
         }
         check(|read| read.version.0 = 0, "start at 1");
-        check(|read| read.members.swap(0, 1), "not in id order");
-        check(|read| read.members[1] = read.members[0].clone(), "not in id order");
-        check(|read| read.members.truncate(4), "another length");
+        check(|read| read.members.swap(0, 1), "not sorted by node ID");
+        check(|read| read.members[1] = read.members[0].clone(), "not sorted by node ID");
+        check(|read| read.members.truncate(4), "wrong length");
         check(|read| read.members.clear(), "no member has capacity");
-        check(|read| read.members[0].capacity.0 = 0, "another length");
+        check(|read| read.members[0].capacity.0 = 0, "wrong length");
         check(|read| read.lists.truncate(7), "in the middle");
-        check(|read| read.lists.truncate(8), "another length");
-        check(|read| read.lists[1] = 9, "no member");
+        check(|read| read.lists.truncate(8), "wrong length");
+        check(|read| read.lists[1] = 9, "not a member");
         check(|read| read.lists.copy_within(0..2, 2), "a node twice");
-        check(|read| read.members[0].capacity.0 += 1, "digest");
-        check(|read| read.partitions = PartitionCount::DEFAULT, "another length");
+        check(|read| read.members[0].capacity.0 += 1, "checksum");
+        check(|read| read.partitions = PartitionCount::DEFAULT, "wrong length");
     }
 
     #[test]
@@ -181,7 +185,7 @@ mod tests {
 
         let error = Layout::try_from(read).unwrap_err();
 
-        assert_eq!(error, LayoutError::Unsound("a list names a gateway"));
+        assert_eq!(error, LayoutError::Unsound("a preference list contains a gateway"));
     }
 
     proptest! {
@@ -191,7 +195,8 @@ mod tests {
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
 
-            // A flip in a field's name may still leave a sound layout if the field has a default.
+            // Flipping a bit in the name of a field that has a default can still leave a valid
+            // layout.
             if let Ok(read) = decode_format::<Layout>(&bytes) {
                 assert_eq!(read, layout());
             }

@@ -1,13 +1,14 @@
-//! The slots behind the first three: fallbacks, and the owners of wider codes. Best effort.
+//! Best-effort placement of the slots after the first three. These slots hold fallback nodes and
+//! the additional fragments of wide erasure codes.
 
 use super::placement::{Ground, Table, VACANT};
 use super::roster::{Rank, Roster};
 use super::share::Shares;
 
-/// How many rows a node looks at for each partition that it lacks before it gives up.
+/// The number of rows that an underloaded node examines per missing partition.
 const PULL_STEPS: usize = 32;
 
-/// Fills one slot of every row; the slots before it are filled.
+/// Fills `slot` in every row. All earlier slots must already be filled.
 pub(super) fn place(ground: &Ground<'_>, table: &mut Table, slot: usize) {
     let mut column = Column::new(ground.roster, table, slot);
     column.keep(&ground.previous);
@@ -22,7 +23,7 @@ pub(super) fn place(ground: &Ground<'_>, table: &mut Table, slot: usize) {
     }
 }
 
-/// One slot of every row. Loads count the slots before it too.
+/// The placement state of one slot across all rows. `loads` also counts the earlier slots.
 struct Column<'a> {
     roster: &'a Roster,
     table: &'a mut Table,
@@ -66,7 +67,8 @@ impl<'a> Column<'a> {
         }
     }
 
-    /// Whether `rank` may follow the slots before this one.
+    /// Returns whether `rank` satisfies the node and zone constraints, given the earlier slots of
+    /// the row.
     fn admits(&self, partition: u32, rank: Rank) -> bool {
         let before = &self.table.row(partition)[..self.slot];
         let zone = self.roster.zone(rank);
@@ -75,8 +77,8 @@ impl<'a> Column<'a> {
                 < self.zone_limit
     }
 
-    /// Keeps the node that had this slot before, wherever it still fits: erasure-coded
-    /// fragments live by slot.
+    /// Keeps the previous node of this slot where it still fits, because erasure-coded fragments
+    /// are assigned by slot.
     fn keep(&mut self, previous: &Table) {
         if previous.width() <= self.slot {
             return;
@@ -92,11 +94,12 @@ impl<'a> Column<'a> {
         }
     }
 
-    /// The node for a vacant slot: one that an earlier slot displaced, else along the walk.
+    /// Chooses the node for a vacant slot. Prefers a node displaced from an earlier slot, and then
+    /// follows the ring walk.
     fn choose(&self, partition: u32, walk: &[Rank], previous: &Table) -> Rank {
         let row = previous.row(partition);
         let (before, after) = row.split_at((self.slot + 1).min(row.len()));
-        // Whoever has a later slot is left there, or every slot behind would shift.
+        // Skip nodes that had a later slot, because moving one would shift all following slots.
         let free =
             |rank: &Rank| *rank != VACANT && !after.contains(rank) && self.admits(partition, *rank);
         let short = |rank: &Rank| self.load(*rank) < self.shares.least(*rank);
@@ -115,11 +118,11 @@ impl<'a> Column<'a> {
                 let ((a_later, a_full), (b_later, b_full)) = (badness(a), badness(b));
                 a_later.cmp(&b_later).then(a_full.total_cmp(&b_full))
             })
-            // Rows are no longer than the roster, so somebody is always left.
+            // A row is never longer than the roster, so an eligible node always exists.
             .unwrap_or(VACANT)
     }
 
-    /// Lets a node short of its least share take slots over from nodes above theirs.
+    /// Moves slots to a node below its lower bound from nodes above their fair share.
     fn pull(&mut self, rank: Rank) {
         let lacking = self.shares.least(rank).saturating_sub(self.load(rank));
         let steps = lacking * PULL_STEPS;

@@ -1,4 +1,4 @@
-//! Positions on the ring and the equal slices that it is cut into.
+//! Tokens, which are positions on the ring, and partitions, which are equal-sized token ranges.
 
 use std::fmt;
 
@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::error::LayoutError;
 
-/// A position on the ring: murmur3 (x64, 128 bits, seed 0) of a routing key.
+/// A position on the ring: the murmur3 hash (x64, 128 bits, seed 0) of a routing key.
 ///
-/// Part of the on-disk contract: rows are stored under the partition of their token.
+/// The hash is part of the on-disk format, because rows are stored under the partition of their
+/// token.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u128);
 
 impl Token {
-    /// The token of a routing key.
+    /// Returns the token of a routing key.
     #[must_use]
     pub fn of(mut routing_key: &[u8]) -> Self {
         // Reading from memory cannot fail.
@@ -27,25 +28,27 @@ impl fmt::Debug for Token {
     }
 }
 
-/// One slice of the ring: the unit of ownership, Merkle tree, transfer and proof.
+/// One token range of the ring. Replication, Merkle trees, data transfer and verification all work
+/// per partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Partition(pub u32);
 
 impl Partition {
-    /// Its number.
+    /// Returns the partition number.
     #[must_use]
     pub const fn as_u32(self) -> u32 {
         self.0
     }
 
-    /// Its number as a key prefix: big-endian, so that byte order is numeric order.
+    /// Encodes the partition number as a key prefix. Big-endian encoding makes byte order match
+    /// numeric order.
     #[must_use]
     pub const fn to_be_bytes(self) -> [u8; 4] {
         self.0.to_be_bytes()
     }
 
-    /// The partition with this key prefix.
+    /// Decodes a partition number from a key prefix.
     #[must_use]
     pub const fn from_be_bytes(bytes: [u8; 4]) -> Self {
         Self(u32::from_be_bytes(bytes))
@@ -64,19 +67,19 @@ impl fmt::Display for Partition {
     }
 }
 
-/// How many partitions a cluster has: a power of two from 1 to 65,536, fixed for its life.
+/// The number of partitions in a cluster: a power of two from 1 to 65,536, fixed at initialization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct PartitionCount(u32);
 
 impl PartitionCount {
-    /// What a cluster gets that asks for nothing else: enough for sixteen nodes at 64 each.
+    /// The default count, which gives 64 partitions per node in a cluster of sixteen nodes.
     pub const DEFAULT: Self = Self(1_024);
 
-    /// Takes a number of partitions.
+    /// Validates a partition count.
     ///
     /// # Errors
-    /// [`LayoutError::PartitionCount`] unless it is a power of two from 1 to 65,536.
+    /// Returns [`LayoutError::PartitionCount`] unless `count` is a power of two from 1 to 65,536.
     pub const fn new(count: u32) -> Result<Self, LayoutError> {
         if count.is_power_of_two() && count <= 65_536 {
             Ok(Self(count))
@@ -85,28 +88,28 @@ impl PartitionCount {
         }
     }
 
-    /// The number.
+    /// Returns the number of partitions.
     #[must_use]
     pub const fn get(self) -> u32 {
         self.0
     }
 
-    /// The partition that a token lies in: its top bits.
+    /// Returns the partition of a token, which is given by the token's top bits.
     #[must_use]
     pub fn partition_of(self, token: Token) -> Partition {
         let bits = self.0.trailing_zeros();
-        // A shift by all 128 bits overflows: a ring of one partition has no bits to look at.
+        // With a single partition, the shift is 128 bits and would overflow.
         Partition(token.0.checked_shr(128 - bits).map_or(0, |top| top as u32))
     }
 
-    /// Where a partition begins: its first token. Partitions beyond the last wrap around.
+    /// Returns the first token of a partition. Partition numbers past the last one wrap around.
     #[must_use]
     pub fn start_of(self, partition: Partition) -> Token {
         let bits = self.0.trailing_zeros();
         Token(u128::from(partition.0).checked_shl(128 - bits).unwrap_or(0))
     }
 
-    /// All partitions, in order.
+    /// Iterates over all partitions in ascending order.
     pub fn iter(self) -> impl Iterator<Item = Partition> + use<> {
         (0..self.0).map(Partition)
     }

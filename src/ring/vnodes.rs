@@ -8,13 +8,12 @@ use super::roster::Rank;
 use super::token::Token;
 use crate::types::NodeId;
 
-/// Virtual nodes of a node of mean capacity; others have as many as their capacity says.
+/// The number of virtual nodes for a node of mean capacity. The number is proportional to capacity.
 const VNODES_MEAN: u64 = 256;
-/// How many virtual nodes a walk passes at most. Beyond that the nodes not yet met are too
-/// small to matter, and placement looks at loads instead.
+/// The maximum number of virtual nodes that a walk visits. Nodes not found by then are too small to
+/// matter, and placement chooses by load instead.
 const WALK_STEPS_MAX: usize = 4096;
 
-/// One virtual node.
 #[derive(Clone, Copy, Debug)]
 struct Vnode {
     node: NodeId,
@@ -23,14 +22,15 @@ struct Vnode {
 }
 
 impl Hash for Vnode {
-    // Explicit bytes: what `derive` writes may change with the compiler or the machine.
+    // Hash explicit bytes, because the derived implementation can differ between compilers and
+    // platforms.
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(self.node.as_bytes());
         state.write(&self.index.to_le_bytes());
     }
 }
 
-/// Murmur3 as the ring's hash function.
+/// A builder for the ring's murmur3 hasher.
 #[derive(Clone, Copy)]
 struct Murmur;
 
@@ -42,7 +42,7 @@ impl BuildHasher for Murmur {
     }
 }
 
-/// Collects the bytes of one virtual node.
+/// A hasher that buffers the bytes of one virtual node.
 struct MurmurHasher {
     bytes: Vec<u8>,
 }
@@ -57,14 +57,14 @@ impl Hasher for MurmurHasher {
     }
 }
 
-/// The ring: positions of all virtual nodes, ascending.
+/// The positions of all virtual nodes on the ring, in ascending order.
 #[derive(Debug)]
 pub(super) struct VnodeRing {
     positions: Vec<(u64, Rank)>,
 }
 
 impl VnodeRing {
-    /// The ring of these nodes (in id order) with these capacities, all above zero.
+    /// Builds the ring. `nodes` must be sorted by ID, and all capacities must be above zero.
     pub(super) fn new(nodes: &[NodeId], capacities: &[u32]) -> Self {
         let total: u64 = capacities.iter().map(|capacity| u64::from(*capacity)).sum();
         let wanted = VNODES_MEAN * nodes.len() as u64;
@@ -76,8 +76,8 @@ impl VnodeRing {
         }
         let mut ring = HashRing::with_hasher(Murmur);
         ring.batch_add(vnodes);
-        // The crate's own walk repeats nodes and copies the ring for each call. So the ring is
-        // taken out once, as one walk all around it, and walked here.
+        // The lookup of `hashring` returns duplicate nodes and copies the ring on every call.
+        // Extract the entire ring once instead, and implement the walk here.
         let everything = ring.get_with_replicas(&[0_u8; 20], usize::MAX).unwrap_or_default();
         let position = |vnode: Vnode| (Murmur.hash_one(vnode), vnode.rank);
         let mut positions: Vec<_> = everything.into_iter().map(position).collect();
@@ -85,7 +85,7 @@ impl VnodeRing {
         Self { positions }
     }
 
-    /// The first `limit` distinct nodes met clockwise from `token`.
+    /// Returns the first `limit` distinct nodes clockwise from `token`.
     pub(super) fn walk(&self, token: Token, limit: usize) -> Vec<Rank> {
         let position = (token.0 >> 64) as u64;
         let start = self.positions.partition_point(|(at, _)| *at < position);
