@@ -1,4 +1,4 @@
-//! One node's vote on one key: what it promised, accepted and remembers.
+//! The Paxos acceptor: one node's promise, accepted value and acceptance history for one key.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,58 +11,60 @@ use super::message::{Answer, Asked, Declined, Past, Refusal, Request, Why};
 use super::rules::{Position, Rules};
 use super::trail::{Inquiry, Recall, Testimony, Trail};
 
-/// What holds for all keys of a partition on one node, with or without a record. Durable before
-/// anything is answered by it, and it only grows.
+/// Acceptor state that applies to all keys of a partition on one node, including keys without a
+/// record. It must be durable before a response depends on it, and it only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ground {
-    /// The electorate that this node votes in (rule 12).
+    /// The voter configuration in which this node votes (rule 12).
     pub electorate: ElectorateNumber,
-    /// Whether this node remembers its votes.
+    /// Whether this node still has its Paxos state.
     pub memory: Memory,
-    /// Rounds up to this time are refused (rule 11). Raised on every owner before anything is
-    /// purged.
+    /// The fence: ballots up to this time are rejected (rule 11). Every replica raises its fence
+    /// before a purge.
     pub fence: HybridTime,
-    /// Deletes up to this time may have been erased: the owners agreed on all of them after they
-    /// had raised their fences this far (R9).
+    /// The purge watermark: tombstones up to this time may have been erased. The replicas agreed on
+    /// all of them after raising their fences to this time (R9).
     pub purged: HybridTime,
 }
 
-/// Whether a node remembers what it promised and accepted in a partition (rule 9).
+/// Whether a node still has all promises and accepted values of a partition (rule 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Memory {
-    /// All of it.
+    /// The Paxos state is intact.
     Whole,
-    /// Its disk was emptied or set back, or a record is damaged: it takes what it is sent, and
-    /// has no vote. It gets its vote back in an electorate that is later than all that it voted
-    /// in: when as many others as can keep any majority from meeting without them vote in that
-    /// one, and it holds what they held then. A fence is not enough: what it forgot may be the
-    /// promise of a round that is later than any fence.
+    /// The disk was wiped or rolled back, or a record is corrupt. The node stores the values that
+    /// it receives, but does not vote.
+    ///
+    /// The node votes again only in a configuration later than any in which it has voted. A set of
+    /// other nodes that intersects every majority must have adopted that configuration, and this
+    /// node must have merged their state from that point. A fence is not enough, because a lost
+    /// promise may be later than any fence.
     Lost,
 }
 
-/// An acceptance.
+/// An accepted value and its ballot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Accepted<V> {
-    /// The round.
+    /// The ballot in which the value was accepted.
     pub ballot: Ballot,
-    /// The value.
+    /// The accepted value.
     pub cell: Cell<V>,
 }
 
-/// What is to be done with an answer.
+/// A response, and whether the caller must persist the acceptor before sending it.
 ///
-/// Rule 4: an answer shows durable state only. What changed is on stable storage, all of it in
-/// one batch, before the answer leaves; and a read is answered from what is durable.
+/// A response reflects only durable state (rule 4). The caller must write all changes to stable
+/// storage in one batch before it responds, and must serve reads from durable state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<V> {
-    /// Nothing changed: answer.
+    /// The state is unchanged, so the response can be sent immediately.
     Answer(Answer<V>),
-    /// Store the acceptor's new state, then answer.
+    /// The new state must be persisted before the response is sent.
     StoreThenAnswer(Answer<V>),
 }
 
 impl<V> Effect<V> {
-    /// The answer, whatever comes before it.
+    /// Returns the response, regardless of whether the state must be persisted first.
     #[must_use]
     pub fn into_answer(self) -> Answer<V> {
         match self {
@@ -71,10 +73,10 @@ impl<V> Effect<V> {
     }
 }
 
-/// The state of one key on one node. A key without a record has the default state.
+/// The Paxos state of one key on one node. A key without a record has the default state.
 ///
 /// # Invariants
-/// `promised >= accepted`, and neither ever decreases (P1).
+/// `promised >= accepted`, and neither ballot ever decreases (P1).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acceptor<V> {
     promised: Ballot,
@@ -89,39 +91,39 @@ impl<V> Default for Acceptor<V> {
 }
 
 impl<V: Content> Acceptor<V> {
-    /// The acceptor that lies on a disk in these parts; see [`Acceptor::into_parts`].
+    /// Restores an acceptor from its stored parts. See [`Acceptor::into_parts`].
     #[must_use]
     pub fn from_parts(promised: Ballot, accepted: Option<Accepted<V>>, trail: Trail) -> Self {
         let least = accepted.as_ref().map_or(Ballot::NONE, |accepted| accepted.ballot);
         Self { promised: promised.max(least), accepted, trail }
     }
 
-    /// What is to be stored of it: the value goes where the table's other values are, promise and
-    /// trail where only rounds look.
+    /// Splits the acceptor for storage. The value is stored with the table's other values. The
+    /// promise and the acceptance history are stored separately, because only Paxos reads them.
     #[must_use]
     pub fn into_parts(self) -> (Ballot, Option<Accepted<V>>, Trail) {
         (self.promised, self.accepted, self.trail)
     }
 
-    /// What it has promised.
+    /// Returns the highest promised ballot.
     #[must_use]
     pub const fn promised(&self) -> Ballot {
         self.promised
     }
 
-    /// What it has accepted.
+    /// Returns the currently accepted value.
     #[must_use]
     pub const fn accepted(&self) -> Option<&Accepted<V>> {
         self.accepted.as_ref()
     }
 
-    /// What it accepted before.
+    /// Returns the history of earlier accepted values.
     #[must_use]
     pub const fn trail(&self) -> &Trail {
         &self.trail
     }
 
-    /// Takes in a request.
+    /// Handles a prepare or accept request.
     pub fn handle(&mut self, rules: &impl Rules, ground: &Ground, asked: Asked<V>) -> Effect<V> {
         if !rules.serves(ground.electorate, asked.electorate) {
             let why = Why::OtherElectorate { number: ground.electorate };
@@ -149,29 +151,30 @@ impl<V: Content> Acceptor<V> {
         }
     }
 
-    /// The answer of a node that does not follow a request for a reason of its own: its disk is full,
-    /// the bucket was changed. Nothing is stored, and another copy of the request may be followed.
+    /// Returns the rejection for a request that the node cannot serve for a local reason, such as a
+    /// full disk or a changed bucket. Nothing is stored, so a duplicate of the request may still
+    /// succeed.
     #[must_use]
     pub fn decline(&self, rules: &impl Rules, ground: &Ground, request: &Request<V>) -> Answer<V> {
         self.refuse(rules, ground, request, Why::Abstains).into_answer()
     }
 
-    /// Forgets what it accepted, and not that it did: the value was lost, or taken away for another
-    /// reason than a purge. Its promises stay, and it denies nothing of that time.
+    /// Discards an accepted value that was lost or removed other than by a purge. The acceptor
+    /// keeps its promise, and never denies having accepted a ballot up to the discarded one.
     pub fn lose(&mut self) {
         if let Some(lost) = self.accepted.take() {
             self.trail.note(lost.ballot, lost.cell.lineage, 0, HybridTime(0));
         }
     }
 
-    /// What stands on this node. A delete that the purge covers is nothing also where its record is not erased
-    /// yet, so that owners agree at once.
+    /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
+    /// before it is erased, so that the replicas agree immediately.
     #[must_use]
     pub fn standing(&self, ground: &Ground) -> Option<&Accepted<V>> {
         self.accepted.as_ref().filter(|accepted| !is_purged(accepted, ground))
     }
 
-    /// What keeps it from following a prepare or an accept.
+    /// Returns the reason to reject a prepare or accept request, if there is one.
     fn objection(&self, rules: &impl Rules, ground: &Ground, request: &Request<V>) -> Option<Why> {
         let accepted = self.accepted_ballot().unwrap_or(Ballot::NONE);
         let position = Position { promised: self.promised, accepted };
@@ -195,7 +198,8 @@ impl<V: Content> Acceptor<V> {
         Effect::StoreThenAnswer(Answer::Accepted { ballot })
     }
 
-    /// Rule 9: it keeps what others decide, and says that it did nothing that counts.
+    /// Handles a request on a non-voting node, which may store the value but always responds with
+    /// an abstention (rule 9).
     fn take_without_vote(
         &mut self,
         rules: &impl Rules,
@@ -240,14 +244,15 @@ impl<V: Content> Acceptor<V> {
         Effect::Answer(Answer::Refused(Refusal { of, why }))
     }
 
-    /// R3: what it knows of an operation's earlier tries. It has promised a later round by now.
+    /// Reports the acceptor's evidence about an operation's earlier attempts (R3). The acceptor
+    /// must already have promised a later ballot.
     fn testify(&self, rules: &impl Rules, ground: &Ground, inquiry: &Inquiry) -> Testimony {
         let earlier = inquiry.earlier.iter().copied();
         let denied = earlier.filter(|ballot| self.denies(rules, ground, *ballot)).collect();
         let present =
             self.accepted.as_ref().map(|accepted| (accepted.ballot, &accepted.cell.lineage));
         let (carried, recall) = self.trail.carried(inquiry, present);
-        // What is later than the operation's first try may have been erased with its trail.
+        // A purge may have erased a value later than the first attempt, together with its history.
         let erased = inquiry.earlier.first().is_some_and(|first| first.time <= ground.purged);
         let recall = if erased { Recall::Partial } else { recall };
         Testimony { denied, carried, is_whole: rules.vouches(recall) }
@@ -280,7 +285,7 @@ mod tests {
         Why,
     };
 
-    /// Zero is a delete that leaves a record.
+    /// Zero represents a tombstone.
     impl Content for u64 {
         fn is_deleted(&self) -> bool {
             *self == 0
@@ -298,7 +303,7 @@ mod tests {
         Request::Prepare { ballot: Ballot::at(time), inquiry: None }
     }
 
-    /// The value of a round is made of its ballot: one value per ballot.
+    /// Derives the value from the ballot, so that each ballot has exactly one value.
     fn accept(time: u64) -> Request<u64> {
         let cell = Cell { content: (!time.is_multiple_of(4)).then_some(time), ..Cell::NOTHING };
         Request::Accept { ballot: Ballot::at(time), cell }
@@ -313,8 +318,8 @@ mod tests {
     }
 
     proptest! {
-        /// In any order, with anything lost or repeated: promises and acceptances only grow, what
-        /// is promised is kept, and an answer says what is so.
+        /// Under reordering, loss and duplication, ballots never decrease, promises are honored,
+        /// and responses match the state.
         #[test]
         fn an_acceptor_never_goes_back(
             asked in prop::collection::vec((requests(), 1_u64..3), 1..60),
@@ -355,7 +360,7 @@ mod tests {
                         told,
                         Answer::Refused(Refusal { of: Declined::Accept { past: Past::Never, .. }, .. })
                     );
-                    prop_assert!(!denied, "{ballot:?} was accepted and is denied");
+                    prop_assert!(!denied, "the acceptor denies {ballot:?}, which it accepted");
                 }
             }
         }
@@ -399,9 +404,9 @@ mod tests {
         assert_eq!(
             acceptor.accepted().map(|held| held.ballot),
             Some(Ballot::at(3)),
-            "it keeps the latest"
+            "a non-voting acceptor stores the latest value"
         );
-        assert_eq!(acceptor.promised(), Ballot::at(3), "it promises nothing");
+        assert_eq!(acceptor.promised(), Ballot::at(3), "a non-voting acceptor makes no promises");
     }
 
     #[test]
@@ -415,7 +420,7 @@ mod tests {
         assert_eq!(acceptor.standing(&ground(0, 0)), None);
         assert_eq!(acceptor.promised(), Ballot::at(5));
         let Answer::Refused(refusal) = ask(&mut acceptor, &ground(0, 0), accept(2)) else {
-            panic!("a promise was broken");
+            panic!("the acceptor broke its promise");
         };
         let of = Declined::Accept { ballot: Ballot::at(2), past: Past::Perhaps };
         assert_eq!(refusal.of, of);

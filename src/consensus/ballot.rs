@@ -1,4 +1,4 @@
-//! Ballots: what orders the rounds of one key, and names each round once and for ever.
+//! Ballots, which uniquely identify and order the Paxos rounds of a key.
 
 use std::fmt;
 
@@ -7,42 +7,42 @@ use serde::{Deserialize, Serialize};
 use crate::causality::{HybridTime, Stamp};
 use crate::types::NodeId;
 
-/// One round of one key.
+/// The identifier of one Paxos round of one key.
 ///
-/// Rule 1, two values under one ballot break everything: a ballot is never drawn twice. The
-/// serial counts the rounds of one process, whatever its clock does; the boot counter, fsynced at
-/// start, tells processes of one node apart; a node id is never used again on another disk.
-/// So (node, boot, serial) alone is unique, and time only gives an order that follows the wall
-/// clock where clocks agree.
+/// A ballot must never be generated twice, because two values under one ballot break safety (rule
+/// 1). The serial number counts the ballots of one process, independently of the clock. The boot
+/// counter, which is fsynced at startup, distinguishes the processes of one node, and a node ID is
+/// never reused on another disk. The triple (node, boot, serial) is therefore unique. The time only
+/// makes the order follow the wall clock when clocks agree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Ballot {
-    /// The bucket's consistency level in time: a later level supersedes an earlier one,
-    /// whatever the clocks said then (rule 13).
+    /// The bucket epoch, which tracks changes of the consistency level. A later epoch supersedes an
+    /// earlier one regardless of the timestamps (rule 13).
     #[serde(rename = "e")]
     pub era: u32,
-    /// When the round began, moved ahead of what it must exceed.
+    /// The start time of the round, advanced past any ballot or fence that it must exceed.
     #[serde(rename = "t")]
     pub time: HybridTime,
-    /// Whose round it is.
+    /// The proposing node.
     #[serde(rename = "n")]
     pub node: NodeId,
-    /// How often that node had been started.
+    /// The boot counter of the proposing node.
     #[serde(rename = "b")]
     pub boot: u32,
-    /// Counts the ballots of that boot, from 1.
+    /// The sequence number of the ballot within that boot, starting at 1.
     #[serde(rename = "s")]
     pub serial: u64,
 }
 
 impl Ballot {
-    /// Below every ballot that is ever drawn: what an acceptor has promised before any round.
+    /// A ballot below all generated ballots. It is an acceptor's initial promise.
     pub const NONE: Self =
         Self { era: 0, time: HybridTime(0), node: NodeId::from_bytes([0; 16]), boot: 0, serial: 0 };
 
-    /// The ballot of a write that no round decided, from the time before its bucket was strong
-    /// (rule 13): last-write-wins orders become ballots of their era, so that the first round
-    /// adopts the greatest. `boot` and `counter` are those of the write's dot: they tell writes
-    /// apart that a node stamped alike before and after a crash.
+    /// Returns the ballot for a last-write-wins write from before its bucket became strong (rule
+    /// 13). These ballots preserve the last-write-wins order within their bucket epoch, so the
+    /// first Paxos round adopts the latest write. `boot` and `counter` come from the write's dot,
+    /// and distinguish writes that got the same timestamp before and after a crash.
     #[must_use]
     pub const fn legacy(era: u32, stamp: Stamp, boot: u32, counter: u64) -> Self {
         Self { era, time: stamp.time, node: stamp.node, boot, serial: counter }
@@ -56,7 +56,7 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// Draws the ballots of one process. There is one per process, shared by all its rounds.
+/// The ballot generator. Each process has exactly one, which all of its rounds share.
 #[derive(Debug)]
 pub struct Mint {
     node: NodeId,
@@ -65,18 +65,18 @@ pub struct Mint {
 }
 
 impl Mint {
-    /// The mint of a node in its `boot`th life; the counter is on stable storage before this is
-    /// called, or a ballot could come twice.
+    /// Creates the generator for one boot of a node. `boot` must already be on stable storage, or a
+    /// ballot could be generated twice.
     #[must_use]
     pub const fn new(node: NodeId, boot: u32) -> Self {
         Self { node, boot, serial: 0 }
     }
 
-    /// A ballot of `era` that was never drawn before, later than `above`, which is the greatest
-    /// time that refused the operation's earlier tries.
+    /// Generates a unique ballot in bucket epoch `era` with a time later than `above`, the highest
+    /// time in the rejections of the operation's earlier attempts.
     ///
-    /// Rule 2: `now` is the node's hybrid clock and `above` what peers claim. However far ahead
-    /// that is, only this ballot follows it; the clock itself is not dragged along.
+    /// `now` is the node's hybrid clock, whereas `above` comes from peers. Even if `above` is far
+    /// in the future, it affects only this ballot and never advances the clock (rule 2).
     pub fn draw(&mut self, era: u32, now: HybridTime, above: HybridTime) -> Ballot {
         let time = now.max(HybridTime(above.0.saturating_add(1)));
         self.serial = self.serial.saturating_add(1);
@@ -86,7 +86,7 @@ impl Mint {
 
 #[cfg(test)]
 impl Ballot {
-    /// A round of a test, which is its time.
+    /// Returns a test ballot that is determined by `time` alone.
     pub(super) const fn at(time: u64) -> Self {
         Self { time: HybridTime(time), serial: time, ..Self::NONE }
     }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     proptest! {
-        /// Clocks stand still, jump back, and are pushed: no ballot comes twice.
+        /// Ballots stay unique even if clocks stall, jump back or are pushed ahead.
         #[test]
         fn no_ballot_is_drawn_twice(
             draws in prop::collection::vec((0_u8..3, 0_u32..2, 0_u64..4, 0_u64..4, 0_u8..8), 1..200),

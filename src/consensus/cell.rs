@@ -1,4 +1,4 @@
-//! What a key's rounds agree on: its content, and which operations made it.
+//! The value of a Paxos register: its content and the operations that produced it.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,37 +7,38 @@ use crate::types::OperationId;
 
 use super::ballot::Ballot;
 
-/// The operations whose effect a value contains, since the last blind write: that one did not
-/// look at what it replaced.
+/// The operations that contributed to a value since the last blind write, which is a write that
+/// ignores the previous value.
 ///
-/// A ring: at its bound the oldest is dropped, and `forgotten` says when it had come in. An operation
-/// all of whose ballots are later than that has not been dropped, so its absence means something.
+/// The list is bounded. When it is full, the oldest operation is dropped and `forgotten` records
+/// that operation's ballot time. An operation whose ballots are all later than `forgotten` cannot
+/// have been dropped, so its absence proves that it did not contribute.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage {
     #[serde(rename = "o")]
     operations: Vec<OperationId>,
-    /// The time of the round in which each of them came in: one of its own ballots.
+    /// For each operation, the time of its own ballot in which it was applied.
     #[serde(rename = "t")]
     entered: Vec<HybridTime>,
-    /// The latest such time of those that were dropped.
+    /// The latest ballot time of any dropped operation.
     #[serde(rename = "f")]
     forgotten: HybridTime,
 }
 
 impl Lineage {
-    /// Of a value that no operation is known to have made: from before the bucket was strong, or
-    /// of a key that never was.
+    /// The lineage of a value with no known writer: either the value predates the bucket's switch
+    /// to strong consistency, or the key never existed.
     pub const EMPTY: Self =
         Self { operations: Vec::new(), entered: Vec::new(), forgotten: HybridTime(0) };
 
-    /// Of a blind write in the round `ballot`.
+    /// Returns the lineage of a blind write in round `ballot`.
     #[must_use]
     pub fn of_blind(operation: OperationId, ballot: Ballot) -> Self {
         Self { operations: vec![operation], entered: vec![ballot.time], ..Self::EMPTY }
     }
 
-    /// Of what `operation` made of a value of this lineage in the round `ballot`, at most `bound`
-    /// operations long.
+    /// Returns this lineage extended by `operation` in round `ballot`, limited to the last `bound`
+    /// operations.
     #[must_use]
     pub fn extended(&self, operation: OperationId, ballot: Ballot, bound: usize) -> Self {
         let mut longer = self.clone();
@@ -50,56 +51,57 @@ impl Lineage {
         longer
     }
 
-    /// Whether the value contains the effect of `operation`, as far as is remembered.
+    /// Returns whether `operation` is among the retained operations.
     #[must_use]
     pub fn contains(&self, operation: OperationId) -> bool {
         self.operations.contains(&operation)
     }
 
-    /// Whether an operation whose first ballot was `first`, and which is not contained, certainly
-    /// never was.
+    /// Returns whether the absence of an operation whose first ballot was `first` proves that it
+    /// never contributed to the value.
     #[must_use]
     pub fn is_conclusive_for(&self, first: Ballot) -> bool {
         self.forgotten < first.time
     }
 
-    /// The operation that made the value.
+    /// Returns the operation that wrote the value.
     #[must_use]
     pub fn writer(&self) -> Option<OperationId> {
         self.operations.last().copied()
     }
 
-    /// The operations, the latest last.
+    /// Returns the retained operations, oldest first.
     #[must_use]
     pub fn operations(&self) -> &[OperationId] {
         &self.operations
     }
 }
 
-/// What a register can hold.
+/// A type that a register can store.
 pub trait Content: Clone + Eq {
-    /// Whether it says that its key was deleted: then a purge may take it away (rule 11).
+    /// Returns whether this content is a tombstone, which a purge may erase (rule 11).
     fn is_deleted(&self) -> bool;
 }
 
-/// The register of one key. A deleted key has a cell too: delete is a value (rule 11).
+/// The value of one key's register. A deleted key also has a value, because a delete is a write
+/// (rule 11).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cell<V> {
-    /// What a client sees; `None` if the key never was, or was deleted.
+    /// The content visible to clients, or `None` if the key never existed or was deleted.
     #[serde(rename = "v")]
     pub content: Option<V>,
-    /// Which operations made it.
+    /// The operations that produced the content.
     #[serde(rename = "l")]
     pub lineage: Lineage,
 }
 
 impl<V> Cell<V> {
-    /// A key that never was.
+    /// The value of a key that never existed.
     pub const NOTHING: Self = Self { content: None, lineage: Lineage::EMPTY };
 }
 
 impl<V: Content> Cell<V> {
-    /// Whether it says no more than that there is nothing.
+    /// Returns whether the content is absent or a tombstone.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.content.as_ref().is_none_or(Content::is_deleted)
@@ -125,8 +127,8 @@ mod tests {
 
         assert!(full.contains(operation(1)) && full.is_conclusive_for(Ballot::at(1)));
         assert!(!over.contains(operation(1)));
-        assert!(!over.is_conclusive_for(Ballot::at(1)), "the first was dropped");
-        assert!(over.is_conclusive_for(Ballot::at(2)), "a later one would still be there");
+        assert!(!over.is_conclusive_for(Ballot::at(1)), "the first operation was dropped");
+        assert!(over.is_conclusive_for(Ballot::at(2)), "a later operation would still be listed");
         assert_eq!(over.writer(), Some(operation(3)));
     }
 

@@ -1,4 +1,4 @@
-//! Who votes on a key, and how many of them are enough.
+//! Voter configurations and majority arithmetic.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// Counts the electorates of one partition: a node that forgot its votes gets a vote again in a later one.
+/// The sequence number of a partition's voter configuration. A node that lost its Paxos state may
+/// vote again only in a later configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ElectorateNumber(pub u64);
 
-/// The owners of a partition, as one round counts them: fixed for the round's whole life.
+/// The replicas that vote in a Paxos round. The set is fixed for the duration of the round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Electorate {
     number: ElectorateNumber,
@@ -20,57 +21,58 @@ pub struct Electorate {
 }
 
 impl Hash for Electorate {
-    /// By its number, which is its name within its partition.
+    /// Hashes only the number, which identifies the configuration within its partition.
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.number.hash(state);
     }
 }
 
 impl Electorate {
-    /// The electorate of these owners.
+    /// Creates a configuration with the given number and voters.
     #[must_use]
     pub const fn new(number: ElectorateNumber, owners: BTreeSet<NodeId>) -> Self {
         Self { number, owners }
     }
 
-    /// Its number, which every message of its rounds carries.
+    /// Returns the configuration number, which every request of its rounds carries.
     #[must_use]
     pub const fn number(&self) -> ElectorateNumber {
         self.number
     }
 
-    /// Everybody that a round writes to.
+    /// Returns all voters.
     #[must_use]
     pub const fn members(&self) -> &BTreeSet<NodeId> {
         &self.owners
     }
 
-    /// Whether `nodes` are a majority.
+    /// Returns whether `nodes` include a majority of the voters.
     #[must_use]
     pub fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.owners.intersection(nodes).count() >= majority(self.owners.len())
     }
 
-    /// Whether a majority can still come together without `lost`.
+    /// Returns whether the voters outside `lost` still form a majority.
     #[must_use]
     pub fn can_do_without(&self, lost: &BTreeSet<NodeId>) -> bool {
         self.owners.difference(lost).count() >= majority(self.owners.len())
     }
 
-    /// Whether `nodes` are all members.
+    /// Returns whether `nodes` include all voters.
     #[must_use]
     pub fn is_everybody(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.owners.is_subset(nodes)
     }
 }
 
-/// How many of so many owners are a majority. Those who may not vote count too (rule 9).
+/// Returns the majority size for the given number of replicas. That number must include replicas
+/// that currently cannot vote (rule 9).
 #[must_use]
 pub const fn majority(owners: usize) -> usize {
     owners / 2 + 1
 }
 
-/// How many of so many owners a majority can do without.
+/// Returns how many of the given number of replicas can fail while a majority remains.
 #[must_use]
 pub const fn may_miss(owners: usize) -> usize {
     owners.saturating_sub(majority(owners))

@@ -1,4 +1,4 @@
-//! What rounds say to acceptors, and what they answer.
+//! Paxos requests and responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,111 +13,113 @@ use super::trail::{Inquiry, Testimony};
 /// A request to one acceptor of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Asked<V> {
-    /// As whose voter the acceptor is asked (rule 12).
+    /// The voter configuration of the round (rule 12).
     pub electorate: ElectorateNumber,
-    /// What it is asked.
+    /// The prepare or accept request.
     pub request: Request<V>,
 }
 
-/// What an acceptor can be asked.
+/// A Paxos request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Request<V> {
-    /// Promise to take part in no earlier round, and say what you accepted.
+    /// Asks the acceptor to promise to reject earlier ballots and to return its accepted value.
     Prepare {
-        /// The round.
+        /// The ballot of the round.
         ballot: Ballot,
-        /// What is asked of the operation's earlier tries, if there were any.
+        /// A query about the operation's earlier attempts, if there were any.
         inquiry: Option<Inquiry>,
     },
-    /// Accept this value, unless you promised a later round. Anti-entropy says the same when it
-    /// brings a value that it found elsewhere (rule 10).
+    /// Asks the acceptor to accept a value unless it has promised a later ballot. Anti-entropy uses
+    /// the same request to copy a value from another replica (rule 10).
     Accept {
-        /// The round.
+        /// The ballot of the round.
         ballot: Ballot,
-        /// The value.
+        /// The proposed value.
         cell: Cell<V>,
     },
 }
 
-/// What an acceptor answers.
+/// An acceptor's response.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Answer<V> {
-    /// It takes part in no earlier round than this any more.
+    /// The acceptor will reject all earlier ballots.
     Promised {
-        /// The round.
+        /// The promised ballot.
         ballot: Ballot,
-        /// What it has accepted; `None` also of a delete that was purged since: they are the same to everybody.
+        /// The accepted value. A purged tombstone is reported as `None`, like a key that never
+        /// existed.
         accepted: Option<Accepted<V>>,
-        /// What it knows of the operation's earlier tries, if it was asked.
+        /// The acceptor's evidence about the operation's earlier attempts, if it was requested.
         testimony: Option<Testimony>,
     },
-    /// The value of that round is on stable storage.
+    /// The value is accepted and on stable storage.
     Accepted {
-        /// The round.
+        /// The accepted ballot.
         ballot: Ballot,
     },
-    /// It did nothing.
+    /// The acceptor rejected the request.
     Refused(Refusal),
 }
 
-/// A request that an acceptor does not follow. Nothing is stored for it.
+/// An acceptor's rejection of a request. The rejection itself is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Refusal {
-    /// What is refused.
+    /// The rejected request.
     pub of: Declined,
-    /// Why.
+    /// The reason for the rejection.
     pub why: Why,
 }
 
-/// What an acceptor refused to do.
+/// The request that an acceptor rejected.
 ///
-/// Only of an acceptance does a refusal say something about the past: the refusal of a prepare
-/// that came twice says nothing of the acceptance that follows it.
+/// Only a rejected accept carries evidence about the past. The rejection of a duplicate prepare
+/// proves nothing about the accept that follows the original.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Declined {
-    /// To promise this round.
+    /// A prepare with this ballot.
     Prepare(Ballot),
-    /// To accept a value in this round.
+    /// An accept.
     Accept {
-        /// The round.
+        /// The ballot of the accept.
         ballot: Ballot,
-        /// Whether it had accepted it before.
+        /// Whether the acceptor had accepted this ballot earlier.
         past: Past,
     },
 }
 
-/// Why an acceptor refuses.
+/// The reason for a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Why {
-    /// It has promised or accepted a later round.
+    /// The acceptor has promised or accepted a later ballot.
     Overtaken {
-        /// The latest it has seen.
+        /// The highest ballot that the acceptor has seen.
         seen: Ballot,
     },
-    /// The partition's past is closed up to a time (rule 11).
+    /// The ballot is at or below the partition's fence (rule 11).
     Fenced {
-        /// That time.
+        /// The time of the fence.
         fence: HybridTime,
     },
-    /// It votes in another electorate (rule 12). If its number is the lower, it has to learn the
-    /// later one before it answers.
+    /// The acceptor is in a different voter configuration (rule 12). If its number is lower, it
+    /// must learn the later configuration before it can vote.
     OtherElectorate {
-        /// The one it votes in.
+        /// The acceptor's configuration number.
         number: ElectorateNumber,
     },
-    /// Its record of this key is damaged: it does not know what it promised (rule 9).
+    /// The acceptor does not vote, for example because its record of the key is corrupt and its
+    /// promises are unknown (rule 9).
     Abstains,
 }
 
 impl Why {
-    /// Whether the refusal holds for ever, for every copy of the same request, also for one that
-    /// another node makes of it.
+    /// Returns whether the rejection is permanent. A permanent rejection also applies to every
+    /// duplicate of the request, including one that another node sends.
     #[must_use]
     pub const fn is_final(self) -> bool {
         matches!(self, Self::Overtaken { .. } | Self::Fenced { .. })
     }
 
-    /// The time that a new try has to exceed.
+    /// Returns the time that the ballot of the next attempt must exceed.
     #[must_use]
     pub const fn above(self) -> HybridTime {
         match self {
@@ -128,11 +130,11 @@ impl Why {
     }
 }
 
-/// Whether an acceptor accepted a round before it refused it.
+/// Whether an acceptor had accepted a ballot before it rejected that ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Past {
-    /// It did not.
+    /// The acceptor never accepted the ballot.
     Never,
-    /// It did, or does not remember.
+    /// The acceptor accepted the ballot, or can no longer rule that out.
     Perhaps,
 }

@@ -1,20 +1,22 @@
-//! One linearizable register per key, without a leader: CASPaxos over the owners of a partition
-//! (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Pure.
+//! Leaderless CASPaxos, which provides one linearizable register per key on the replicas of a
+//! partition (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). This module
+//! performs no I/O.
 //!
-//! A [`Proposer`] runs one operation at its coordinator, an [`Acceptor`] is one owner's vote on
-//! one key. Any node coordinates; there are no leases, so no clock can break anything. What is
-//! decided lies in [`rules`], one function each, named after the rule that it keeps.
+//! A [`Proposer`] runs one operation on its coordinator, and an [`Acceptor`] holds one replica's
+//! state for one key. Any node can coordinate. There are no leases, so safety does not depend on
+//! clocks. Each safety decision is a separate function in [`rules`].
 //!
 //! # Invariants
-//! The model of `tests/consensus_model/` searches for what breaks them, and finds the faults
-//! that are planted for it; what it covers and what not is in `docs/strong-rounds.md`.
-//! 1. An acceptor's promise and acceptance never decrease, across restarts too (P1).
-//! 2. There is one value per ballot (P2), and what is chosen forms a chain: each chosen value is
-//!    the one before it, or made from it, or a blind write (P3).
-//! 3. An answer shows durable state only (P5).
-//! 4. What is acknowledged is never lost; what was answered as not begun never takes effect (P8);
-//!    nothing takes effect twice (P9); every history of a key is linearizable.
-//! 5. State is erased only below a fence on all owners (P10).
+//! The model in `tests/consensus_model/` searches for violations of these invariants, and must
+//! detect the faults that are planted in it. `docs/strong-rounds.md` describes the model's
+//! coverage.
+//! 1. An acceptor's promised and accepted ballots never decrease, even across restarts (P1).
+//! 2. Each ballot has at most one value (P2). Chosen values form a chain: each one equals its
+//!    predecessor, is derived from it, or is a blind write (P3).
+//! 3. A response reflects only durable state (P5).
+//! 4. An acknowledged write is never lost, a write reported as not applied never takes effect (P8),
+//!    and no write takes effect twice (P9). Every history of a key is linearizable.
+//! 5. State is erased only below a fence that all replicas have raised (P10).
 
 mod acceptor;
 mod ballot;

@@ -1,46 +1,47 @@
-//! What a client wants of one key, and what it is told in the end.
+//! Client operations on one key, and their outcomes.
 
 use super::ballot::Ballot;
 use super::cell::Cell;
 use super::rules::Kind;
 
-/// A write that depends on what it replaces: a condition, or a head that keeps its predecessor.
-/// It is applied once in each round that gets so far, so it decides by its arguments alone.
+/// A write that depends on the current value, such as a conditional write or an object record that
+/// retains its predecessor. It may be applied once per round, so its result must depend only on its
+/// arguments.
 pub trait Change<V> {
-    /// What becomes of `current`; `None` is a key that is deleted or never was.
+    /// Computes the change to `current`, which is `None` if the key is deleted or never existed.
     fn apply(&self, current: Option<&V>) -> Decision<V>;
 
-    /// Whether what it writes keeps what it replaces, as the head of a versioned object keeps the
-    /// version before (R7).
+    /// Returns whether the new value retains the value that it replaces, as the record of a
+    /// versioned object retains the previous version (R7).
     fn keeps_base(&self) -> bool {
         false
     }
 }
 
-/// What a change makes of the present content.
+/// The result of applying a change to the current content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision<V> {
-    /// This replaces it; `None` deletes the key.
+    /// Replace the content. `None` deletes the key.
     Write(Option<V>),
-    /// Its condition does not hold.
+    /// The condition does not hold.
     Mismatch,
 }
 
-/// What an operation does.
+/// An operation on a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Intent<V, C> {
-    /// Tells the content.
+    /// Returns the content.
     Read,
-    /// Writes the content once more, so that owners who hold anything else take it; then tells it.
+    /// Rewrites the current content so that diverging replicas adopt it, and then returns it.
     Renew,
-    /// Writes this, whatever is there; `None` deletes the key.
+    /// Writes unconditionally. `None` deletes the key.
     Write(Option<V>),
-    /// Writes what depends on what is there.
+    /// Writes a value that depends on the current content.
     Change(C),
 }
 
 impl<V, C> Intent<V, C> {
-    /// Its kind, for the rules of retries.
+    /// Returns the kind of operation, which determines the retry rules.
     #[must_use]
     pub const fn kind(&self) -> Kind {
         match self {
@@ -51,26 +52,27 @@ impl<V, C> Intent<V, C> {
     }
 }
 
-/// What is certain of an operation.
+/// The final outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Outcome<V> {
     /// The write took effect.
     Applied,
-    /// The condition did not hold when this was the content: nothing was written.
+    /// The condition did not hold for this value, and nothing was written.
     Mismatch(Seen<V>),
-    /// The content.
+    /// The value that was read.
     Read(Seen<V>),
-    /// The write may have taken effect, may yet, or never will (rule 7).
+    /// The write may have taken effect, may take effect later, or may never take effect (rule 7).
     Unknown,
-    /// The write did not take effect and never will; a read was not answered.
+    /// The write did not take effect and never will, or the read failed.
     NotBegun,
 }
 
-/// A content that a majority holds.
+/// A value that a majority holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Seen<V> {
-    /// The round in which it does; `None` for a key that never was, or was purged.
+    /// The ballot at which the majority holds the value, or `None` if the key never existed or was
+    /// purged.
     pub ballot: Option<Ballot>,
-    /// The value.
+    /// The register value.
     pub cell: Cell<V>,
 }

@@ -1,25 +1,27 @@
-//! How long a refused operation waits before it tries again.
+//! Backoff between the attempts of a rejected Paxos operation.
 
 use std::time::Duration;
 
-/// The most tries of one operation; then its driver gives up.
+/// The maximum number of retries for one operation.
 const TRIES_MAX: u32 = 60;
-/// The mean pause after the first refusal: a few rounds within one data centre.
+/// The mean delay after the first rejection, which is a few round trips within a data centre.
 const PAUSE_FIRST: Duration = Duration::from_millis(4);
-/// The longest mean pause. Each node has one operation on a key at a time, so rivals are few; and who
-/// comes back late may find that nobody remembers its earlier tries.
+/// The cap on the mean delay. It is low because each node runs only one operation per key at a
+/// time, so few proposers compete. After a long delay, the acceptors may also have dropped the
+/// evidence about earlier attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(64);
 
-/// Randomised exponential back-off: rounds that refuse one another part ways.
+/// Randomized exponential backoff, which keeps competing proposers from preempting each other
+/// repeatedly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Patience {
     tries: u32,
 }
 
 impl Patience {
-    /// How long to wait before the next try, or `None` if it is time to give up. `random` is
-    /// uniform over all numbers: the pause is uniform between nothing and twice its mean, so that
-    /// of two rivals one is soon far ahead.
+    /// Returns the delay before the next attempt, or `None` if no retries remain. `random` must be
+    /// uniform over `u64`. The delay is uniform between zero and twice its mean, so one of two
+    /// competing proposers soon gets far ahead.
     pub fn pause(&mut self, random: u64) -> Option<Duration> {
         if self.tries >= TRIES_MAX {
             return None;
@@ -38,7 +40,7 @@ mod tests {
     #[test]
     fn pauses_grow_up_to_a_bound_and_tries_end() {
         let mut patience = Patience::default();
-        // The longest of all pauses that are a power of two times the first.
+        // This input yields the longest possible delay at every step.
         let random = PAUSE_FIRST.as_nanos() as u64 * 32 - 1;
 
         let pauses: Vec<_> = std::iter::from_fn(|| patience.pause(random)).collect();

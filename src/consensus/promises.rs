@@ -1,4 +1,5 @@
-//! What a majority said before a round goes on: the value to build on, and what it knows.
+//! The promises collected in the prepare phase. They determine the base value, and provide evidence
+//! about earlier attempts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,19 +13,19 @@ use super::operation::Seen;
 use super::rules::{Rules, Traces};
 use super::trail::Testimony;
 
-/// What each node that promised a round says that it accepted before.
+/// The accepted value that each node reported with its promise.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Accepteds<V> {
     by_node: BTreeMap<NodeId, Option<Accepted<V>>>,
 }
 
 impl<V: Clone> Accepteds<V> {
-    /// Who answered.
+    /// Returns the nodes that promised.
     pub(super) fn nodes(&self) -> BTreeSet<NodeId> {
         self.by_node.keys().copied().collect()
     }
 
-    /// The value to build on.
+    /// Returns the value with the highest ballot, on which the round must build.
     pub(super) fn highest(&self, rules: &impl Rules) -> Seen<V> {
         let mut highest: Option<&Accepted<V>> = None;
         for accepted in self.by_node.values().map(Option::as_ref) {
@@ -38,7 +39,8 @@ impl<V: Clone> Accepteds<V> {
         }
     }
 
-    /// Who holds the value of that round; those who hold nothing, for none.
+    /// Returns the nodes whose accepted ballot is `ballot`. `None` selects the nodes without a
+    /// value.
     pub(super) fn holders(&self, ballot: Option<Ballot>) -> BTreeSet<NodeId> {
         let same = |accepted: &Option<Accepted<V>>| ballot_of(accepted.as_ref()) == ballot;
         let same = self.by_node.iter().filter(|(_, accepted)| same(accepted));
@@ -50,18 +52,20 @@ fn ballot_of<V>(accepted: Option<&Accepted<V>>) -> Option<Ballot> {
     accepted.map(|accepted| accepted.ballot)
 }
 
-/// One Accept that carried the operation's effect, and what came of it: evidence for R2 and R3.
+/// One accept request that carried the operation's write, and the responses to it. This is the
+/// evidence for R2 and R3.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Try {
     pub(super) ballot: Ballot,
-    /// Who accepted it.
+    /// The nodes that accepted the request.
     pub(super) accepted: BTreeSet<NodeId>,
-    /// Who never accepted it, and never will.
+    /// The nodes that never accepted the request and never will.
     pub(super) denied: BTreeSet<NodeId>,
-    /// Who did not take in the only copy that this process sent; anti-entropy may bring another,
-    /// if somebody else took one in.
+    /// The nodes that did not store the single request sent by this process. Anti-entropy may still
+    /// copy the value to them if another node stored it.
     pub(super) untouched: BTreeSet<NodeId>,
-    /// Whether it was sent to an electorate that is over: what others say of it proves nothing.
+    /// Whether the request went to a superseded voter configuration. If so, evidence from the
+    /// current voters proves nothing.
     pub(super) is_past: bool,
 }
 
@@ -72,7 +76,7 @@ impl Try {
         Self { ballot, accepted, denied, untouched, is_past: false }
     }
 
-    /// The same, for those who decide now.
+    /// Creates an attempt that was sent to a superseded voter configuration.
     pub(super) fn passed(ballot: Ballot) -> Self {
         Self { is_past: true, ..Self::new(ballot) }
     }
@@ -82,7 +86,7 @@ impl Try {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Promises<V> {
     pub(super) accepted: Accepteds<V>,
-    /// What each of them knows of the operation's earlier tries.
+    /// Each node's evidence about the operation's earlier attempts.
     testimonies: BTreeMap<NodeId, Testimony>,
 }
 
@@ -92,8 +96,8 @@ impl<V: Clone> Promises<V> {
         Self { accepted, testimonies: BTreeMap::new() }
     }
 
-    /// Takes in a promise; the first of a node stands. An acceptor that was asked what it knows of earlier tries
-    /// and does not tell proves nothing.
+    /// Records a promise, ignoring duplicates from the same node. A promise without the requested
+    /// evidence proves nothing about earlier attempts.
     pub(super) fn note(
         &mut self,
         node: NodeId,
@@ -106,12 +110,14 @@ impl<V: Clone> Promises<V> {
         }
     }
 
-    /// What can be said of an operation that was tried before, and would go on from `base`.
+    /// Summarizes the evidence about an operation's earlier attempts, given the round's base value
+    /// `base`.
     ///
-    /// It took effect if a majority accepted its effect in one round, its own or another's that built
-    /// on it. Any such majority has a member among those who promised, and that one names the round.
-    /// So it did not if a majority remembers all, and of each round that is named a majority says that
-    /// it never accepted it: they take part in no earlier round any more.
+    /// The write took effect if a majority accepted it in a single round, which may be the
+    /// operation's own round or another round that built on it. Every such majority includes a node
+    /// that has promised, and that node reports the round. The write therefore did not take effect
+    /// if a majority has a complete history and each reported round is denied by a majority. These
+    /// denials are final, because the nodes have promised a later ballot.
     pub(super) fn traces(
         &self,
         rules: &impl Rules,
@@ -120,7 +126,8 @@ impl<V: Clone> Promises<V> {
         base: &Seen<V>,
     ) -> Traces {
         if tries.iter().any(|past| past.is_past) {
-            // R10: a newcomer may have been told of a later value only.
+            // A joining replica may have received only a later value, so its denial proves nothing
+            // (R10).
             return Traces { in_highest: false, chosen: false, denied: false, adopted: true };
         }
         let own = |round: &Ballot| tries.iter().any(|past| past.ballot == *round);
@@ -128,7 +135,7 @@ impl<V: Clone> Promises<V> {
             self.testimonies.values().flat_map(|told| &told.carried).copied().collect();
         let whole = self.those(|told| told.is_whole);
         let first = tries.iter().map(|past| past.ballot).min();
-        // What a value forgot it may contain.
+        // The base value may include the write even if its lineage has dropped the operation.
         let lineage = &base.cell.lineage;
         let is_clear =
             base.ballot <= first || first.is_none_or(|first| rules.is_clear(lineage, first));

@@ -1,6 +1,8 @@
-//! One operation's rounds on one key, without I/O: answers go in, requests and the outcome come
-//! out. The driver sends each request once to every member of the electorate (R1), hands in what
-//! comes back, waits between tries, and never decides.
+//! The Paxos proposer: a state machine that runs one operation on one key, without I/O.
+//!
+//! The proposer consumes responses, and produces requests and the final outcome. Its driver sends
+//! each request exactly once to every voter (R1), passes in the responses, and waits between
+//! attempts. The driver makes no protocol decisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,59 +19,59 @@ use super::promises::{Promises, Try};
 use super::rules::{Rules, Traces, Verdict};
 use super::trail::Inquiry;
 
-/// How an operation may be tried again.
+/// The way in which the next attempt may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Opening {
-    /// As if it had not been tried: a blind write blindly, if the caller likes.
+    /// Like a first attempt, so an unconditional write may skip the prepare phase.
     AsNew,
-    /// With [`Proposer::prepare`].
+    /// Only with [`Proposer::prepare`].
     Prepared,
 }
 
-/// What the driver does next.
+/// The driver's next action.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step<V> {
-    /// Wait for answers.
+    /// Wait for more responses.
     Wait,
-    /// Send this to every member of the electorate, once to each.
+    /// Send this request exactly once to every voter.
     Send(Asked<V>),
-    /// A majority holds now what the operation builds on (R7): prepare again, at once.
+    /// A majority now holds the operation's base value (R7). Prepare again immediately.
     Settled,
-    /// This try is over. Wait (see [`Patience`](super::Patience)), draw a ballot later than
-    /// `above`, and try again; or give up.
+    /// This attempt failed. Either give up, or back off (see [`Patience`](super::Patience)) and
+    /// retry with a ballot later than `above`.
     Again {
         /// The time that the next ballot must exceed.
         above: HybridTime,
-        /// How.
+        /// The way in which the next attempt may start.
         opening: Opening,
     },
-    /// It is over, and this is certain.
+    /// The operation has finished with this outcome.
     Done(Outcome<V>),
 }
 
-/// Why a value is sent to be accepted.
+/// The purpose of an accept request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Purpose {
-    /// It has the operation's effect: new, or found from an earlier try.
+    /// The value includes the operation's write, either from this attempt or from an earlier one.
     Apply,
-    /// It is what the operation read, or what did not meet its condition.
+    /// The value is the result of a read, or the value that failed the condition.
     Confirm,
-    /// It is what the operation will build on.
+    /// The value is the base for the operation's next round.
     Settle,
-    /// It is what the operation did not replace, and now never will.
+    /// The value supersedes the operation's failed attempts, so that they can never take effect.
     Bury,
 }
 
-/// What a round knows of the value that it builds on.
+/// The uses for which the base value is on enough replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Support {
-    /// A majority holds it, as far as telling it goes.
+    /// The value may be returned to the client.
     told: bool,
-    /// A majority holds it, as far as keeping it goes.
+    /// The value may be retained as the predecessor of a new value.
     kept: bool,
 }
 
-/// Where a round is.
+/// The phase of the current round.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase<V> {
     Idle,
@@ -83,7 +85,8 @@ struct Preparing<V> {
     ballot: Ballot,
     promises: Promises<V>,
     refused: BTreeSet<NodeId>,
-    /// Whether any of them promised a later round: asked again, it tells what it knows.
+    /// Whether an acceptor rejected the prepare because of a later ballot. A retry can still obtain
+    /// that acceptor's evidence.
     overtaken: bool,
 }
 
@@ -96,7 +99,7 @@ struct Accepting<V> {
     refused: BTreeSet<NodeId>,
 }
 
-/// One operation on one key.
+/// The proposer state of one operation on one key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proposer<V, C, R> {
     rules: R,
@@ -104,11 +107,11 @@ pub struct Proposer<V, C, R> {
     intent: Intent<V, C>,
     electorate: Arc<Electorate>,
     phase: Phase<V>,
-    /// The Accepts that carried its effect.
+    /// The accept requests that carried the operation's write.
     tries: Vec<Try>,
-    /// The greatest time that refused it.
+    /// The highest time in any rejection so far.
     above: HybridTime,
-    /// Whether its electorate was found to be over.
+    /// Whether an acceptor reported a later voter configuration.
     stale: bool,
 }
 
@@ -118,8 +121,8 @@ where
     C: Change<V>,
     R: Rules,
 {
-    /// An operation before its first try. `operation` is its own for ever: a client's request
-    /// that is repeated as the same operation brings the same id.
+    /// Creates the proposer for an operation. `operation` must identify the operation permanently:
+    /// a client request that is retried as the same operation uses the same ID.
     pub fn new(
         rules: R,
         operation: OperationId,
@@ -138,18 +141,18 @@ where
         }
     }
 
-    /// Its name.
+    /// Returns the operation ID.
     pub const fn operation(&self) -> OperationId {
         self.operation
     }
 
-    /// Its electorate.
+    /// Returns the voter configuration.
     pub fn electorate(&self) -> &Electorate {
         &self.electorate
     }
 
-    /// Sends an unconditional write at once (R1). An operation that cannot be blind, or was sent
-    /// before, is prepared instead.
+    /// Sends an unconditional write without a prepare phase (R1). Starts a full round instead if
+    /// the operation is of another kind or was already sent.
     pub fn write_blind(&mut self, ballot: Ballot) -> Step<V> {
         match &self.intent {
             Intent::Write(content) if self.tries.is_empty() => {
@@ -161,7 +164,7 @@ where
         }
     }
 
-    /// Begins a full round.
+    /// Starts a full round with the prepare phase.
     pub fn prepare(&mut self, ballot: Ballot) -> Step<V> {
         let (promises, refused) = (Promises::none(), BTreeSet::new());
         self.phase = Phase::Preparing(Preparing { ballot, promises, refused, overtaken: false });
@@ -171,8 +174,9 @@ where
         self.send(Request::Prepare { ballot, inquiry })
     }
 
-    /// Goes on with those who decide now (R10). Of what was sent to the electorate before they can tell only that it
-    /// took effect: it is part of the latest value then. Answers of before must not be handed in any more.
+    /// Continues the operation in a new voter configuration (R10). The new voters can prove that an
+    /// earlier attempt took effect, if the latest value includes it, but cannot prove the opposite.
+    /// The driver must discard all further responses from the old configuration.
     pub fn go_on(&mut self, electorate: Arc<Electorate>) -> Opening {
         self.forget_what_never_was();
         for past in &mut self.tries {
@@ -182,7 +186,7 @@ where
         self.opening()
     }
 
-    /// Takes in an answer.
+    /// Handles an acceptor's response.
     pub fn handle(&mut self, from: NodeId, answer: Answer<V>) -> Step<V> {
         match (&mut self.phase, answer) {
             (Phase::Preparing(round), Answer::Promised { ballot, accepted, testimony })
@@ -208,7 +212,7 @@ where
         }
     }
 
-    /// Takes in that the present request certainly did not reach a member and never will.
+    /// Records that the current request did not reach a voter and never will.
     pub fn unsent(&mut self, to: NodeId) -> Step<V> {
         if let Phase::Accepting(Accepting { ballot, purpose: Purpose::Apply, .. }) = &self.phase {
             let ballot = *ballot;
@@ -217,18 +221,19 @@ where
         self.lose(to)
     }
 
-    /// Takes in that no answer of a member to the present request is waited for any more. It may
-    /// have followed it all the same.
+    /// Records that the driver has stopped waiting for a voter's response. The voter may still have
+    /// executed the request.
     pub fn silent(&mut self, from: NodeId) -> Step<V> {
         self.lose(from)
     }
 
-    /// Ends the present try, whoever has not answered yet.
+    /// Ends the current attempt without waiting for the remaining responses.
     pub fn time_out(&mut self) -> Step<V> {
         match &self.phase {
             Phase::Over => Step::Wait,
-            // A majority promised, and could not tell what became of the earlier tries. Who promised a
-            // later round can, if it is asked again.
+            // A majority promised but could not determine the outcome of the earlier attempts. No
+            // acceptor rejected the prepare for a later ballot, so a retry is not expected to add
+            // evidence.
             Phase::Preparing(round)
                 if !round.overtaken
                     && self
@@ -241,7 +246,7 @@ where
         }
     }
 
-    /// Ends the operation: what is certain of it now.
+    /// Ends the operation and returns the outcome that the current evidence supports.
     pub fn give_up(&mut self) -> Outcome<V> {
         self.forget_what_never_was();
         self.phase = Phase::Over;
@@ -271,25 +276,26 @@ where
         let (tried, stands) = (self.tries.iter().map(|past| past.ballot).max(), base.ballot);
         match self.rules.judge(Traces { in_highest, ..known }) {
             Verdict::Applied => self.end(Outcome::Applied),
-            // R3 (a): a majority has to hold it before anybody is told.
+            // A majority must hold the value before the client gets a response (R3 (a)).
             Verdict::Adopted => self.send_accept(ballot, base.cell, Purpose::Apply),
             Verdict::NotApplied if self.rules.may_try_again(self.intent.kind()) => {
                 self.propose(ballot, base, support)
             }
-            // R4: it is not tried again.
+            // The operation is not retried (R4).
             Verdict::NotApplied
                 if self.rules.is_buried(&self.electorate, &holders, tried, stands) =>
             {
                 self.end(Outcome::NotBegun)
             }
-            // A minority may hold it still, and the next round could build on that: what was there
-            // before goes on top first.
+            // A minority may still hold the write, and a later round could build on it. Rewrite the
+            // base value at a higher ballot first.
             Verdict::NotApplied => self.send_accept(ballot, base.cell, Purpose::Bury),
             Verdict::Unclear => self.unclear(),
         }
     }
 
-    /// Those who promised cannot tell what became of the earlier tries: the others may.
+    /// Handles promises that leave the outcome of earlier attempts open. Waits for the remaining
+    /// voters, which may have the evidence.
     fn unclear(&mut self) -> Step<V> {
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
         let heard = round.promises.accepted.nodes();
@@ -301,8 +307,8 @@ where
         }
     }
 
-    /// Chooses the value of a round, all of whose promises are in. Rule 3: it comes from the
-    /// greatest of them.
+    /// Chooses the value to propose once a majority has promised. The value derives from `base`,
+    /// the accepted value with the highest ballot (rule 3).
     fn propose(&mut self, ballot: Ballot, base: Seen<V>, support: Support) -> Step<V> {
         let decision = match &self.intent {
             Intent::Read | Intent::Renew => None,
@@ -321,7 +327,7 @@ where
             None | Some(Decision::Mismatch) if support.told && !self.renews() => {
                 self.end(self.told(base))
             }
-            // An identity round: what was seen is written to a majority before it is told.
+            // Run an identity round, which writes the value to a majority before it is returned.
             None | Some(Decision::Mismatch) => {
                 self.send_accept(ballot, base.cell, Purpose::Confirm)
             }
@@ -345,7 +351,8 @@ where
         }
     }
 
-    /// An acceptance of an earlier try: with a majority of them it took effect after all.
+    /// Handles a late acceptance of an earlier attempt. The write took effect if a majority has now
+    /// accepted that attempt.
     fn late_acceptance(&mut self, from: NodeId, ballot: Ballot) -> Step<V> {
         let Some(past) = self.try_of(ballot) else { return Step::Wait };
         past.accepted.insert(from);
@@ -382,7 +389,7 @@ where
         self.lose(from)
     }
 
-    /// One vote less for the present request.
+    /// Records that `node` will not vote for the current request.
     fn lose(&mut self, node: NodeId) -> Step<V> {
         let lost = match &mut self.phase {
             Phase::Preparing(round) => &mut round.refused,
@@ -392,14 +399,14 @@ where
         lost.insert(node);
         let open = self.electorate.can_do_without(lost);
         match open || self.may_prove_never() {
-            // A majority may have promised already, and could not tell.
+            // A majority may already have promised without resolving the earlier attempts.
             true => self.after_promise(),
             false => self.try_ended(),
         }
     }
 
-    /// Whether a value that a majority refused may turn out to have been refused by everybody:
-    /// then it never was (R2), which is worth waiting for.
+    /// Returns whether all voters may yet turn out to have rejected the current value. That would
+    /// prove that the attempt had no effect (R2), so the remaining responses are worth waiting for.
     fn may_prove_never(&self) -> bool {
         let Phase::Accepting(round) = &self.phase else { return false };
         let Some(past) = self.tries.iter().find(|past| past.ballot == round.ballot) else {
@@ -419,7 +426,7 @@ where
             }
         }
         self.forget_what_never_was();
-        // Evidence of one electorate says nothing to another: a new operation, or unknown.
+        // Evidence does not carry over to another voter configuration, so the operation ends here.
         if self.stale {
             let outcome = self.give_up();
             return self.end(outcome);
@@ -432,7 +439,7 @@ where
         if self.tries.is_empty() { Opening::AsNew } else { Opening::Prepared }
     }
 
-    /// R2.
+    /// Discards the attempts that provably had no effect (R2).
     fn forget_what_never_was(&mut self) {
         let (rules, electorate) = (&self.rules, &self.electorate);
         self.tries.retain(|past| {
@@ -462,7 +469,7 @@ where
         matches!(&self.intent, Intent::Change(change) if change.keeps_base())
     }
 
-    /// What the client hears of a value that a majority holds.
+    /// Returns the client's outcome for a value that a majority holds.
     fn told(&self, seen: Seen<V>) -> Outcome<V> {
         match self.intent {
             Intent::Read | Intent::Renew => Outcome::Read(seen),

@@ -1,4 +1,4 @@
-//! What one operation does with the answers that come to it.
+//! Unit tests of the proposer's reactions to acceptor responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::consensus::{
 };
 use crate::types::{NodeId, OperationId};
 
-/// Creates what is not there.
+/// A write that succeeds only if the key is absent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Create(u8);
 
@@ -70,7 +70,7 @@ fn a_condition_that_fails_on_a_minoritys_value_is_told_after_that_value_was_writ
     round.handle(node(1), accepted(Ballot::at(9)));
     let told = outcome(round.handle(node(3), accepted(Ballot::at(9))));
 
-    let Request::Accept { cell, .. } = asked.request else { panic!("no accept") };
+    let Request::Accept { cell, .. } = asked.request else { panic!("expected an accept request") };
     assert_eq!(cell.content, Some(6));
     assert_eq!(told, Some(Outcome::Mismatch(Seen { ballot: Some(Ballot::at(9)), cell })));
 }
@@ -88,13 +88,17 @@ fn a_change_that_was_sent_and_refused_is_unknown_unless_nobody_took_it_in() {
         (outcome(step), round.give_up())
     };
 
-    assert_eq!(told(None), (None, Outcome::Unknown), "the third may have taken it in");
+    assert_eq!(
+        told(None),
+        (None, Outcome::Unknown),
+        "the remaining node may have accepted the write"
+    );
     assert_eq!(told(Some(accepted(Ballot::at(1)))), (None, Outcome::Unknown));
     let nobody = told(Some(refused(Ballot::at(1), Past::Never, Ballot::at(8))));
     assert_eq!(nobody, (None, Outcome::NotBegun));
 }
 
-/// A create whose first round, 2, was taken in by node 3 alone, and that prepares round 9.
+/// Returns a create that is preparing ballot 9, after its accept at ballot 2 reached only node 3.
 fn prepared_again() -> Round {
     let mut round = proposer(Intent::Change(Create(1)));
     round.prepare(Ballot::at(2));
@@ -105,7 +109,8 @@ fn prepared_again() -> Round {
     round
 }
 
-/// A promise of round 9 by one that did not accept round 2, and accepted its effect in these.
+/// Returns a promise for ballot 9 from an acceptor that denies ballot 2, but accepted the write at
+/// the ballots in `carried`.
 fn testified(accepted: Option<Accepted<u8>>, carried: &[u64]) -> Answer<u8> {
     let carried = carried.iter().map(|time| Ballot::at(*time)).collect();
     let testimony = Testimony { denied: [Ballot::at(2)].into(), carried, is_whole: true };
@@ -121,12 +126,12 @@ fn a_change_that_lost_is_told_so_at_once_where_a_majority_holds_a_later_round() 
     };
 
     assert_eq!(outcome(after(held(4, 6))), Some(Outcome::NotBegun));
-    // The third may hold the change, and be heard without the one that holds what came after.
+    // Node 3 may hold the write, and a later majority may exclude the node with the later value.
     assert!(matches!(after(held(1, 5)), Step::Send(_)));
 }
 
-/// Found by reading: a put that was tried twice was told by the name of its second try, while its
-/// first one stood, brought to a majority by a rival's read.
+/// Regression test. A retried put returned the version of its second attempt, although a competing
+/// read had committed the first attempt.
 #[test]
 fn what_stands_is_written_again_so_that_its_own_name_is_told() {
     let mut round = prepared_again();
@@ -138,7 +143,9 @@ fn what_stands_is_written_again_so_that_its_own_name_is_told() {
     let step = round.handle(node(2), testified(stands(), &[3]));
 
     let Step::Send(asked) = step else { panic!("{step:?}") };
-    let Request::Accept { cell: sent, .. } = asked.request else { panic!("no accept") };
+    let Request::Accept { cell: sent, .. } = asked.request else {
+        panic!("expected an accept request")
+    };
     assert_eq!(sent, cell);
 }
 
@@ -148,7 +155,7 @@ fn what_a_rival_made_of_a_change_is_asked_of_the_third_owner() {
         let mut round = prepared_again();
         round.handle(node(1), testified(held(4, 6), &[3]));
         let step = round.handle(node(2), testified(held(4, 6), &[]));
-        assert_eq!(step, Step::Wait, "one of two accepted the rival's round");
+        assert_eq!(step, Step::Wait, "only one of two acceptors accepted the competing round");
         let step = match third {
             Some(carried) => round.handle(node(3), testified(held(4, 6), carried)),
             None => round.silent(node(3)),
@@ -156,7 +163,11 @@ fn what_a_rival_made_of_a_change_is_asked_of_the_third_owner() {
         outcome(step)
     };
 
-    assert_eq!(after(Some(&[3])), Some(Outcome::Applied), "it was chosen, and replaced since");
+    assert_eq!(
+        after(Some(&[3])),
+        Some(Outcome::Applied),
+        "the write was chosen and later replaced"
+    );
     assert_eq!(after(Some(&[])), Some(Outcome::NotBegun));
     assert_eq!(after(None), Some(Outcome::Unknown));
 }
@@ -177,8 +188,8 @@ fn a_blind_write_is_blind_again_only_after_everybody_refused_it() {
     assert_eq!(again(Past::Perhaps), expected(Opening::Prepared));
 }
 
-/// Found by the model: the refusal of a prepare that came twice was taken for a proof that
-/// the acceptance after it had never been.
+/// Regression test for a bug found by the model. The rejection of a duplicate prepare was treated
+/// as proof that the following accept had no effect.
 #[test]
 fn the_refusal_of_a_prepare_that_came_twice_denies_nothing() {
     let mut round = proposer(Intent::Write(Some(1)));

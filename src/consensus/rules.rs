@@ -1,10 +1,10 @@
-//! Each decision on which the protocol's safety rests, as a function of its own, so that the model
-//! check can put a wrong one in its place and see that it is found (`tests/consensus_model/`). One
-//! cannot be seen there: [`Rules::acknowledges_again`] is for progress.
+//! The safety rules of the protocol, one function per decision. The model in
+//! `tests/consensus_model/` replaces each rule with a faulty one and checks that it detects the
+//! fault. The exception is [`Rules::acknowledges_again`], which affects only liveness.
 //!
-//! Numbers are those of the rules in `docs/strong-rounds.md`; where they differ, R1 to R9, which are
-//! about writes that are tried again, bind. Base: Rystsov, "CASPaxos: Replicated State
-//! Machines without logs" (2018); Lamport, "Paxos Made Simple" (2001).
+//! Rule numbers refer to `docs/strong-rounds.md`. R1 to R9 cover retried writes, and take
+//! precedence where they differ from the other rules. The protocol is based on Rystsov, "CASPaxos:
+//! Replicated State Machines without logs" (2018), and Lamport, "Paxos Made Simple" (2001).
 
 use std::collections::BTreeSet;
 
@@ -17,161 +17,180 @@ use super::cell::Lineage;
 use super::electorate::{Electorate, ElectorateNumber};
 use super::trail::{Recall, Recollection};
 
-/// How many operations a value remembers.
+/// The maximum number of operations in a value's lineage.
 pub const LINEAGE_BOUND: usize = 8;
-/// How many past acceptances an acceptor remembers.
+/// The maximum number of entries in an acceptor's history.
 pub const TRAIL_BOUND: usize = 32;
-/// How long it remembers them, in milliseconds: longer than any request lives.
+/// The retention time of an acceptor's history, in milliseconds. It exceeds the lifetime of any
+/// request.
 pub const TRAIL_MILLIS: u64 = 60_000;
 
-/// What an acceptor stands on when a round comes.
+/// An acceptor's ballots at the time when a request arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// The latest round that it promised.
+    /// The highest promised ballot.
     pub promised: Ballot,
-    /// The latest that it accepted, [`Ballot::NONE`] if none.
+    /// The highest accepted ballot, or [`Ballot::NONE`].
     pub accepted: Ballot,
 }
 
-/// What is known of a write's earlier tries when a majority promised its next.
+/// The evidence about a write's earlier attempts, once a majority has promised its next ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Traces {
-    /// The greatest value of the promises contains its effect.
+    /// The value with the highest ballot among the promises includes the write.
     pub in_highest: bool,
-    /// A majority accepted a value with its effect in one round, whatever came after.
+    /// A majority accepted a value that includes the write in a single round. The value may have
+    /// been replaced since.
     pub chosen: bool,
-    /// For each earlier try a majority never accepted it.
+    /// Each earlier attempt is denied by a majority.
     pub denied: bool,
-    /// A majority may have accepted its effect in another operation's round: nobody rules it out.
+    /// The evidence does not rule out that a majority accepted the write in another operation's
+    /// round.
     pub adopted: bool,
 }
 
-/// What became of a write's earlier tries.
+/// The outcome of a write's earlier attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It took effect, and other writes have come since.
+    /// The write took effect, and later writes have replaced it.
     Applied,
-    /// It takes effect with the value that it is part of, once a majority holds that.
+    /// The latest value includes the write, which takes effect once a majority holds that value.
     Adopted,
-    /// It did not and never will: it may be written anew.
+    /// The write did not take effect and never will, so it is safe to send again.
     NotApplied,
-    /// Nobody can tell.
+    /// The evidence is inconclusive.
     Unclear,
 }
 
-/// What an operation does, as far as its retries are concerned.
+/// The kind of an operation, which determines its retry rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Changes nothing.
+    /// A read, which changes nothing.
     Read,
-    /// Writes whatever is there.
+    /// An unconditional write.
     Write,
-    /// Writes what depends on what is there.
+    /// A write that depends on the current value.
     Change,
 }
 
-/// The rules. What is defined here is what the product does; the model check replaces one.
+/// The protocol rules. The default methods are the production rules, and the model overrides one at
+/// a time.
 pub trait Rules {
-    /// Rule 3: a promise exceeds every promise and every acceptance.
+    /// Returns whether `ballot` may be promised. It must exceed every promised and accepted ballot
+    /// (rule 3).
     fn may_promise(&self, ballot: Ballot, position: Position) -> bool {
         ballot > position.promised && ballot > position.accepted
     }
 
-    /// Rules 3 and 10: an acceptance, also one that anti-entropy brings, breaks no promise and
-    /// replaces nothing later.
+    /// Returns whether `ballot` may be accepted. It must not break a promise or replace a later
+    /// value, even if it comes from anti-entropy (rules 3 and 10).
     fn may_accept(&self, ballot: Ballot, position: Position) -> bool {
         ballot >= position.promised && ballot >= position.accepted
     }
 
-    /// R5: what is accepted is acknowledged again, also below the promise.
+    /// Returns whether an accept duplicates the accepted ballot. A duplicate is acknowledged again,
+    /// even after a later promise (R5).
     fn acknowledges_again(&self, ballot: Ballot, accepted: Option<Ballot>) -> bool {
         accepted == Some(ballot)
     }
 
-    /// Rule 11 and R9: nothing of the closed past is let in, for any key, with or without a
-    /// record.
+    /// Returns whether `ballot` is at or below the fence or the purge watermark. This applies to
+    /// every key, including keys without a record (rule 11 and R9).
     fn is_fenced(&self, ballot: Ballot, ground: &Ground) -> bool {
         ballot.time <= ground.fence.max(ground.purged)
     }
 
-    /// Rule 12: an acceptor votes in one electorate only.
+    /// Returns whether the request is for the only voter configuration in which the acceptor votes
+    /// (rule 12).
     fn serves(&self, own: ElectorateNumber, asked: ElectorateNumber) -> bool {
         own == asked
     }
 
-    /// Rule 9: who may have forgotten votes has none.
+    /// Returns whether the acceptor may vote. It must not vote if it may have lost Paxos state
+    /// (rule 9).
     fn votes(&self, memory: Memory) -> bool {
         memory == Memory::Whole
     }
 
-    /// Rule 9: what a node accepted and replaced while it had no vote was none. Once it has one it
-    /// does not name such a round, or a write is told as applied that no majority voted for.
+    /// Returns whether a non-voting node keeps replaced values in its history. It must not, because
+    /// it could later report them as votes and make a write without a majority appear applied (rule
+    /// 9).
     fn remembers_without_vote(&self) -> bool {
         false
     }
 
-    /// Rule 9: what comes to a node without a vote passes its fence. A fence is about votes; what
-    /// the others decided below it has to come here again.
+    /// Returns whether the fence applies to a non-voting node. It does not, because the node must
+    /// be able to recover values that were decided below the fence (rule 9).
     fn fences_without_vote(&self) -> bool {
         false
     }
 
-    /// A node that is to vote keeps no value below a promise that it was told of: that promise will be its own.
+    /// Returns whether a non-voting node rejects values below a promise that it has merged. It
+    /// must, because that promise binds the node once it votes.
     fn promises_without_vote(&self) -> bool {
         true
     }
 
-    /// R3: an acceptor says "never" only of what it would remember.
+    /// Returns whether the acceptor may deny having accepted a ballot. Its history must cover the
+    /// ballot and must not contain it (R3).
     fn denies(&self, recollection: Recollection) -> bool {
         let Recollection { present, past, dropped } = recollection;
         !present && !past && !dropped
     }
 
-    /// R3: an acceptor names all rounds in which it accepted an effect only if it would remember.
+    /// Returns whether the acceptor may claim to have reported every round in which it accepted a
+    /// write. Its history must be complete (R3).
     fn vouches(&self, recall: Recall) -> bool {
         recall == Recall::Whole
     }
 
-    /// R3: a value does not contain what it does not name only if it would remember.
+    /// Returns whether an operation's absence from `lineage` proves that the value does not include
+    /// it (R3).
     fn is_clear(&self, lineage: &Lineage, first: Ballot) -> bool {
         lineage.is_conclusive_for(first)
     }
 
-    /// How many operations a value remembers.
+    /// Returns the maximum number of operations in a value's lineage.
     fn lineage_bound(&self) -> usize {
         LINEAGE_BOUND
     }
 
-    /// How many past acceptances an acceptor remembers, and up to when none, given the latest.
+    /// Returns the maximum length of an acceptor's history, and the time up to which entries
+    /// expire, given the latest accepted ballot.
     fn trail_bounds(&self, latest: Ballot) -> (usize, HybridTime) {
         let horizon = latest.time.millis().saturating_sub(TRAIL_MILLIS);
         (TRAIL_BOUND, HybridTime::from_millis(horizon))
     }
 
-    /// Rules 5 and 12: who is enough for a promise, an acceptance, a fast read.
+    /// Returns whether `nodes` form a quorum for a prepare, an accept or a fast read (rules 5 and
+    /// 12).
     fn are_enough(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
         electorate.is_majority(nodes)
     }
 
-    /// Rule 3: of two values that were promised upon, whether the first must be built on.
+    /// Returns whether the value at ballot `one` takes precedence over the value at `other` as the
+    /// base of a round (rule 3).
     fn outranks(&self, one: Option<Ballot>, other: Option<Ballot>) -> bool {
         one > other
     }
 
-    /// Rule 6: a failed condition is a read. It may be answered from promises only if those who
-    /// hold the greatest value are a majority; else that value is first written to one.
+    /// Returns whether a failed condition may be reported directly from the promises. A failed
+    /// condition is a read, so a majority must hold the highest value. Otherwise, the value must be
+    /// written back first (rule 6).
     fn may_tell_mismatch(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
         electorate.is_majority(same)
     }
 
-    /// R7: what keeps what it replaces, as a head keeps the version before, is built on a value
-    /// only if those who hold it are a majority; else that value is first written to one.
+    /// Returns whether a write may retain the base value as its predecessor, as a versioned object
+    /// does. A majority must hold the base value. Otherwise, the value must be written back first
+    /// (R7).
     fn may_keep(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
         electorate.is_majority(same)
     }
 
-    /// R2: a try that nobody took in, and nobody ever will, never was. `denied` never accepted
-    /// it and never will; `untouched` did not take in the only copy that was sent to them.
+    /// Returns whether an attempt provably had no effect, because no voter stored it or ever will
+    /// (R2). The nodes in `denied` never accepted it and never will. The nodes in `untouched` did
+    /// not store the single request sent to them.
     fn never_was(
         &self,
         electorate: &Electorate,
@@ -181,28 +200,31 @@ pub trait Rules {
         electorate.is_everybody(&denied.union(untouched).copied().collect())
     }
 
-    /// R4: what is tried again after its value was sent, besides reads, once it is proven that it
-    /// did not take effect: only what does not depend on what it replaces. A change is told as not
-    /// begun.
+    /// Returns whether an operation may be retried after its attempts were proven not to have taken
+    /// effect. Reads and unconditional writes may. A write that depends on the current value is
+    /// reported as not applied instead (R4).
     fn may_try_again(&self, kind: Kind) -> bool {
         kind != Kind::Change
     }
 
-    /// R3: whether a round's value, which these nodes never accepted and never will, was never chosen
-    /// and never will be.
+    /// Returns whether a round's value can never be chosen, given that `nodes` never accepted it
+    /// and never will (R3).
     fn rule_out(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
         electorate.is_majority(nodes)
     }
 
-    /// R3: whether a round's value was chosen, which these nodes accepted at one time or another.
+    /// Returns whether a round's value was chosen, given that `nodes` accepted it at some point
+    /// (R3).
     fn was_chosen(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
         electorate.is_majority(nodes)
     }
 
-    /// R4: a change that is proven not to have taken effect may still be held by a minority, on
-    /// which a later round can build. It may be told so if these nodes, who all accepted the round
-    /// `stands`, are a majority, and that round is later than `tried`, its last: no other can find
-    /// it any more. Else what it did not replace is first written to a majority.
+    /// Returns whether a failed change may be reported as not applied without another round (R4).
+    ///
+    /// A minority may still hold the change, and a later round could build on it. That is
+    /// impossible if the nodes in `same`, which accepted ballot `stands`, are a majority, and
+    /// `stands` is later than `tried`, the change's last ballot. Otherwise, the base value must be
+    /// written back first.
     fn is_buried(
         &self,
         electorate: &Electorate,
@@ -213,11 +235,11 @@ pub trait Rules {
         stands > tried && electorate.is_majority(same)
     }
 
-    /// R3: whether an earlier try took effect.
+    /// Determines whether an earlier attempt took effect (R3).
     fn judge(&self, traces: Traces) -> Verdict {
         match traces {
-            // Before the other: what stands may carry the name of an earlier try, and its client has to
-            // be told that very name.
+            // Check this case first. The current value may carry the version of an earlier attempt,
+            // and the client must receive exactly that version.
             Traces { in_highest: true, .. } => Verdict::Adopted,
             Traces { chosen: true, .. } => Verdict::Applied,
             Traces { denied: true, adopted: false, .. } => Verdict::NotApplied,
@@ -225,13 +247,14 @@ pub trait Rules {
         }
     }
 
-    /// Rule 7: what was sent and not acknowledged is unknown, never failed.
+    /// Returns whether the outcome is unknown. A write that was sent but not acknowledged is never
+    /// reported as failed (rule 7).
     fn is_uncertain(&self, tries: usize) -> bool {
         tries > 0
     }
 }
 
-/// The product's rules.
+/// The production rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Binding;
 

@@ -1,5 +1,5 @@
-//! What an acceptor accepted before its present value: the evidence by which a write that was cut
-//! short can be told from one that took effect (R3 of the strong mode).
+//! An acceptor's history of previously accepted values. A proposer uses it to determine whether an
+//! interrupted write took effect (R3).
 
 use std::collections::BTreeSet;
 
@@ -11,54 +11,56 @@ use crate::types::OperationId;
 use super::ballot::Ballot;
 use super::cell::Lineage;
 
-/// What a round asks acceptors about its operation's earlier tries.
+/// A query about an operation's earlier attempts, sent with a prepare.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Inquiry {
-    /// The operation.
+    /// The operation ID.
     #[serde(rename = "o")]
     pub operation: OperationId,
-    /// The ballots of its own under which a value with its effect was sent out, the first one
-    /// first.
+    /// The ballots at which the operation sent its write, oldest first.
     #[serde(rename = "b")]
     pub earlier: Vec<Ballot>,
 }
 
-/// What an acceptor knows of an operation's earlier tries.
+/// An acceptor's evidence about an operation's earlier attempts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Testimony {
-    /// The earlier ballots that it never accepted, and never will: it has promised a later one.
+    /// The earlier ballots that the acceptor never accepted. It never will, because it has promised
+    /// a later ballot.
     #[serde(rename = "d")]
     pub denied: BTreeSet<Ballot>,
-    /// The rounds in which it accepted a value with the operation's effect, its own and others'.
+    /// The ballots at which the acceptor accepted a value that includes the write, including the
+    /// ballots of other operations.
     #[serde(rename = "c", default)]
     pub carried: BTreeSet<Ballot>,
-    /// Whether it accepted the effect in no other round, and never will in an earlier one than the
-    /// one that it promised.
+    /// Whether `carried` is complete. If so, the acceptor accepted the write at no other ballot,
+    /// and never will below the promised ballot.
     #[serde(rename = "w", default)]
     pub is_whole: bool,
 }
 
-/// Whether an acceptor remembers everything that it accepted since an operation began.
+/// Whether an acceptor's history covers everything that it accepted since an operation began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recall {
-    /// It does.
+    /// The history is complete.
     Whole,
-    /// Some of it may be forgotten.
+    /// The history may have gaps.
     Partial,
 }
 
-/// What an acceptor knows of one ballot.
+/// The result of looking up one ballot in an acceptor's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recollection {
-    /// It is the ballot of what is accepted now.
+    /// The ballot is the currently accepted one.
     pub present: bool,
-    /// It was accepted before.
+    /// The ballot was accepted earlier.
     pub past: bool,
-    /// It is so old that it may have been accepted and forgotten.
+    /// The ballot is old enough that it may have been accepted and then dropped from the history.
     pub dropped: bool,
 }
 
-/// The past acceptances of one acceptor, bounded; `forgotten` is the greatest that was dropped.
+/// A bounded history of one acceptor's replaced values. `forgotten` is the highest ballot that was
+/// dropped.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Trail {
     #[serde(rename = "p")]
@@ -74,8 +76,8 @@ impl Default for Trail {
 }
 
 impl Trail {
-    /// Notes that `ballot` is not the present acceptance any more. At most `bound` are kept, and
-    /// none whose time is not after `horizon`: no operation goes on that long.
+    /// Records that the value at `ballot` was replaced. Keeps at most `bound` entries, and drops
+    /// the entries up to time `horizon`, which are older than any running operation.
     pub fn note(&mut self, ballot: Ballot, lineage: Lineage, bound: usize, horizon: HybridTime) {
         self.past.push((ballot, lineage));
         let old = self.past.iter().take_while(|(past, _)| past.time <= horizon).count();
@@ -85,14 +87,14 @@ impl Trail {
         }
     }
 
-    /// Forgets every past acceptance, and not that there may have been some.
+    /// Drops all entries, but records that the history is incomplete up to the latest of them.
     pub fn forget(&mut self) {
         let latest = self.past.drain(..).map(|(past, _)| past).max();
         self.forgotten = self.forgotten.max(latest.unwrap_or(Ballot::NONE));
     }
 
-    /// What it knows of `ballot`, if `present` is accepted now and whatever is stamped up to
-    /// `purged` may have been erased.
+    /// Looks up `ballot`, given the currently accepted ballot `present` and the purge watermark
+    /// `purged`.
     #[must_use]
     pub fn recollect(
         &self,
@@ -107,8 +109,8 @@ impl Trail {
         }
     }
 
-    /// The rounds in which a value with the operation's effect was accepted here, and whether that is
-    /// all of them.
+    /// Returns the ballots at which this acceptor accepted a value that includes the operation's
+    /// write, and whether that set is complete.
     #[must_use]
     pub fn carried(
         &self,
@@ -119,7 +121,7 @@ impl Trail {
         let accepted = || self.ballots().chain(present);
         let carries = |lineage: &Lineage| lineage.contains(inquiry.operation);
         let carried = accepted().filter(|(_, lineage)| carries(lineage));
-        // No round before the operation's first has its effect.
+        // No round before the operation's first ballot can include its write.
         let is_clear = |(ballot, lineage): (Ballot, &Lineage)| {
             ballot <= first || carries(lineage) || lineage.is_conclusive_for(first)
         };
@@ -128,7 +130,7 @@ impl Trail {
         (carried.map(|(ballot, _)| ballot).collect(), recall)
     }
 
-    /// Every past ballot that is remembered, the earliest first.
+    /// Iterates over the retained ballots and their lineages, oldest first.
     pub fn ballots(&self) -> impl Iterator<Item = (Ballot, &Lineage)> {
         self.past.iter().map(|(ballot, lineage)| (*ballot, lineage))
     }
@@ -166,11 +168,11 @@ mod tests {
             trail.note(Ballot::at(time * 2), Lineage::EMPTY, 2, NEVER);
         }
 
-        assert!(!denies(&trail, 3, None, 0), "it may be among the dropped");
+        assert!(!denies(&trail, 3, None, 0), "the ballot may have been dropped");
         assert!(denies(&trail, 5, None, 0));
-        assert!(!denies(&trail, 6, None, 0), "it is remembered");
-        assert!(!denies(&trail, 9, Some(Ballot::at(9)), 0), "it is the present one");
-        assert!(!denies(&trail, 5, None, 5), "it may be erased");
+        assert!(!denies(&trail, 6, None, 0), "the ballot is in the history");
+        assert!(!denies(&trail, 9, Some(Ballot::at(9)), 0), "the ballot is currently accepted");
+        assert!(!denies(&trail, 5, None, 5), "the ballot may have been purged");
     }
 
     #[test]
@@ -192,7 +194,7 @@ mod tests {
         assert_eq!(
             first_gone,
             (BTreeSet::from([Ballot::at(6)]), Recall::Whole),
-            "its own first is denied apart"
+            "the operation's first ballot is checked separately"
         );
         assert_eq!(carried(&trail), (BTreeSet::new(), Recall::Partial));
     }
@@ -204,7 +206,7 @@ mod tests {
         let short = blind.extended(operation(2), Ballot::at(6), 1);
 
         let recall = |first| trail.carried(&mine(&[first]), Some((Ballot::at(6), &short))).1;
-        assert_eq!(recall(5), Recall::Partial, "it may be what was dropped");
+        assert_eq!(recall(5), Recall::Partial, "the operation may have been dropped");
         assert_eq!(recall(7), Recall::Whole);
     }
 
