@@ -1,5 +1,5 @@
-//! Whom this node ever met, durably: names and addresses of members that are away, and what is
-//! remembered of their lives.
+//! The address book: a durable record of the name, address and incarnations of every peer seen so
+//! far, including peers that are down.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,30 +16,30 @@ use super::facts;
 use super::gossip::PeerState;
 use super::lives::{LifeSign, Remembered};
 
-/// Before the peer's id in the family of this node's own facts.
+/// The key prefix of an entry in the local column family. The peer's node ID follows it.
 const KEY_PREFIX: &[u8] = b"peer|";
-/// Nodes that are remembered; strangers beyond it are not.
+/// The maximum number of entries. Further nodes are not recorded.
 const ENTRIES_MAX: usize = 1_024;
 
-/// What is remembered of one node.
+/// The stored record of one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acquaintance {
-    /// Its id.
+    /// The node ID.
     #[serde(rename = "n")]
     pub node: NodeId,
-    /// The operator's name for it.
+    /// The configured node name.
     #[serde(rename = "m")]
     pub name: String,
-    /// Where it was reached last.
+    /// The last known peer address.
     #[serde(rename = "a")]
     pub address: SocketAddr,
-    /// Its lives.
+    /// The peer's observed incarnations and liveness markers.
     #[serde(rename = "l")]
     pub lives: Remembered,
-    /// Whether it told [`facts::KEPT`].
+    /// Whether the peer published [`facts::KEPT`].
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_kept: bool,
-    /// The [`facts::REVISION`] that it reported last.
+    /// The [`facts::REVISION`] that the peer last reported.
     #[serde(rename = "r", default, skip_serializing_if = "is_zero")]
     pub revision: u32,
 }
@@ -69,24 +69,25 @@ fn key(node: NodeId) -> Vec<u8> {
 }
 
 impl AddressBook {
-    /// Reads what was remembered. An entry that cannot be read is forgotten: peers tell again.
+    /// Loads the address book. Unreadable entries are skipped, because gossip will supply them
+    /// again.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn open(meta: Arc<dyn MetaStore>) -> Result<Arc<Self>, StoreError> {
         let mut entries = BTreeMap::new();
         let range = KeyRange::prefix(KEY_PREFIX.to_vec());
         meta.scan(Family::Local, &range, &mut |_, value| {
             match decode_format::<Acquaintance>(value) {
                 Ok(known) => drop(entries.insert(known.node, Entry { known, stored: true })),
-                Err(error) => tracing::warn!(%error, "an address book entry is forgotten"),
+                Err(error) => tracing::warn!(%error, "skipped an unreadable address book entry"),
             }
             Visit::Next
         })?;
         Ok(Arc::new(Self { meta, entries: Mutex::new(entries) }))
     }
 
-    /// Takes in what gossip knows of other nodes; `me` is left out. Not durable before
+    /// Updates the entries from gossip, skipping `me`. The changes become durable with
     /// [`AddressBook::save`].
     pub fn note(&self, me: NodeId, peers: &[PeerState]) {
         let mut entries = self.entries.lock();
@@ -109,10 +110,10 @@ impl AddressBook {
         }
     }
 
-    /// Makes everything durable that was noted. Blocks.
+    /// Writes all changed entries durably. Blocks the calling thread.
     ///
     /// # Errors
-    /// If the disk refuses; it is tried again the next time.
+    /// Returns an error if the write fails. The next call retries those entries.
     pub fn save(&self) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         let mut saved = Vec::new();
@@ -140,20 +141,20 @@ impl AddressBook {
         Ok(())
     }
 
-    /// What is remembered of `node`.
+    /// Returns the entry for `node`.
     #[must_use]
     pub fn get(&self, node: NodeId) -> Option<Acquaintance> {
         self.entries.lock().get(&node).map(|entry| entry.known.clone())
     }
 
-    /// Everybody, in id order.
+    /// Returns all entries, sorted by node ID.
     #[must_use]
     pub fn all(&self) -> Vec<Acquaintance> {
         self.entries.lock().values().map(|entry| entry.known.clone()).collect()
     }
 }
 
-/// This node's own signs of life, stored before they are told.
+/// This node's liveness marker: an increasing timestamp that is stored before it is published.
 pub struct OwnSigns {
     meta: Arc<dyn MetaStore>,
     last: Mutex<u64>,
@@ -162,10 +163,10 @@ pub struct OwnSigns {
 const OWN_KEY: &[u8] = b"alive";
 
 impl OwnSigns {
-    /// Reads the last sign; 0 if there never was one.
+    /// Loads the last marker, which is 0 if none was ever stored.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn open(meta: Arc<dyn MetaStore>) -> Result<Self, StoreError> {
         let stored = meta.get(Family::Local, OWN_KEY)?;
         let last = stored
@@ -174,16 +175,17 @@ impl OwnSigns {
         Ok(Self { meta, last: Mutex::new(last) })
     }
 
-    /// The last durable sign.
+    /// Returns the last durable marker.
     #[must_use]
     pub fn last(&self) -> u64 {
         *self.last.lock()
     }
 
-    /// Stores a new sign: `wall`, or more if that lies behind the last one. Blocks.
+    /// Stores and returns a new marker, which is `wall` or the last marker plus one, whichever is
+    /// greater. Blocks the calling thread.
     ///
     /// # Errors
-    /// If the disk refuses; then nothing is to be told.
+    /// Returns an error if the write fails. The caller must not publish a new marker in that case.
     pub fn give(&self, wall: u64) -> Result<u64, StoreError> {
         let mut last = self.last.lock();
         let sign = wall.max(last.saturating_add(1));

@@ -1,7 +1,7 @@
-//! Nodes that others cannot tell apart: two of one name, or two that say that they are at one address.
+//! Detection of nodes that share a name or an advertised address.
 //!
-//! The configuration of one was copied to the other, mostly. A cluster that was founded so is healthy until
-//! one of them loses its disk: then nobody knows which of the two an empty folder belonged to.
+//! The usual cause is a copied configuration file. Such a cluster works until one of the two nodes
+//! loses its disk. The peers then cannot determine which node the empty data directory belongs to.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,57 +9,58 @@ use std::net::SocketAddr;
 use super::bootstrap::name_of;
 use super::gossip::PeerState;
 
-/// Two nodes that others cannot tell apart.
+/// A name or address conflict between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Alike {
-    /// Both have one name.
-    #[error("two nodes are called {name}, at {first} and at {second}")]
+    /// Both nodes have the same name.
+    #[error("two nodes are named {name}, at {first} and at {second}")]
     Names {
-        /// Their name.
+        /// The shared name.
         name: String,
-        /// Where one of them is.
+        /// The address of the first node.
         first: SocketAddr,
-        /// Where the other is.
+        /// The address of the second node.
         second: SocketAddr,
     },
-    /// Both say that they are at one address.
-    #[error("nodes {first} and {second} both say that they are at {address}")]
+    /// Both nodes advertise the same address.
+    #[error("nodes {first} and {second} both advertise the address {address}")]
     Addresses {
-        /// The name of one of them.
+        /// The name of the first node.
         first: String,
-        /// The name of the other.
+        /// The name of the second node.
         second: String,
-        /// Where both say that they are.
+        /// The shared address.
         address: SocketAddr,
     },
-    /// Both at once.
-    #[error("two nodes are called {name} and say that they are at {address}")]
+    /// Both nodes have the same name and advertise the same address.
+    #[error("two nodes are named {name} and advertise the address {address}")]
     Both {
-        /// Their name.
+        /// The shared name.
         name: String,
-        /// Where both say that they are.
+        /// The shared address.
         address: SocketAddr,
     },
 }
 
 impl Alike {
-    /// What to do about it.
+    /// Returns instructions for resolving the conflict.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
         match self {
-            Self::Names { .. } => "give one of them another node.name, and start it again",
+            Self::Names { .. } => "change node.name on one of the nodes and restart it",
             Self::Addresses { .. } => {
-                "write into peer.advertise of each where others reach it, and start it again"
+                "set peer.advertise on each node to the address at which its peers reach it, and \
+                 restart the node"
             }
             Self::Both { .. } => {
-                "find the one with the copied configuration, give it a node.name and peer.advertise of its \
-                 own, and start it again"
+                "find the node with the copied configuration, give it a unique node.name and \
+                 peer.advertise, and restart it"
             }
         }
     }
 }
 
-/// The first two of `nodes` that are alike.
+/// Returns the first name or address conflict among `nodes`.
 #[must_use]
 pub fn alike(nodes: &[PeerState]) -> Option<Alike> {
     let (mut names, mut addresses) = (BTreeMap::new(), BTreeMap::new());
@@ -102,12 +103,10 @@ mod tests {
 
         assert_eq!(told(&[("n1", 1), ("n2", 2), ("n3", 3)]), "");
         let names = told(&[("n1", 1), ("n2", 2), ("n1", 3)]);
-        assert!(
-            names.starts_with("two nodes are called n1, at 10.0.0.1:9002 and at 10.0.0.3:9002")
-        );
+        assert!(names.starts_with("two nodes are named n1, at 10.0.0.1:9002 and at 10.0.0.3:9002"));
         assert!(names.contains("node.name"));
         let addresses = told(&[("n1", 1), ("n2", 1)]);
-        assert!(addresses.starts_with("nodes n1 and n2 both say that they are at 10.0.0.1:9002"));
+        assert!(addresses.starts_with("nodes n1 and n2 both advertise the address 10.0.0.1:9002"));
         assert!(addresses.contains("peer.advertise"));
         let both = told(&[("n3", 3), ("n1", 1), ("n1", 1)]);
         assert!(both.contains("node.name and peer.advertise"), "{both}");

@@ -1,9 +1,11 @@
-//! The first layout: one node proposes, all make it durable, and only then it is said to exist.
+//! The membership service and cluster initialization. One node proposes the first layout, and
+//! initialization succeeds only after all members have stored it durably.
 //!
-//! What can go wrong: a member dies in between. The proposer has the layout on its own disk
-//! before it asks anybody, so the same layout is proposed again by the next `cluster init`; a
-//! member that took it refuses any other; a member that missed it fetches it from those that
-//! gossip says have it.
+//! # Failure handling
+//! A member may crash during initialization. The proposer stores the layout before it contacts any
+//! member, so the next `cluster init` proposes the same layout. A member that has stored the layout
+//! rejects any other first layout. A member that missed the layout fetches it from a peer that
+//! advertises it through gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,56 +32,58 @@ use super::memory::Memory;
 pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
 
-/// Requests about membership.
+/// The RPC service ID for membership requests.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
 
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The longest that a proposer waits for nodes on another's behalf.
+/// The maximum time that a proposer waits for nodes on behalf of another node.
 const PATIENCE_MAX: Duration = Duration::from_secs(600);
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// A node that was ended seems up for a little while, and another may have started in its place.
+/// The grace period for a name or address conflict. A stopped node briefly still appears up, and a
+/// replacement may already have started.
 const ALIKE_MAX: Duration = Duration::from_secs(5);
 
-/// What the membership service needs of its node.
+/// The injected dependencies of the membership service.
 pub struct MembershipSeams {
-    /// Clocks.
+    /// The monotonic and wall clocks.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// Tasks.
+    /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// The way to peers.
+    /// The RPC transport to peers.
     pub transport: Arc<dyn Transport>,
-    /// Gossip.
+    /// The gossip service.
     pub gossip: Arc<dyn Gossip>,
-    /// The data folder.
+    /// The data directory.
     pub disk: Arc<dyn Disk>,
 }
 
-/// This node's part in the cluster's membership.
+/// The membership service of this node.
 pub struct Membership {
     pub(super) seams: MembershipSeams,
     pub(super) identity: Mutex<Identity>,
     pub(super) holder: Arc<LayoutHolder>,
     pub(super) memory: Memory,
-    /// Why this node must not go on, once that is known.
+    /// The reason why this node must stop, once one is found.
     pub(super) verdict: watch::Sender<Option<String>>,
-    /// Peers that found nothing wrong with this node's folder since it was started.
+    /// The peers that have confirmed, since startup, that this node's data directory was not rolled
+    /// back.
     pub(super) confirmers: Mutex<BTreeSet<NodeId>>,
     pub(super) confirmed: watch::Sender<bool>,
-    /// Nodes of other clusters that were warned of.
+    /// Nodes of other clusters that have already been logged.
     pub(super) strangers: Mutex<BTreeSet<NodeId>>,
-    /// Held while a layout is taken or the identity is changed: one after the other.
+    /// A lock that serializes layout installations and identity changes.
     pub(super) taking: tokio::sync::Mutex<()>,
-    /// Held while the first layout is made: all nodes may ask for it at once.
+    /// A lock that serializes creation of the first layout, which all nodes may request at once.
     making: tokio::sync::Mutex<()>,
-    /// Whether this node came to a cluster that there was already, and has not seen to that yet.
+    /// Whether this node joined an existing cluster and has not yet handled that event.
     has_arrived: AtomicBool,
     pub(super) rebuild_approvals: RebuildApprovals,
 }
 
 impl Membership {
-    /// A node's membership.
+    /// Creates the membership service.
     #[must_use]
     pub fn new(
         seams: MembershipSeams,
@@ -88,7 +92,7 @@ impl Membership {
         memory: Memory,
     ) -> Arc<Self> {
         for known in memory.book.all() {
-            // Members that gossip has not met in this boot are reached where they were last.
+            // Use the last known addresses until gossip reports current ones.
             seams.transport.learn(known.node, known.address);
         }
         Arc::new(Self {
@@ -107,47 +111,50 @@ impl Membership {
         })
     }
 
-    /// This node's identity.
+    /// Returns this node's identity.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity.lock().clone()
     }
 
-    /// What this node knows of itself and its peers from earlier.
+    /// Returns the stored state of this node and its peers.
     #[must_use]
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Tells, once it is known, why this node must not go on.
+    /// Returns a receiver for the reason why this node must stop. The value is `None` until a
+    /// reason is found.
     #[must_use]
     pub fn verdict(&self) -> watch::Receiver<Option<String>> {
         self.verdict.subscribe()
     }
 
-    /// Tells whether most members found that this node's folder is no older than what they remember.
+    /// Returns a receiver that becomes true once a majority of members has confirmed that this
+    /// node's data directory was not rolled back.
     #[must_use]
     pub fn confirmed(&self) -> watch::Receiver<bool> {
         self.confirmed.subscribe()
     }
 
-    /// The layout in force.
+    /// Returns the holder of the active layout.
     #[must_use]
     pub fn holder(&self) -> &Arc<LayoutHolder> {
         &self.holder
     }
 
-    /// What gossip knows.
+    /// Returns the gossip service.
     #[must_use]
     pub fn gossip(&self) -> &Arc<dyn Gossip> {
         &self.seams.gossip
     }
 
-    /// Waits until `expected` nodes are up, writes layout 1, and returns once all have it on
-    /// stable storage. Done before, it returns the layout that there is.
+    /// Waits until `expected` nodes are up, creates layout version 1, and returns once all members
+    /// have it on stable storage. If the cluster is already initialized, returns the existing
+    /// layout.
     ///
     /// # Errors
-    /// [`BootstrapError`]; the call may be repeated.
+    /// Returns [`BootstrapError`] if initialization does not complete. The call is safe to retry.
     pub async fn init(
         &self,
         expected: usize,
@@ -172,7 +179,8 @@ impl Membership {
         missed.into_iter().next().map_or(Ok(layout), Err)
     }
 
-    /// The most members that gossip carries: after a restart of all of them each has two lives.
+    /// Returns the maximum cluster size that gossip supports. The limit allows two incarnations per
+    /// node, as after a restart of all nodes.
     pub(crate) fn members_max(&self) -> usize {
         let peers = self.seams.gossip.peers();
         match peers.iter().any(|peer| peer.peer_address.is_ipv6()) {
@@ -181,7 +189,7 @@ impl Membership {
         }
     }
 
-    /// The operator's name of a node.
+    /// Returns a node's configured name, or its short ID if the name is unknown.
     fn name(&self, node: NodeId) -> String {
         let peers = self.seams.gossip.peers();
         let told = peers.iter().find(|peer| peer.node == node).map(name_of);
@@ -189,7 +197,7 @@ impl Membership {
         told.or_else(known).unwrap_or_else(|| node.short())
     }
 
-    /// The first layout, of whoever asks for it first.
+    /// Creates and installs the first layout, unless a concurrent request already did.
     async fn make_first(
         &self,
         members: Vec<Member>,
@@ -199,7 +207,7 @@ impl Membership {
         if let Some(layout) = self.holder.current() {
             return Ok(layout);
         }
-        // A crash may have left the cluster's id in the identity file and no layout.
+        // After a crash, the identity file may contain a cluster ID although no layout was stored.
         let cluster = self
             .identity()
             .cluster
@@ -209,8 +217,8 @@ impl Membership {
         self.take(Arc::new(layout)).await
     }
 
-    /// Brings the layout in force to every other member, and says who did not take it, and why.
-    /// Such a member fetches it when it hears of it.
+    /// Sends `layout` to every other member, and returns an error for each member that did not
+    /// install it. Those members fetch the layout when they learn about it.
     pub async fn bring_to_members(&self, layout: &Layout) -> Vec<BootstrapError> {
         let me = self.identity().node;
         let mut missed = Vec::new();
@@ -220,9 +228,9 @@ impl Membership {
         missed
     }
 
-    /// Who makes the first layout: whoever has a cluster id already (a proposal that was broken
-    /// off), else the least node id. Two operators who type `cluster init` on two nodes at once
-    /// so get one cluster.
+    /// Selects the node that creates the first layout. This is a node that has a cluster ID from an
+    /// interrupted initialization, or otherwise the node with the lowest ID. Concurrent
+    /// `cluster init` commands on different nodes therefore create a single cluster.
     fn proposer(&self, members: &[Member]) -> NodeId {
         let me = self.identity();
         let begun =
@@ -256,7 +264,7 @@ impl Membership {
                 .map(Arc::new)
                 .map_err(|error| refused(error.to_string())),
             MembershipReply::Refused { reason } => Err(refused(reason)),
-            _ => Err(refused("unexpected answer".into())),
+            _ => Err(refused("unexpected response".into())),
         }
     }
 
@@ -329,7 +337,7 @@ impl Membership {
         match self.ask(node, &MembershipRequest::Install { layout }).await.map_err(refused)? {
             MembershipReply::Installed => Ok(()),
             MembershipReply::Refused { reason } => Err(refused(reason)),
-            _ => Err(refused("unexpected answer".into())),
+            _ => Err(refused("unexpected response".into())),
         }
     }
 
@@ -350,15 +358,15 @@ impl Membership {
     ) -> Result<MembershipReply, String> {
         let body = encode_message(request).map_err(|error| error.to_string())?;
         let (transport, service) = (&*self.seams.transport, (node, MEMBERSHIP_SERVICE));
-        // Layouts of many partitions fit no frame.
+        // A layout with many partitions does not fit in one frame.
         let answer =
             call_at_length(transport, &*self.seams.clock, service, body.into(), deadline).await;
         decode_message(&answer.map_err(|error| error.to_string())?.body)
             .map_err(|error| error.to_string())
     }
 
-    /// Takes a layout: the identity file names the cluster first, then the layout is durable,
-    /// then it is in force.
+    /// Installs a layout in three steps: writes the cluster ID to the identity file, stores the
+    /// layout durably, and activates it.
     pub(super) async fn take(&self, layout: Arc<Layout>) -> Result<Arc<Layout>, BootstrapError> {
         let _one_at_a_time = self.taking.lock().await;
         if let Some(current) = self.holder.current() {
@@ -391,27 +399,27 @@ impl Membership {
         Ok(layout)
     }
 
-    /// Whether this node came to a cluster that there was already, since it was started.
+    /// Returns whether this node has joined an existing cluster since it started.
     #[must_use]
     pub fn has_arrived_late(&self) -> bool {
         self.has_arrived.load(Ordering::Acquire)
     }
 
-    /// That was seen to.
+    /// Clears [`Self::has_arrived_late`] after the caller has handled the join.
     pub fn forget_arrival(&self) {
         self.has_arrived.store(false, Ordering::Release);
     }
 
-    /// Tells peers which layout is in force here.
+    /// Publishes the cluster ID and the active layout version through gossip.
     pub fn publish(&self, layout: &Layout) {
         self.seams.gossip.publish(facts::CLUSTER, layout.cluster().to_string());
         self.seams.gossip.publish(facts::LAYOUT, layout.version().0.to_string());
     }
 
-    /// Answers a peer.
+    /// Handles a membership request from a peer.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the request cannot be decoded or the response cannot be encoded.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let request = decode_message(&request.body)
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -460,7 +468,7 @@ impl Membership {
     }
 }
 
-/// Asks one node's membership for something short.
+/// Sends a membership request whose request and response each fit in one frame.
 pub(super) async fn ask_member(
     transport: &dyn Transport,
     node: NodeId,
@@ -479,7 +487,7 @@ pub(super) fn name_of(peer: &PeerState) -> String {
     peer.facts.get(facts::NAME).cloned().unwrap_or_else(|| peer.node.short())
 }
 
-/// A node as it tells of itself.
+/// Builds a layout member from the facts that a node publishes.
 #[must_use]
 pub fn member_of(peer: &PeerState) -> Member {
     let fact = |name: &str| peer.facts.get(name).cloned().unwrap_or_default();
@@ -491,7 +499,7 @@ pub fn member_of(peer: &PeerState) -> Member {
     }
 }
 
-/// What a node says of itself at start.
+/// Returns the facts that a node publishes at startup.
 #[must_use]
 pub fn own_facts(name: &str, zone: &Zone, capacity: Capacity) -> BTreeMap<&'static str, String> {
     BTreeMap::from([
@@ -502,7 +510,7 @@ pub fn own_facts(name: &str, zone: &Zone, capacity: Capacity) -> BTreeMap<&'stat
         (facts::KEPT, "1".to_owned()),
         (facts::REVISION, facts::CURRENT_REVISION.to_string()),
         (facts::LAYOUT, "0".to_owned()),
-        // Last: a node counts as there once its zone is known.
+        // Peers treat a node as present once its zone is known.
         (facts::ZONE, zone.to_string()),
     ])
 }

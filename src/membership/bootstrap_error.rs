@@ -1,75 +1,77 @@
-//! Why a first layout was not written.
+//! Errors of cluster initialization, and the cluster size limits.
 
 use crate::store::StoreError;
 use crate::types::ClusterId;
 
 use super::alike::Alike;
 
-/// The most members of a cluster whose nodes reach each other over IPv4. Gossip tells of all lives of nodes in one
-/// message: 73 bytes for each are 895, and after a restart of all nodes each has two.
+/// The maximum number of members in a cluster that uses IPv4. Gossip lists all node incarnations in
+/// one message, which holds 895 entries of 73 bytes. After a restart of all nodes, each node has
+/// two incarnations.
 pub const MEMBERS_MAX: usize = 440;
-/// The same over IPv6, where a life takes 85 bytes: gossip tells of 769.
+/// The maximum number of members with IPv6, where a message holds 769 entries of 85 bytes.
 pub(super) const MEMBERS_MAX_IPV6: usize = 380;
 
-/// Why the first layout was not written.
+/// The reason why the cluster was not initialized.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum BootstrapError {
-    /// Too few nodes found each other in time.
+    /// Too few nodes were up before the timeout.
     #[error(
-        "{seen} of {expected} nodes are up ({names}): start the others and check 'peers' and \
-         'secret' in their configuration"
+        "timed out waiting for nodes: {seen} of {expected} up ({names}); start the missing \
+         nodes, and check 'peers' and 'secret' in their configuration"
     )]
     TooFew {
-        /// How many are up.
+        /// The number of nodes that are up.
         seen: usize,
-        /// How many were expected.
+        /// The expected number of nodes.
         expected: usize,
-        /// Their names.
+        /// The comma-separated names of the nodes that are up.
         names: String,
     },
-    /// More nodes are there than the operator expects.
+    /// More nodes are up than the operator expects.
     #[error(
-        "{seen} nodes are up, more than the {expected} expected ({names}): say --expect {seen}"
+        "{seen} nodes are up ({names}), more than the {expected} expected; pass --expect {seen} \
+         to include all of them"
     )]
     TooMany {
-        /// How many are up.
+        /// The number of nodes that are up.
         seen: usize,
-        /// How many were expected.
+        /// The expected number of nodes.
         expected: usize,
-        /// Their names.
+        /// The comma-separated names of the nodes that are up.
         names: String,
     },
-    /// Others could not tell two of the nodes apart.
-    #[error("no cluster was founded, for {0}: {advice}", advice = .0.advice())]
+    /// Two nodes share a name or an address.
+    #[error("cannot initialize the cluster: {0}; {advice}", advice = .0.advice())]
     Alike(#[from] Alike),
-    /// Gossip does not carry so many members.
-    #[error("a cluster of {expected} nodes is too large: gossip carries {most} members")]
+    /// The cluster would exceed the size limit of gossip.
+    #[error("a cluster of {expected} nodes is too large: gossip supports at most {most} members")]
     TooLarge {
-        /// How many were expected.
+        /// The expected number of nodes.
         expected: usize,
-        /// How many there may be.
+        /// The maximum number of members.
         most: usize,
     },
-    /// The node that was to write the layout refused or did not answer.
-    #[error("node {name}, which writes the first layout, did not: {reason}")]
+    /// The proposer rejected the request or did not respond.
+    #[error("node {name} failed to create the first layout: {reason}")]
     Proposer {
-        /// Its name.
+        /// The proposer's name.
         name: String,
-        /// What it said.
+        /// The cause of the failure.
         reason: String,
     },
-    /// A member refused or did not answer; trying again proposes the same layout.
-    #[error("node {name} did not take the layout: {reason}; run 'cluster init' again")]
+    /// A member rejected the layout or did not respond. A retry proposes the same layout.
+    #[error("node {name} did not install the layout: {reason}; run 'cluster init' again")]
     Member {
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// What it said.
+        /// The cause of the failure.
         reason: String,
     },
-    /// No layout can be made of these nodes.
-    #[error("no layout can be made: {0}")]
+    /// Placement failed for these nodes.
+    #[error("cannot compute a layout: {0}")]
     Placement(String),
-    /// This node's disk failed.
+    /// Local storage failed.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// This node belongs to another cluster.

@@ -1,16 +1,17 @@
-//! [`Gossip`] by `chitchat` (scuttlebutt and a phi-accrual failure detector) over the peers'
-//! QUIC connections.
+//! The production [`Gossip`] implementation. It runs `chitchat` (Scuttlebutt with a phi accrual
+//! failure detector) over the QUIC connections between peers.
 //!
-//! # What can go wrong, and what answers it
-//! - *chitchat ends.* It panics if the lives of nodes, of which every start is one, do not fit into one
-//!   message: 895 do, and 769 over IPv6, whose addresses are longer. Ended lives are forgotten soon ([`GossipConfig::FORGOTTEN_AFTER`]), many of
-//!   them are warned of, and a node whose gossip has ended stops ([`ChitchatGossip::ended`]): a
-//!   node that no longer hears who lives must not go on as if it did.
-//! - *Both sides of a long split forget each other.* Nodes that were once met and are not listed
-//!   any more are called again and again.
-//! - *A machine was cloned after the node's first start.* Both have one id, and count as one node:
-//!   that is warned of. When the copy has ended, the node itself is the one that is up again, though the
-//!   copy was started once more.
+//! # Failure handling
+//! - *chitchat terminates.* Every node start creates an incarnation, and chitchat panics if the
+//!   incarnations do not fit in one message. The limit is 895, or 769 with the longer IPv6
+//!   addresses. Dead incarnations expire quickly ([`GossipConfig::FORGOTTEN_AFTER`]), and a warning
+//!   is logged as the limit approaches. If gossip terminates, the node stops
+//!   ([`ChitchatGossip::ended`]), because it can no longer detect failures.
+//! - *Both sides of a long network partition forget each other.* A node periodically contacts the
+//!   peers that it has seen before and that gossip no longer lists.
+//! - *A machine was cloned after the node's first start.* Both machines have the same ID and count
+//!   as one node, which is logged as a warning. When the clone stops, the original is reported as
+//!   up again, even though the clone has a higher boot counter.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -37,71 +38,74 @@ use crate::types::{NodeId, with_causes};
 static LIVES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_gossip_lives",
-        "Lives of nodes that gossip lists; it ends at 896, over IPv6 at 770.",
+        "Number of node incarnations tracked by gossip. Gossip fails at 896, or at 770 with IPv6.",
     )
 });
 
-/// A fact's value that is longer is refused: every round carries what changed, and gossip
-/// messages are bounded at 64 KiB.
+/// The maximum length of a fact's value, in bytes. Each round carries the changed facts, and a
+/// gossip message is limited to 64 KiB.
 const FACT_BYTES_MAX: usize = 256;
-/// What chitchat has for the lives of nodes in a message of 65,507 bytes, of which it needs 103 for others.
+/// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
 const LIVES_BYTES_MAX: usize = 65_404;
-/// What one life takes there, but for the address: a node's id, its boot, and how new its facts are.
+/// The bytes per incarnation excluding the IP address. They cover the node ID, the boot counter and
+/// the version of its facts.
 const LIFE_BYTES: usize = 69;
-/// How often a node that is not listed any more is called.
+/// The interval between attempts to contact a node that gossip no longer lists.
 const CALL_EVERY: Duration = Duration::from_secs(5);
-/// Addresses that are remembered of nodes that are not listed any more.
+/// The maximum number of addresses retained for those attempts.
 const STRAYED_MAX: usize = 1_024;
 
-/// How a node takes part in gossip.
+/// The gossip configuration of a node.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
-    /// Sent with each round. Older releases gossip only with nodes that send the same name.
+    /// The cluster name sent with each round. Older releases gossip only with nodes that send the
+    /// same name.
     pub cluster_id: String,
-    /// This node.
+    /// This node's ID.
     pub node: NodeId,
-    /// How often it has been started.
+    /// This node's boot counter.
     pub boot: u32,
-    /// Where peers reach it.
+    /// The address at which peers reach this node.
     pub advertise: SocketAddr,
-    /// Where to find the first peers: `host:port`. Names are looked up again every minute.
+    /// Seed nodes, as `host:port`. Host names are resolved again every minute.
     pub seeds: Vec<String>,
-    /// The time between rounds. Default [`GossipConfig::INTERVAL`].
+    /// The time between gossip rounds. The default is [`GossipConfig::INTERVAL`].
     pub interval: Duration,
 }
 
 impl GossipConfig {
-    /// The time between rounds, unless a test wants another.
+    /// The default time between gossip rounds. Only tests override it.
     pub const INTERVAL: Duration = Duration::from_millis(250);
-    /// With a window of two and chitchat's prior of five intervals, the mean stays near the
-    /// interval, so the detector is nearly a timeout of 7 intervals: a node killed is noticed
-    /// after about 2 s at 250 ms, and a pause of 1 s is not. It grows on slow networks, where
-    /// heartbeats come seldom.
+    /// The phi value above which a node is considered down. With a window of two samples and
+    /// chitchat's prior of five intervals, the mean stays close to the interval, so the detector
+    /// acts like a timeout of about 7 intervals. At 250 ms, it detects a killed node after about 2
+    /// s and tolerates a pause of 1 s. The timeout grows on slow networks, where heartbeats arrive
+    /// less often.
     pub const PHI_THRESHOLD: f64 = 8.5;
-    /// How many intervals between heartbeats the detector remembers.
+    /// The number of heartbeat intervals in the failure detector's sampling window.
     pub const WINDOW: usize = 2;
-    /// Longer silences are no measurement of the network.
+    /// The longest heartbeat interval that the failure detector uses as a sample.
     pub const INTERVAL_MAX: Duration = Duration::from_secs(5);
-    /// How long a life that ended stays listed; for half of it, it is told of. A node that
-    /// crashes again and again leaves a life each time: it would have to start every 0.7 s to fill a message.
+    /// The time for which a dead incarnation stays listed. It is gossiped during the first half of
+    /// that time. A crash-looping node would have to restart every 0.7 s to fill a message.
     pub const FORGOTTEN_AFTER: Duration = Duration::from_secs(20 * 60);
 }
 
-/// Why gossip cannot start.
+/// An error from starting gossip.
 #[derive(Debug, thiserror::Error)]
 pub enum GossipError {
-    /// The transport's gossip is taken already.
-    #[error("gossip runs already on this transport")]
+    /// The transport's gossip channel is already in use.
+    #[error("gossip is already running on this transport")]
     Taken,
-    /// chitchat failed.
+    /// chitchat failed to start.
     #[error("cannot start gossip: {reason}")]
     Start {
-        /// What it said.
+        /// The error reported by chitchat.
         reason: String,
     },
 }
 
-/// Gossip over QUIC. Dropping it ends this node's part.
+/// Gossip over QUIC. Dropping this value stops gossip on this node.
 pub struct ChitchatGossip {
     shared: Arc<Shared>,
     _tasks: [TaskHandle; 2],
@@ -111,21 +115,22 @@ pub struct ChitchatGossip {
 struct Shared {
     config: GossipConfig,
     transport: Arc<QuicTransport>,
-    /// Facts that were published and not yet handed to chitchat, whose lock is async.
+    /// Published facts that have not been passed to chitchat yet, because its lock is async.
     unpublished: Mutex<BTreeMap<String, String>>,
     published: Notify,
     peers: Mutex<Vec<PeerState>>,
     changes: watch::Sender<u64>,
-    /// Why gossip ended, once it has.
+    /// The reason why gossip terminated, or `None` while it runs.
     ended: watch::Sender<Option<String>>,
 }
 
 impl ChitchatGossip {
-    /// Starts to gossip over `transport`. Call within a tokio runtime: chitchat runs there.
+    /// Starts gossip over `transport`. Must be called within a Tokio runtime, on which chitchat
+    /// then runs.
     ///
     /// # Errors
-    /// [`GossipError::Taken`] if the transport gossips already; [`GossipError::Start`] with
-    /// chitchat's reason.
+    /// Returns [`GossipError::Taken`] if gossip is already running on the transport, or
+    /// [`GossipError::Start`] if chitchat fails to start.
     pub async fn start(
         transport: Arc<QuicTransport>,
         config: GossipConfig,
@@ -167,12 +172,12 @@ impl ChitchatGossip {
 
     /// Starts a gossip round with the node at `address`, which need not be known yet.
     pub fn contact(&self, address: SocketAddr) {
-        // This fails only if gossip has ended, and then the node stops.
+        // This fails only if gossip has terminated, in which case the node stops.
         drop(self.handle.gossip(address));
     }
 
-    /// Why gossip ended, once it has: from then on this node does not hear who lives, and must
-    /// stop.
+    /// Returns a receiver for the reason why gossip terminated. Once it is set, the node can no
+    /// longer detect failures and must stop.
     pub fn ended(&self) -> watch::Receiver<Option<String>> {
         self.shared.ended.subscribe()
     }
@@ -181,7 +186,11 @@ impl ChitchatGossip {
 impl Gossip for ChitchatGossip {
     fn publish(&self, fact: &str, value: String) {
         if value.len() > FACT_BYTES_MAX {
-            tracing::warn!(fact, length = value.len(), "a fact is too long for gossip, not told");
+            tracing::warn!(
+                fact,
+                length = value.len(),
+                "dropped a gossip fact that exceeds the size limit"
+            );
             return;
         }
         self.shared.unpublished.lock().insert(fact.to_owned(), value);
@@ -227,8 +236,8 @@ fn chitchat_config(config: &GossipConfig) -> ChitchatConfig {
     }
 }
 
-/// Hands facts to chitchat, keeps the list of peers and calls those that are not listed any more,
-/// for as long as the node gossips.
+/// Runs the gossip maintenance loop, which passes facts to chitchat, refreshes the peer list, and
+/// contacts nodes that are no longer listed.
 async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn Clock>) {
     let chitchat = handle.chitchat();
     let mut strayed = Strayed::default();
@@ -251,12 +260,13 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
             if let Some(address) = twins.found(twin) {
                 tracing::warn!(
                     %address,
-                    "another machine runs with a copy of this node's data folder, and the two count \
-                     as one node: stop the copy, empty its data folder and start it again"
+                    "detected another machine running with a copy of this node's data directory, \
+                     so both count as one node; stop the copy, wipe its data directory and \
+                     restart it"
                 );
             }
             if let Some(address) = strayed.next(&peers) {
-                // It fails only if gossip has ended, and then the node stops.
+                // This fails only if gossip has terminated, in which case the node stops.
                 drop(handle.gossip(address));
             }
         }
@@ -267,7 +277,7 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
     }
 }
 
-/// How much of the room for lives these take.
+/// Returns the fraction of a gossip message's capacity that these incarnations use.
 fn room_taken<'a>(lives: impl Iterator<Item = &'a ChitchatId>) -> f64 {
     let size = |life: &ChitchatId| match life.gossip_advertise_addr {
         SocketAddr::V4(_) => LIFE_BYTES + 4,
@@ -276,32 +286,34 @@ fn room_taken<'a>(lives: impl Iterator<Item = &'a ChitchatId>) -> f64 {
     lives.map(size).sum::<usize>() as f64 / LIVES_BYTES_MAX as f64
 }
 
-/// Warns once, until there are fewer again.
+/// Logs a warning each time the incarnations grow past two thirds of the capacity.
 fn warn_of_many<'a>(lives: impl Iterator<Item = &'a ChitchatId>, was_many: &mut bool) {
     let taken = room_taken(lives);
     let many = taken > 2.0 / 3.0;
     if many && !*was_many {
         tracing::warn!(
-            "the lives of nodes that gossip lists take {:.0} % of their room, and it ends at 100 %: a node \
-             starts again and again, look for it with 'quorate status' and stop it",
+            "node incarnations reached {:.0} % of the gossip message capacity, and gossip fails \
+             at 100 %; a node is restarting repeatedly, so find it with 'quorate status' and \
+             stop it",
             taken * 100.0
         );
     }
     *was_many = many;
 }
 
-/// Tells why gossip ended.
+/// Waits for gossip to terminate and publishes the reason.
 async fn tell_end(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<()>>) {
     let reason = match end.await {
-        Ok(()) => "it was shut down".to_owned(),
+        Ok(()) => "gossip was shut down".to_owned(),
         Err(error) => with_causes(error.as_ref()),
     };
-    // So it does when the node stops in order, too.
-    tracing::debug!(%reason, "gossip has ended");
+    // Log at debug level, because gossip also terminates during a normal shutdown.
+    tracing::debug!(%reason, "gossip terminated");
     shared.ended.send_replace(Some(reason));
 }
 
-/// Where nodes were that are not listed any more: after a long split nobody else may know them.
+/// The last addresses of all peers seen so far. After a long network partition, no other node may
+/// know them.
 #[derive(Default)]
 struct Strayed {
     met: BTreeMap<NodeId, SocketAddr>,
@@ -309,7 +321,8 @@ struct Strayed {
 }
 
 impl Strayed {
-    /// Remembers who is listed, and names the next one to call of those who are not.
+    /// Records the listed peers, and returns the address of the next unlisted peer in round-robin
+    /// order.
     fn next(&mut self, listed: &[PeerState]) -> Option<SocketAddr> {
         for peer in listed {
             if self.met.len() < STRAYED_MAX || self.met.contains_key(&peer.node) {
@@ -325,18 +338,19 @@ impl Strayed {
     }
 }
 
-/// Other machines that run under this node's id.
+/// A detector for other machines that run with this node's ID.
 #[derive(Default)]
 struct Twins {
     looks: u32,
 }
 
 impl Twins {
-    /// So many looks in a row must find one: a former life of this node, at another address, may
-    /// still seem up at the first.
+    /// The number of consecutive checks that must find a duplicate. An earlier incarnation of this
+    /// node at another address may still appear up during the first check.
     const LOOKS: u32 = 2;
 
-    /// Takes the twin that is up now, and names it if it is to be told of: once.
+    /// Records the result of one check. Returns the duplicate's address at most once, when it is
+    /// confirmed.
     fn found(&mut self, up: Option<SocketAddr>) -> Option<SocketAddr> {
         if self.looks == Self::LOOKS {
             return None;
@@ -346,7 +360,7 @@ impl Twins {
     }
 }
 
-/// Where a node is up that has this one's id and another address.
+/// Returns the address of a live node that has this node's ID but a different address.
 fn twin(chitchat: &Chitchat) -> Option<SocketAddr> {
     let own = chitchat.self_chitchat_id();
     chitchat
@@ -361,7 +375,7 @@ impl Shared {
         if *self.peers.lock() == peers {
             return;
         }
-        // The dead come first: where a new node took over an address, it is the one there.
+        // Register the down nodes first, so that a live node wins if it has reused an address.
         for liveness in [Liveness::Down, Liveness::Up] {
             for peer in peers.iter().filter(|peer| peer.liveness == liveness) {
                 self.transport.learn(peer.node, peer.peer_address);
@@ -379,13 +393,13 @@ fn log_changes(before: &[PeerState], after: &[PeerState]) {
         let liveness = known.get(&peer.node).map(|peer| peer.liveness);
         if liveness != Some(peer.liveness) {
             let address = peer.peer_address;
-            tracing::info!(node = %peer.node, %address, liveness = ?peer.liveness, "peer seen");
+            tracing::info!(node = %peer.node, %address, liveness = ?peer.liveness, "peer liveness changed");
         }
     }
 }
 
-/// All nodes that chitchat knows, in id order: of the lives of each those that are up come first, then the
-/// greatest boot.
+/// Returns all nodes known to chitchat, sorted by ID. Of a node's incarnations, it prefers a live
+/// one, and then the one with the highest boot counter.
 fn list(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
     let live: std::collections::BTreeSet<_> = chitchat.live_nodes().collect();
     let mut peers = BTreeMap::new();
@@ -395,7 +409,7 @@ fn list(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
         else {
             continue;
         };
-        // Another node may know a former boot of this one better than this one itself.
+        // Peers may still gossip about other incarnations of this node. Use only the current one.
         if peer.node == own && *id != *chitchat.self_chitchat_id() {
             continue;
         }
@@ -420,7 +434,7 @@ fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<
     })
 }
 
-/// chitchat's way to peers: the transport's gossip.
+/// The adapter that sends chitchat's messages over the peer transport.
 struct Road {
     transport: Arc<QuicTransport>,
     inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
@@ -430,7 +444,7 @@ struct Road {
 #[async_trait]
 impl GossipRoad for Road {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let inbox = self.inbox.lock().take().context("gossip is open already")?;
+        let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
         let cluster_id = self.cluster_id.clone();
         Ok(Box::new(RoadEnd { transport: Arc::clone(&self.transport), inbox, cluster_id }))
     }
@@ -451,7 +465,7 @@ impl Socket for RoadEnd {
 
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
-            let packet = self.inbox.recv().await.context("the transport has stopped")?;
+            let packet = self.inbox.recv().await.context("peer transport stopped")?;
             let mut bytes = &packet.message[..];
             match ChitchatMessage::deserialize(&mut bytes) {
                 // The name is derived from the cluster secret, so it differs between nodes during a rotation. The
@@ -462,7 +476,7 @@ impl Socket for RoadEnd {
                 }
                 Ok(message) => return Ok((packet.address, message)),
                 Err(error) => {
-                    tracing::warn!(peer = %packet.peer, %error, "gossip that cannot be read");
+                    tracing::warn!(peer = %packet.peer, %error, "failed to decode a gossip message");
                 }
             }
         }

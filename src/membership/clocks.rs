@@ -1,4 +1,5 @@
-//! How peers' wall clocks stand to this node's: who is wrong is told by the median.
+//! Clock skew detection, which compares this node's wall clock with the median of its peers'
+//! clocks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,24 +11,26 @@ use parking_lot::Mutex;
 use crate::env::{Clock, Monotonic, UnixMillis};
 use crate::types::NodeId;
 
-/// A node whose wall clock is further from the median of its peers coordinates no sloppy writes.
+/// The maximum tolerated offset from the peers' median. A node with a larger offset does not
+/// coordinate sloppy writes.
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(5);
-/// Fewer peers than this cannot outvote a node about the time.
+/// The minimum number of peers needed to conclude that this node's clock is wrong.
 const PEERS_MIN: usize = 2;
-/// Older readings are forgotten: the clocks may have been set since.
+/// The maximum age of a reading. Older readings are ignored, because the clocks may have been
+/// adjusted since.
 const READING_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// This node's wall clock is wrong, as most of its peers see it.
+/// The error for a local wall clock that is too far from the peers' median.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this node's clock is {lead_ms:+} ms from the median of its {peers} peers; \
-     at most {} ms are tolerated: set the clock (chrony, ntp)",
+    "this node's clock differs by {lead_ms:+} ms from the median of its {peers} peers, and the \
+     limit is {} ms; synchronize the clock (chrony, ntp)",
     CLOCK_OFFSET_MAX.as_millis()
 )]
 pub struct ClockFault {
-    /// How far this node's clock is ahead, in milliseconds; negative if it is behind.
+    /// The offset of this node's clock in milliseconds, positive if it is ahead.
     pub lead_ms: i64,
-    /// How many peers were heard.
+    /// The number of peers with a recent reading.
     pub peers: usize,
 }
 
@@ -35,26 +38,27 @@ pub struct ClockFault {
 struct Reading {
     ahead_ms: i64,
     taken: Monotonic,
-    /// What this node's clock said then: it may have been set since.
+    /// The local wall time of the reading. The local clock may have been adjusted since.
     wall: UnixMillis,
 }
 
 impl Reading {
-    /// What the peer's clock says at `now`, whatever became of this node's.
+    /// Estimates the peer's wall time at `now`, independently of later adjustments to the local
+    /// clock.
     fn told(&self, now: Monotonic) -> i128 {
         let passed = i128::try_from(now.since(self.taken).as_millis()).unwrap_or(0);
         i128::from(self.wall.0) + i128::from(self.ahead_ms) + passed
     }
 }
 
-/// The last reading of each peer's wall clock.
+/// The latest reading of each peer's wall clock.
 #[derive(Default)]
 pub struct Clocks {
     readings: Mutex<BTreeMap<NodeId, Reading>>,
 }
 
-/// How far a peer's clock is ahead, in milliseconds, if it told `told` in answer to a question
-/// that was sent at `sent` and answered at `received`.
+/// Returns how far a peer's clock is ahead, in milliseconds. The peer reported the time `told` for
+/// a request that was sent at `sent` and completed at `received`.
 #[must_use]
 pub(super) fn ahead_by(sent: UnixMillis, received: UnixMillis, told: UnixMillis) -> i64 {
     let middle = sent.0 / 2 + received.0 / 2;
@@ -62,16 +66,16 @@ pub(super) fn ahead_by(sent: UnixMillis, received: UnixMillis, told: UnixMillis)
 }
 
 impl Clocks {
-    /// Notes that `peer`'s clock was found `ahead_ms` milliseconds ahead of this node's at `now`, when that
-    /// said `wall`.
+    /// Records that the clock of `peer` was `ahead_ms` milliseconds ahead at monotonic time `now`
+    /// and local wall time `wall`.
     pub fn note(&self, peer: NodeId, ahead_ms: i64, (wall, now): (UnixMillis, Monotonic)) {
         let mut readings = self.readings.lock();
         readings.retain(|_, reading| now.since(reading.taken) <= READING_AGE_MAX);
         readings.insert(peer, Reading { ahead_ms, taken: now, wall });
     }
 
-    /// The time of day at `now`, when this node's clock says `wall`: its peers' if that is earlier. They tell
-    /// by their median, and a single one by itself, for nobody knows then which of the two is right.
+    /// Returns the earlier of the local time `wall` and the peers' median time. A single peer is
+    /// enough here, because either of the two clocks could be the wrong one.
     #[must_use]
     pub fn time_of_day(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
         let readings = self.readings.lock();
@@ -81,8 +85,8 @@ impl Clocks {
         UnixMillis(wall.0.saturating_sub(u64::try_from(-ahead).unwrap_or(u64::MAX)))
     }
 
-    /// The time of day at `now`, when this node's clock says `wall`: as most peers tell it, if this node's clock
-    /// is [wrong](Self::check).
+    /// Returns the peers' median time if the local clock is [wrong](Self::check), and otherwise the
+    /// local time `wall`.
     #[must_use]
     pub fn agreed(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
         let readings = self.readings.lock();
@@ -97,13 +101,14 @@ impl Clocks {
         }
     }
 
-    /// Whether any peer's clock was read lately.
+    /// Returns whether there is a recent reading of any peer's clock.
     #[must_use]
     pub fn is_heard(&self, now: Monotonic) -> bool {
         self.readings.lock().values().any(|r| now.since(r.taken) <= READING_AGE_MAX)
     }
 
-    /// How far `peer`'s clock is ahead of this node's, in milliseconds, if it was heard lately.
+    /// Returns how far the clock of `peer` is ahead in milliseconds, or `None` without a recent
+    /// reading.
     #[must_use]
     pub fn ahead(&self, peer: NodeId, now: Monotonic) -> Option<i64> {
         let readings = self.readings.lock();
@@ -111,8 +116,9 @@ impl Clocks {
         (now.since(reading.taken) <= READING_AGE_MAX).then_some(reading.ahead_ms)
     }
 
-    /// The median of how far peers are ahead, and how many were heard; `None` if they are too few
-    /// to outvote this node. Of two middle ones, the one nearer to this node's clock.
+    /// Returns the median offset of the peers' clocks in milliseconds and the number of readings,
+    /// or `None` if there are too few readings. With an even number, the middle value closer to the
+    /// local clock is used.
     #[must_use]
     pub fn median(&self, now: Monotonic) -> Option<(i64, usize)> {
         let offsets: Vec<i128> = {
@@ -125,10 +131,10 @@ impl Clocks {
         median.filter(|_| peers >= PEERS_MIN).map(|median| (median, peers))
     }
 
-    /// Why this node must not stamp sloppy writes now.
+    /// Checks that the local clock is accurate enough to timestamp sloppy writes.
     ///
     /// # Errors
-    /// [`ClockFault`] if its clock is further from its peers' median than is tolerated.
+    /// Returns [`ClockFault`] if the offset from the peers' median exceeds [`CLOCK_OFFSET_MAX`].
     pub fn check(&self, now: Monotonic) -> Result<(), ClockFault> {
         match self.median(now) {
             Some((median, peers))
@@ -141,12 +147,12 @@ impl Clocks {
     }
 }
 
-/// A clock whose time of day is right for others, too, while most peers contradict this node's own:
-/// clients' signatures are judged by it.
+/// A clock that uses the peers' median wall time while the local clock is wrong. Client signatures
+/// are validated against it.
 pub struct AgreedClock {
-    /// This node's own.
+    /// The local clock.
     pub own: Arc<dyn Clock>,
-    /// What its peers' say.
+    /// The readings of the peers' clocks.
     pub peers: Arc<Clocks>,
 }
 
@@ -164,7 +170,8 @@ impl Clock for AgreedClock {
     }
 }
 
-/// The median of how far clocks are ahead; of two middle ones, the one nearer to this node's.
+/// Returns the median offset. With an even number of offsets, returns the middle value closer to
+/// zero.
 fn middle(mut offsets: Vec<i128>) -> Option<i128> {
     offsets.sort_unstable();
     let low = *offsets.get(offsets.len().checked_sub(1)? / 2)?;
@@ -213,7 +220,7 @@ mod tests {
         for (offsets, told) in [
             (&[][..], WALL),
             (&[9_000], WALL),
-            // Of two clocks nobody knows which is right.
+            // With only two clocks, either could be the wrong one.
             (&[-9_000], UnixMillis(991_000)),
             (&[-900_000, 20], WALL),
             (&[-9_000, -8_000, 5], UnixMillis(992_000)),
@@ -227,7 +234,8 @@ mod tests {
         for (offsets, agreed) in [
             (&[-600_000, -600_010][..], UnixMillis(400_000)),
             (&[1_200_000, 1_200_000, 4], UnixMillis(2_200_000)),
-            // Within what is tolerated, or of two clocks nobody knows which is right.
+            // The offset is within the limit, or a single peer is not enough to overrule the local
+            // clock.
             (&[4_000, 4_000], WALL),
             (&[1_200_000], WALL),
             (&[], WALL),

@@ -1,46 +1,48 @@
-//! The names of the facts that nodes publish by gossip.
+//! The keys of the facts (key-value pairs) that nodes publish through gossip.
 
 /// The node's name.
 pub const NAME: &str = "name";
-/// Its zone.
+/// The node's zone.
 pub const ZONE: &str = "zone";
-/// Its capacity in GiB.
+/// The node's capacity in GiB.
 pub const CAPACITY: &str = "capacity";
-/// Its cluster id, empty before `cluster init`.
+/// The node's cluster ID, which is empty before `cluster init`.
 pub const CLUSTER: &str = "cluster";
-/// Its layout version.
+/// The node's active layout version.
 pub const LAYOUT: &str = "layout";
-/// Its software version.
+/// The node's software version.
 pub const VERSION: &str = "version";
-/// Its last sign of life.
+/// The node's latest liveness marker.
 pub const ALIVE: &str = "alive";
-/// How far it has been rebuilt, as `done/total` partitions; empty if nothing is rebuilt.
+/// Rebuild progress as `done/total` partitions, or empty if no rebuild is running.
 pub const REBUILDING: &str = "rebuilding";
-/// `no` while it has no vote in rounds of ballots.
+/// The value `no` while the node cannot vote in Paxos rounds.
 pub const VOTES: &str = "votes";
-/// How its disk is.
+/// The health of the node's disk.
 pub const DISK: &str = "disk";
-/// There if it can take part in changes of the members.
+/// Present if the node supports membership changes.
 pub const SEATS: &str = "seats";
-/// What its configuration says of storage classes.
+/// The node's storage class configuration.
 pub const CLASSES: &str = "classes";
-/// There if it knows encrypted and coded bytes, storage classes and quotas.
+/// Present if the node supports encryption, erasure coding, storage classes and quotas.
 pub const KEPT: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or misread.
 pub const CURRENT_REVISION: u32 = 1;
 
-/// The feature revision in a node's facts.
+/// Returns the feature revision in a node's facts.
 #[must_use]
 pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
     facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
-/// How many zone-unsafe objects it has counted. Releases that cannot re-encode objects do not publish it.
+/// The number of zone-unsafe objects that the node has counted. Releases that cannot re-encode
+/// objects do not publish it.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
-/// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a plan waits for its re-encoding job; otherwise empty.
+/// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a plan waits for the node's re-encoding job,
+/// and otherwise empty.
 pub const REENCODING: &str = "reencoding";
-/// The re-encoding job makes progress.
+/// The value of [`REENCODING`] while the job is making progress.
 pub const REENCODING_ACTIVE: &str = "active";
-/// The re-encoding job is halted or fails.
+/// The value of [`REENCODING`] while the job is halted or failing.
 pub const REENCODING_STUCK: &str = "stuck";

@@ -1,4 +1,5 @@
-//! Layouts after the first: how a decided one comes to all members, and to those that missed it.
+//! Distribution of decided layouts. A new layout is pushed to all members, and members that miss it
+//! fetch it.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -16,15 +17,15 @@ use super::facts;
 use super::gossip::Liveness;
 
 impl Membership {
-    /// Takes a layout that was decided in place of this node's, and brings it to the other members that are up.
-    /// Those that miss it fetch it.
+    /// Installs a decided layout locally and sends it to the other members that are up. Members
+    /// that miss it fetch it later.
     ///
     /// # Errors
-    /// If this node's disk refuses it.
+    /// Returns an error if the layout cannot be installed locally.
     pub async fn follow(&self, layout: Arc<Layout>) -> Result<(), BootstrapError> {
         let before = self.holder.current();
         let taken = self.take(Arc::clone(&layout)).await;
-        // A disk that fails here keeps nothing from the others.
+        // Send the layout to the other members even if the local installation failed.
         let layout = taken.as_ref().map_or(layout, Arc::clone);
         let members = before.iter().chain([&layout]).flat_map(|layout| layout.members());
         let me = self.identity().node;
@@ -35,13 +36,13 @@ impl Membership {
             up.map(|peer| peer.node).filter(|node| members.contains(node)).collect();
         let installing = up.iter().map(|node| self.install_on(*node, &layout));
         for missed in join_all(installing).await.into_iter().filter_map(Result::err) {
-            tracing::debug!(%missed, "a member fetches the layout by itself");
+            tracing::debug!(%missed, "failed to push the layout to a member, which will fetch it later");
         }
         taken.map(drop)
     }
 
-    /// Fetches a layout when it is heard that others have a later one than this node: the way in for a member that
-    /// missed its installation.
+    /// Runs a loop that fetches the layout whenever a peer has a later version. A member that
+    /// missed a layout catches up in this way.
     pub async fn follow_layout(self: Arc<Self>) {
         let (mut changes, mut news) = (self.seams.gossip.changes(), self.holder.news());
         loop {
@@ -54,7 +55,7 @@ impl Membership {
             }
             let is_later = *news.borrow_and_update() > self.holder.current().map_or(0, version);
             if is_later && self.holder.current().map_or(0, version) == own {
-                // No peer that is up has it: it was a rumour until somebody tells of it again.
+                // No live peer supplied that version. Forget it until it is reported again.
                 self.holder.doubt();
                 self.seams.clock.sleep(LOOK_AGAIN).await;
                 continue;
@@ -66,7 +67,8 @@ impl Membership {
         }
     }
 
-    /// Which layout peers that are up have. One that is heard of and not told yet may be with any of them.
+    /// Returns the layout version that each live peer may have. A version seen in a request may not
+    /// be in gossip yet, so any initialized peer may have it.
     fn versions_of_others(&self) -> Vec<(NodeId, u64)> {
         let (me, heard) = (self.identity().node, *self.holder.news().borrow());
         let peers = self.seams.gossip.peers().into_iter();
@@ -88,11 +90,13 @@ impl Membership {
         match decode_format::<Layout>(&bytes) {
             Ok(layout) if layout.member(me).is_some() || self.holder.current().is_some() => {
                 if let Err(error) = self.take(Arc::new(layout)).await {
-                    tracing::warn!(%error, "a peer's layout was not taken");
+                    tracing::warn!(%error, "failed to install a layout fetched from a peer");
                 }
             }
-            Ok(_) => tracing::debug!(%node, "a peer's layout does not name this node"),
-            Err(error) => tracing::warn!(%node, %error, "a peer's layout cannot be read"),
+            Ok(_) => {
+                tracing::debug!(%node, "ignored a peer's layout that does not include this node")
+            }
+            Err(error) => tracing::warn!(%node, %error, "failed to decode a peer's layout"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The seam to gossip: small facts about peers, and whether they seem alive.
+//! The gossip interface, which provides each peer's published facts and liveness.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,39 +7,42 @@ use tokio::sync::watch;
 
 use crate::types::NodeId;
 
-/// Whether a peer seems alive.
+/// The failure detector's view of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Liveness {
-    /// Heard from lately.
+    /// The peer sent a heartbeat recently.
     Up,
-    /// Not heard from for longer than the failure detector allows.
+    /// The peer has been silent for longer than the failure detector allows.
     Down,
 }
 
-/// What gossip knows of one node.
+/// The gossip state of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerState {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// How often it had been started: a greater boot replaces a smaller one.
+    /// The node's boot counter. A higher value supersedes a lower one.
     pub boot: u32,
-    /// Where peers reach it.
+    /// The address at which peers reach the node.
     pub peer_address: SocketAddr,
-    /// Whether it seems alive.
+    /// Whether the node appears to be up.
     pub liveness: Liveness,
-    /// Facts it publishes of itself (zone, version, layout version, disk, clock), small.
+    /// Small key-value pairs that the node publishes, such as its zone, software version, layout
+    /// version and disk health.
     pub facts: BTreeMap<String, String>,
 }
 
-/// Gossip among nodes: `chitchat` over QUIC, or a seeded double in the simulation.
+/// A gossip service. Production uses `chitchat` over QUIC, and the simulation uses a deterministic
+/// test double.
 pub trait Gossip: Send + Sync + 'static {
-    /// Sets a fact about this node. Facts are small (under 256 bytes) and change seldom.
+    /// Publishes a fact about this node. Facts must be small (under 256 bytes) and should rarely
+    /// change.
     fn publish(&self, fact: &str, value: String);
 
-    /// All nodes known, this one included, in id order.
+    /// Returns all known nodes, including this one, sorted by ID.
     fn peers(&self) -> Vec<PeerState>;
 
-    /// Counts up whenever a node comes, goes or changes a fact.
+    /// Returns a counter that increments whenever a node appears, disappears or changes a fact.
     fn changes(&self) -> watch::Receiver<u64>;
 }

@@ -1,4 +1,4 @@
-//! Who this node is: an identity file in its data folder.
+//! The node identity, which is stored as a file in the data directory.
 
 use std::sync::Arc;
 
@@ -12,61 +12,63 @@ use super::bootstrap::Membership;
 use super::lives::Folder;
 use super::rejoin::{BOOTS_LEFT_OUT, FormerMember};
 
-/// The file's name in the data folder.
+/// The name of the identity file in the data directory.
 pub const IDENTITY_FILE: &str = "identity.json";
 
-/// A node's identity. It is JSON, so that an operator can read it.
+/// A node's identity. It is stored as JSON so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The number of this file's format.
+    /// The file format version.
     pub format: u16,
-    /// The cluster that it joined; none before `cluster init`.
+    /// The cluster that the node joined, or `None` before `cluster init`.
     pub cluster: Option<ClusterId>,
-    /// This node. An emptied data folder is another node, unless it re-enters as a member.
+    /// The node ID. A wiped data directory gets a new ID unless the node rejoins as an existing
+    /// member.
     pub node: NodeId,
-    /// This data folder.
+    /// The ID of this data directory.
     pub disk: DiskId,
-    /// How often the node has been started, this time included: part of every dot that it
-    /// mints, so that no dot is ever minted twice.
+    /// The number of times the node has started, including this start. It is part of every dot that
+    /// the node generates, which keeps dots unique across restarts.
     pub boot: u32,
-    /// Whether this folder was empty when the node re-entered under its old id, and does not
-    /// hold all again yet.
+    /// Whether the node rejoined under its old ID with an empty data directory and has not
+    /// recovered all of its data yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebuilding: bool,
-    /// Whether peers found this folder to be older than what they remember of it: no start takes
-    /// it any more.
+    /// Whether peers detected that this data directory was rolled back. If set, the node refuses to
+    /// start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outdated: bool,
 }
 
-/// Why a folder gives a node no identity.
+/// An error from loading the node identity.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum IdentityError {
-    /// It was put back to an earlier state.
+    /// The data directory was rolled back to an earlier state.
     #[error(
-        "peers remember more of this node than its data folder holds, which was put back to an \
-         earlier state. It may have forgotten what it acknowledged: empty it and start this node \
-         once with --rebuild"
+        "the data directory was rolled back to an earlier state than its peers have seen, so it \
+         may have lost acknowledged writes; wipe the data directory and start this node once \
+         with --rebuild"
     )]
     Outdated,
-    /// Its file cannot be understood, or the disk refuses.
+    /// The identity file is invalid, or disk I/O failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// The format that this release writes.
+/// The file format version that this release writes.
 const FORMAT: u16 = 1;
 const TEMPORARY_FILE: &str = "identity.json.new";
-/// Far more than an identity takes.
+/// The maximum number of bytes read from the file, which is far more than an identity needs.
 const LENGTH_MAX: u64 = 64 * 1024;
 
 impl Identity {
-    /// Reads the identity of the folder, or makes a new one, counts this start, and makes that
-    /// durable before it returns. Blocks.
+    /// Loads or creates the identity, increments the boot counter, and stores the result durably.
+    /// Blocks the calling thread.
     ///
     /// # Errors
-    /// [`IdentityError::Outdated`] if a former start was told so by peers, and
-    /// [`StoreError::Damaged`] if the file cannot be understood: a node never guesses who it is.
+    /// Returns [`IdentityError::Outdated`] if an earlier run detected a rollback. Returns
+    /// [`StoreError::Damaged`] if the file is invalid, because a node must never guess its
+    /// identity.
     pub fn start(disk: &Arc<dyn Disk>, entropy: &dyn Entropy) -> Result<Self, IdentityError> {
         let mut identity = match Self::peek(disk)? {
             Some(identity) => identity,
@@ -91,17 +93,17 @@ impl Identity {
         Ok(identity)
     }
 
-    /// The identity that the folder has, if it has one. Blocks.
+    /// Reads the identity, if there is one, without changing it. Blocks the calling thread.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the file cannot be understood.
+    /// Returns [`StoreError::Damaged`] if the file is invalid.
     pub fn peek(disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
         let named = disk.list()?.iter().any(|name| name == IDENTITY_FILE);
         named.then(|| Self::read(disk)).transpose()
     }
 
-    /// The identity of a member whose folder was emptied: its old id, a new disk, and starts
-    /// counted well above all that peers remember.
+    /// Returns the identity for a member that rejoins with a wiped data directory. It has the old
+    /// node ID, a new disk ID, and a boot counter far above any that the peers have seen.
     #[must_use]
     pub fn re_entering(member: &FormerMember, disk: DiskId) -> Self {
         Self {
@@ -115,7 +117,7 @@ impl Identity {
         }
     }
 
-    /// What the folder says of itself.
+    /// Returns whether the data directory is intact or being rebuilt.
     #[must_use]
     pub const fn folder(&self) -> Folder {
         if self.rebuilding { Folder::Rebuilding } else { Folder::Whole }
@@ -131,17 +133,18 @@ impl Identity {
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         if identity.format != FORMAT {
             return Err(damaged(format!(
-                "format {} is not one that this release reads ({FORMAT}): upgrade this node",
+                "unsupported format version {} (this release reads version {FORMAT}); upgrade \
+                 this node",
                 identity.format
             )));
         }
         Ok(identity)
     }
 
-    /// Writes the identity durably. Blocks.
+    /// Writes the identity file atomically and durably. Blocks the calling thread.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// Returns an error if disk I/O fails.
     pub fn save(&self, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
         let mut text =
             serde_json::to_vec_pretty(self).map_err(|error| damaged(error.to_string()))?;
@@ -156,10 +159,10 @@ impl Identity {
 }
 
 impl Membership {
-    /// Changes this node's identity, on its disk first.
+    /// Applies `change` to the identity, first on disk and then in memory.
     ///
     /// # Errors
-    /// If the disk refuses; then it is as it was.
+    /// Returns an error if the write fails, in which case the in-memory identity is unchanged.
     pub(super) async fn change_identity(
         &self,
         change: impl FnOnce(&mut Identity),

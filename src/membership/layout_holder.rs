@@ -1,4 +1,4 @@
-//! The layout in force on this node, and its durable copy.
+//! The node's active layout and its durable copy.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
 
 const LAYOUT_KEY: &[u8] = b"layout";
 
-/// The layout in force. Cheap to read.
+/// The holder of the active layout. Reads are lock-free.
 pub struct LayoutHolder {
     current: ArcSwapOption<Layout>,
     meta: Arc<dyn MetaStore>,
     installed: watch::Sender<u64>,
-    /// The latest version that somebody is known to have.
+    /// The highest layout version that any node is known to have.
     heard: watch::Sender<u64>,
 }
 
 impl LayoutHolder {
-    /// Reads the durable layout, if there is one.
+    /// Loads the stored layout, if there is one.
     ///
     /// # Errors
-    /// If it is damaged or from a newer release.
+    /// Returns an error if the stored layout is corrupt or was written by a newer release.
     pub fn open(meta: Arc<dyn MetaStore>) -> Result<Arc<Self>, StoreError> {
         let stored = meta.get(Family::Local, LAYOUT_KEY)?;
         let current = stored
@@ -41,19 +41,20 @@ impl LayoutHolder {
         Ok(Arc::new(Self { current: ArcSwapOption::from(current), meta, installed, heard }))
     }
 
-    /// The layout in force; `None` before `cluster init`.
+    /// Returns the active layout, or `None` before `cluster init`.
     #[must_use]
     pub fn current(&self) -> Option<Arc<Layout>> {
         self.current.load_full()
     }
 
-    /// The version in force; 0 before `cluster init`. Tells of every change.
+    /// Returns a receiver for the active layout version, which is 0 before `cluster init`.
     #[must_use]
     pub fn versions(&self) -> watch::Receiver<u64> {
         self.installed.subscribe()
     }
 
-    /// Somebody has a layout of that version.
+    /// Records that another node has this layout version, which triggers a fetch if the version is
+    /// new.
     pub fn hear(&self, LayoutVersion(version): LayoutVersion) {
         let is_news = |heard: &mut u64| {
             let is_later = version > *heard;
@@ -63,7 +64,7 @@ impl LayoutHolder {
         self.heard.send_if_modified(is_news);
     }
 
-    /// Forgets of later versions that somebody has them.
+    /// Resets the highest known version to the installed version.
     pub(super) fn doubt(&self) {
         self.heard.send_if_modified(|heard| {
             *heard = *self.installed.borrow();
@@ -71,15 +72,15 @@ impl LayoutHolder {
         });
     }
 
-    /// Tells of versions that somebody is known to have.
+    /// Returns a receiver for the highest layout version that any node is known to have.
     pub(super) fn news(&self) -> watch::Receiver<u64> {
         self.heard.subscribe()
     }
 
-    /// Makes `layout` durable, then puts it in force. Blocks.
+    /// Stores `layout` durably and then activates it. Blocks the calling thread.
     ///
     /// # Errors
-    /// If the disk refuses; then the layout is not in force.
+    /// Returns an error if the write fails, in which case the layout is not activated.
     pub fn install(&self, layout: Arc<Layout>) -> Result<(), StoreError> {
         let bytes = encode_format(&*layout).map_err(|error| StoreError::Damaged {
             path: "meta/local/layout".into(),

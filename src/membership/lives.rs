@@ -1,23 +1,28 @@
-//! Signs of life: how a data folder that is older than what its peers remember is found out.
+//! Rollback detection, which finds a data directory that was restored to an earlier state.
 //!
-//! A node stores a sign before it tells it to anybody, so no peer ever remembers one that the
-//! node's own folder does not hold, unless that folder was put back to an earlier state. It gives
-//! no new one before most members have compared: each start counts one boot more, and a new sign
-//! would hide what the folder lacks, but an old one betrays it however often it is started alone.
+//! A node stores each liveness marker (an increasing timestamp) before it publishes the marker. A
+//! peer can therefore know a marker that the data directory lacks only if the directory was rolled
+//! back.
+//!
+//! After a start, the node creates no new marker until a majority of members has compared the
+//! stored one with its records. The boot counter alone is not enough, because it grows with every
+//! start, even while the node is isolated. A new marker would hide the rollback, whereas the old
+//! marker reveals it after any number of restarts.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// What a node tells of its present life: gossip carries it as text.
+/// A liveness marker and its incarnation, which gossip carries as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LifeSign {
-    /// How often the node had been started.
+    /// The node's boot counter.
     pub boot: u32,
-    /// Drawn at that start: two starts that count alike are told apart.
+    /// A random incarnation ID, which distinguishes two starts with the same boot counter.
     pub life: u64,
-    /// A time, in milliseconds since 1970 by the node's own clock, that its folder holds.
+    /// The marker stored in the data directory, in milliseconds since the Unix epoch by the node's
+    /// clock.
     pub alive: u64,
 }
 
@@ -27,9 +32,9 @@ impl fmt::Display for LifeSign {
     }
 }
 
-/// Text that is no sign of life.
+/// The error for text that is not a valid liveness marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is no sign of life")]
+#[error("invalid liveness marker")]
 pub(super) struct NoLifeSign;
 
 impl FromStr for LifeSign {
@@ -45,25 +50,25 @@ impl FromStr for LifeSign {
     }
 }
 
-/// What a peer remembers of a node's lives.
+/// A peer's record of a node's incarnations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remembered {
-    /// The highest boot heard of.
+    /// The highest boot counter seen.
     #[serde(rename = "b")]
     pub boot: u32,
-    /// The life that was heard last with it.
+    /// The incarnation ID last seen with that boot counter.
     #[serde(rename = "l")]
     pub life: u64,
-    /// The greatest sign of that life.
+    /// The highest liveness marker of that incarnation.
     #[serde(rename = "a")]
     pub alive: u64,
-    /// The greatest sign of all lives before.
+    /// The highest liveness marker of all earlier incarnations.
     #[serde(rename = "p")]
     pub before: u64,
 }
 
 impl Remembered {
-    /// Takes in a sign; signs of former boots are old news.
+    /// Records a marker. Markers from earlier boots are ignored.
     pub(super) fn hear(&mut self, sign: LifeSign) {
         if sign.boot < self.boot {
             return;
@@ -77,62 +82,63 @@ impl Remembered {
         self.alive = self.alive.max(sign.alive);
     }
 
-    /// The greatest sign ever heard.
+    /// Returns the highest marker of any incarnation.
     #[must_use]
     pub(super) fn last(&self) -> u64 {
         self.alive.max(self.before)
     }
 }
 
-/// How a node's present life began.
+/// The state in which the node's current incarnation started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Awakening {
-    /// How often the node has been started, this time included.
+    /// The boot counter, including this start.
     pub boot: u32,
-    /// Drawn at this start.
+    /// The random incarnation ID generated at this start.
     pub life: u64,
-    /// The sign that its folder held at this start; 0 for a folder that never held one.
+    /// The liveness marker found in the data directory at this start, or 0 if there was none.
     pub found: u64,
 }
 
-/// What a folder says of itself.
+/// The state of a data directory according to its identity file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Folder {
-    /// It holds what this node has ever acknowledged.
+    /// The directory holds everything that this node has acknowledged.
     Whole,
-    /// It was empty when the node re-entered, and does not hold all again yet.
+    /// The directory was empty when the node rejoined, and the rebuild has not finished.
     Rebuilding,
 }
 
-/// A folder that is older than what a peer remembers of it.
+/// Evidence that a data directory was rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Rollback {
-    /// It was started more often than it knows.
+    /// A peer has seen a start that the directory does not record.
     #[error(
-        "the data folder was put back to an earlier state: it counts {own} starts, and a peer \
-         remembers {remembered}"
+        "the data directory was rolled back to an earlier state: its boot counter is {own}, but \
+         a peer has seen another start with boot counter {remembered}"
     )]
     Starts {
-        /// Starts that the folder counts.
+        /// The boot counter in the directory.
         own: u32,
-        /// Starts that the peer remembers.
+        /// The boot counter that the peer has seen.
         remembered: u32,
     },
-    /// It was alive later than it knows.
+    /// A peer has seen a later liveness marker than the directory holds.
     #[error(
-        "the data folder was put back to an earlier state: a peer remembers it {} s younger",
+        "the data directory was rolled back to an earlier state: it is {} s older than the state \
+         that a peer last saw",
         missing_ms / 1_000
     )]
     Signs {
-        /// How much later the peer's sign is, in milliseconds.
+        /// The difference between the peer's marker and the stored marker, in milliseconds.
         missing_ms: u64,
     },
 }
 
-/// Whether the folder that woke so is older than what a peer remembers of it.
+/// Checks this node's startup state against a peer's record of the node.
 ///
 /// # Errors
-/// [`Rollback`] says how that is known.
+/// Returns [`Rollback`] with the evidence if the data directory was rolled back.
 pub(super) fn check_folder(own: Awakening, remembered: Remembered) -> Result<(), Rollback> {
     let starts = Rollback::Starts { own: own.boot, remembered: remembered.boot };
     if remembered.boot > own.boot {
@@ -173,7 +179,7 @@ mod tests {
     fn an_ordinary_restart_is_no_rollback() {
         let before = memory(&[sign(4, 1, 100), sign(4, 1, 200)]);
         check_folder(woken(5, 2, 200), before).unwrap();
-        // The folder held a sign that gossip had not spread yet.
+        // The directory held a marker that gossip had not spread yet.
         check_folder(woken(5, 2, 210), before).unwrap();
 
         let after = memory(&[sign(4, 1, 200), sign(5, 2, 900)]);
@@ -191,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_folder_rolled_back_within_one_life_is_found_out_even_after_it_spoke() {
-        // Its snapshot was taken at 150, it lived on until 200, and woke from the snapshot.
+        // The snapshot was taken at 150, the node ran until 200, and then it restarted from the
+        // snapshot.
         let spoke = memory(&[sign(4, 1, 200), sign(5, 2, 5_000)]);
 
         assert_eq!(check_folder(woken(5, 2, 150), spoke), Err(Rollback::Signs { missing_ms: 50 }));
@@ -208,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_start_that_most_members_did_not_see_is_remembered_by_the_others() {
-        // It could only tell its last sign again.
+        // Without a majority, the node could only republish its last marker.
         let memory = memory(&[sign(4, 1, 200), sign(5, 2, 200)]);
         check_folder(woken(6, 3, 200), memory).unwrap();
 
@@ -221,7 +228,7 @@ mod tests {
     fn starts_alone_do_not_hide_that_a_folder_was_rolled_back() {
         let memory = memory(&[sign(4, 1, 200), sign(9, 2, 900)]);
 
-        // Ten starts after its snapshot it counts more than anybody remembers.
+        // Ten starts after the snapshot, the boot counter exceeds any value that peers have seen.
         let found = check_folder(woken(14, 3, 200), memory);
 
         assert_eq!(found, Err(Rollback::Signs { missing_ms: 700 }));
@@ -251,7 +258,7 @@ mod tests {
         fn no_order_of_hearing_accuses_an_honest_folder(
             signs in prop::collection::vec((0u32..4, 0u64..50), 0..20),
         ) {
-            // Each boot's signs lie above all that the folder held before.
+            // The markers of each boot are above all markers of earlier boots.
             let signs = signs.iter().map(|(boot, at)| {
                 sign(*boot, u64::from(*boot), u64::from(*boot) * 100 + at)
             });

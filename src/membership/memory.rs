@@ -1,4 +1,4 @@
-//! What a node knows of itself and its peers from earlier, read at its start.
+//! The membership state that a node loads at startup.
 
 use std::sync::Arc;
 
@@ -10,24 +10,24 @@ use super::clocks::Clocks;
 use super::identity::Identity;
 use super::lives::Awakening;
 
-/// What membership keeps beside the layout. Cheap to clone.
+/// All membership state other than the layout and the identity. Cloning is cheap.
 #[derive(Clone)]
 pub struct Memory {
-    /// Readings of peers' clocks.
+    /// Readings of the peers' clocks.
     pub clocks: Arc<Clocks>,
-    /// Whom this node ever met.
+    /// The records of all peers seen so far.
     pub book: Arc<AddressBook>,
-    /// This node's own signs of life.
+    /// This node's liveness marker.
     pub signs: Arc<OwnSigns>,
-    /// How this life began.
+    /// The state in which this incarnation started.
     pub awakening: Awakening,
 }
 
 impl Memory {
-    /// Reads everything from the tables of the node that has started as `identity`.
+    /// Loads the state of the node that started with `identity`.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub fn open(
         meta: &Arc<dyn MetaStore>,
         identity: &Identity,

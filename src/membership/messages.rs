@@ -16,22 +16,22 @@ pub(super) enum MembershipRequest {
         layout: bytes::Bytes,
     },
     Fetch,
-    /// Make the first layout of so many nodes and so many partitions.
+    /// Asks the proposer to create the first layout with these numbers of nodes and partitions.
     Propose {
         expected: u32,
         partitions: u32,
         patience_millis: u64,
     },
-    /// Tell the wall clock, and what is remembered of that node.
+    /// Requests the peer's wall time and its record of the node `about`.
     Clock {
         about: NodeId,
     },
-    /// Tell which member has that name and address.
+    /// Requests the member that has this name and address.
     WhoWas {
         name: String,
         address: SocketAddr,
     },
-    /// Report whether an operator approved the rebuild of `node`, whose last boot was `boot`.
+    /// Asks whether an operator approved the rebuild of `node`, whose last boot counter was `boot`.
     RebuildApproval {
         node: NodeId,
         boot: u32,
@@ -41,7 +41,7 @@ pub(super) enum MembershipRequest {
 #[derive(Serialize, Deserialize)]
 pub(super) enum MembershipReply {
     Installed,
-    /// The first layout is in force on all its members.
+    /// The first layout is active on all of its members.
     Proposed {
         layout: bytes::Bytes,
     },

@@ -1,12 +1,14 @@
-//! Who is there, who is alive, and the layout in force (Dynamo §4.8).
+//! Cluster membership: node identity, gossip, failure detection and the active layout (Dynamo
+//! §4.8).
 //!
 //! # Invariants
-//! 1. Liveness is soft: gossip may be wrong, and nothing but speed depends on it.
-//! 2. Ownership is hard: it comes from the decided [`Layout`](crate::ring::Layout) alone.
-//! 3. A node that has a cluster id refuses another.
-//! 4. A layout is in force on a node only after it is durable there.
-//! 5. A data folder never speaks for what it has lost: an emptied one re-enters as *rebuilding*,
-//!    one that is older than its peers remember does not go on, and is not taken again.
+//! 1. Liveness is advisory. Gossip may be wrong, so only performance depends on it.
+//! 2. Replica placement comes only from the decided [`Layout`](crate::ring::Layout).
+//! 3. A node that has a cluster ID rejects any other cluster ID.
+//! 4. A node activates a layout only after storing it durably.
+//! 5. A node never answers for data that it has lost. With a wiped data directory, it rejoins as
+//!    *rebuilding*. With a data directory that is older than its peers' records, it stops and never
+//!    starts on that directory again.
 
 mod address_book;
 mod alike;

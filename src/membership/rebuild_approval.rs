@@ -1,13 +1,16 @@
-//! An operator's approval to rebuild one member from an empty data directory (`quorate node rebuild`).
+//! An operator's approval to rebuild one member from an empty data directory
+//! (`quorate node rebuild`).
 //!
-//! An empty data directory usually means that a disk is not mounted, so a member does not start on one. With an
-//! approval it starts as if it had been given `--rebuild`.
+//! An empty data directory usually means that a disk is not mounted, so a member refuses to start
+//! on one. With an approval, the member starts as if it had been given `--rebuild`.
 //!
 //! # Invariants
-//! 1. An approval needs no quorum, because it must work when most members are lost. The member that received the
-//!    command holds it in memory, and the starting node asks every member that it reaches.
-//! 2. An approval names the member's last boot. Every successful start raises the boot counter, so an approval is used
-//!    at most once, and it is void once the member has started with its old disk.
+//! 1. An approval needs no quorum, because it must work when most members are lost. The member that
+//!    received the command holds the approval in memory, and the starting node asks every member
+//!    that it reaches.
+//! 2. An approval names the member's last boot. Every successful start raises the boot counter, so
+//!    an approval is used at most once, and it is void once the member has started with its old
+//!    disk.
 //! 3. An approval expires, so that a forgotten one cannot apply to a later outage.
 
 use std::collections::BTreeMap;
@@ -23,10 +26,10 @@ use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_membe
 use super::gossip::Liveness;
 use super::rejoin::FormerMember;
 
-/// How long an approval is valid.
+/// The time for which an approval is valid.
 pub const REBUILD_APPROVAL_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// Why a rebuild was not approved.
+/// The reason why a rebuild was not approved.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApprovalError {
     /// The member is running, so its data directory is not empty.
@@ -56,7 +59,7 @@ impl Membership {
     /// Allows the member `node` to be rebuilt if its next start finds an empty data directory.
     ///
     /// # Errors
-    /// [`ApprovalError`] if the member is not known to be down.
+    /// Returns [`ApprovalError`] if the member is running or unknown.
     pub fn approve_rebuild(&self, node: NodeId) -> Result<(), ApprovalError> {
         let (own, peers) = (self.identity().node, self.gossip().peers());
         let peer = peers.iter().find(|peer| peer.node == node);
@@ -74,8 +77,8 @@ impl Membership {
     }
 }
 
-/// Asks `peer` whether it holds an approval for `member`. A peer of an older release rejects the request, which
-/// counts as no.
+/// Asks `peer` whether it holds an approval for `member`. A peer on an older release rejects the
+/// request, which counts as no approval.
 pub async fn is_rebuild_approved(
     transport: &dyn Transport,
     peer: NodeId,

@@ -1,12 +1,15 @@
-//! An emptied data folder on its way back in: whether its name is that of a member, and what is to
-//! be known of it.
+//! Identity recovery for a node with an empty data directory. The node asks its peers whether its
+//! name belongs to an existing member.
 //!
-//! # What can go wrong, and what answers it
-//! - *The machine was replaced and has another address.* The name is enough if one member has it.
-//! - *Several members have one name.* The address tells them apart.
-//! - *The name was given to a second node by mistake.* A member that seems alive is not replaced.
-//! - *Its clock was once ahead, so peers remember a sign of life from the future.* The new folder's
-//!   signs go on above the old ones, or a later start would take it for an outdated one.
+//! # Failure handling
+//! - *The machine was replaced and has a new address.* The name is enough if only one member has
+//!   it.
+//! - *Several members have the same name.* The address selects among them.
+//! - *A second node was given the name by mistake.* A member that appears to be up is never
+//!   replaced.
+//! - *The member's clock was once ahead, so peers hold a liveness marker from the future.* The new
+//!   markers continue above the old ones. Otherwise, a later start would be mistaken for a
+//!   rollback.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,34 +26,34 @@ use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_membe
 use super::facts;
 use super::gossip::Liveness;
 
-/// Starts that a re-entering node leaves out above the highest that any peer remembers, so that
-/// no dot is minted twice even if that peer missed some.
+/// The amount that a rejoining node adds to the highest boot counter known to its peers. The gap
+/// keeps dots unique even if the peers missed some starts.
 pub(super) const BOOTS_LEFT_OUT: u32 = 1_000;
-/// Milliseconds that its signs of life leave out above the greatest that any peer remembers: longer
-/// than the last ones take to spread.
+/// The milliseconds that a rejoining node adds to the highest liveness marker known to its peers.
+/// The gap exceeds the time that a marker needs to spread.
 const SIGNS_LEFT_OUT: u64 = 60_000;
 
-/// What one peer remembers of the member that a certain name and address belong to.
+/// One peer's record of the member with a given name and address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerMember {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// The member's id.
+    /// The member's node ID.
     pub node: NodeId,
-    /// The highest boot that the peer remembers.
+    /// The highest boot counter that the peer has seen.
     pub boot: u32,
-    /// The greatest sign of life that it remembers.
+    /// The highest liveness marker that the peer has seen.
     pub alive: u64,
-    /// Whether the member seems alive to the peer.
+    /// Whether the member appears to be up to the peer.
     pub liveness: Liveness,
 }
 
 impl FormerMember {
-    /// Lets the signs of life of its new, empty folder go on above those of the lost one. To be
-    /// done before the folder gets the member's identity. Blocks.
+    /// Stores a liveness marker in the new data directory that is above all markers of the lost
+    /// one. Call this before writing the member's identity. Blocks the calling thread.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// Returns an error if the metadata store fails.
     pub fn continue_signs(
         &self,
         meta: Arc<dyn MetaStore>,
@@ -61,29 +64,29 @@ impl FormerMember {
     }
 }
 
-/// A peer's answer to who was at an address under a name.
+/// A peer's response to a lookup by name and address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recollection {
-    /// The member, if the peer's layout has one of that name.
+    /// The matching member of the peer's layout, if there is one.
     pub member: Option<FormerMember>,
-    /// Where other members are reached, to be asked too.
+    /// The addresses of the other members, which the caller should also query.
     pub others: Vec<SocketAddr>,
 }
 
-/// What an empty folder is to be taken for.
+/// The previous identity of a node with an empty data directory, according to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Past {
-    /// A node that nobody knows.
+    /// No peer knows the node.
     New,
-    /// A member that somebody still holds for alive: it is to be asked again in a moment.
+    /// The node is a member that a peer still considers up. The caller should retry shortly.
     StillUp,
-    /// A member that is down, and what is known of it: the highest of all answers.
+    /// The node is a member that is down. The counters are the highest values in any response.
     Member(FormerMember),
-    /// Peers disagree about who was there: a person must look.
+    /// The peers named different members, so an operator must investigate.
     Disputed(NodeId, NodeId),
 }
 
-/// The verdict over all answers.
+/// Combines the peers' responses into one result.
 #[must_use]
 pub fn past_of(answers: &[Recollection]) -> Past {
     let mut known: Option<FormerMember> = None;
@@ -109,7 +112,7 @@ pub fn past_of(answers: &[Recollection]) -> Past {
     }
 }
 
-/// Which of these members a name belongs to; `address` matters only if several have it.
+/// Finds the member with this name. `address` is used only if several members have the name.
 fn bearer<'a>(
     members: &'a [Acquaintance],
     name: &str,
@@ -122,10 +125,10 @@ fn bearer<'a>(
     }
 }
 
-/// Asks `peer` which member that name and address belong to.
+/// Asks `peer` which member has this name and address.
 ///
 /// # Errors
-/// A sentence, if it does not answer.
+/// Returns an error message if the request fails or is rejected.
 pub async fn who_was(
     transport: &dyn Transport,
     peer: NodeId,
@@ -136,12 +139,12 @@ pub async fn who_was(
     match ask_member(transport, peer, &request, deadline).await? {
         MembershipReply::Was { recollection } => Ok(recollection),
         MembershipReply::Refused { reason } => Err(reason),
-        _ => Err("unexpected answer".to_owned()),
+        _ => Err("unexpected response".to_owned()),
     }
 }
 
 impl Membership {
-    /// What this node remembers of the member that a name and an address belong to.
+    /// Looks up the member with this name and address in the local address book.
     pub(super) fn recollect(&self, name: &str, address: SocketAddr) -> Recollection {
         let Some(layout) = self.holder().current() else { return Recollection::default() };
         let (me, peers) = (self.identity().node, self.gossip().peers());
@@ -149,7 +152,7 @@ impl Membership {
         let mut recollection = Recollection::default();
         let mut members = self.memory.book.all();
         members.retain(|known| layout.member(known.node).is_some());
-        // This node is not in its own book, and may have that name too.
+        // This node is not in its own address book, but it may have the same name.
         let mut own = peers.iter().filter(|peer| peer.node == me);
         let is_shared = own.any(|peer| peer.facts.get(facts::NAME).is_some_and(|own| own == name));
         let meant = bearer(&members, name, address)
@@ -164,7 +167,8 @@ impl Membership {
             recollection.member = Some(FormerMember {
                 cluster: layout.cluster(),
                 node: known.node,
-                // A node that was never heard to give a sign may still be known by its boot.
+                // Gossip may know the boot counter of a node that never published a liveness
+                // marker.
                 boot: known.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
                 alive: known.lives.last(),
                 liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
@@ -173,10 +177,10 @@ impl Membership {
         recollection
     }
 
-    /// Notes in the identity file that this node holds again whatever it ever acknowledged.
+    /// Records in the identity file that the rebuild has recovered all acknowledged data.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// Returns an error if the file cannot be written.
     pub async fn note_rebuilt(&self) -> Result<(), StoreError> {
         self.change_identity(|identity| identity.rebuilding = false).await
     }
@@ -209,7 +213,7 @@ mod tests {
             remembers(7, 5, Liveness::Down),
         ];
 
-        let Past::Member(member) = past_of(&answers) else { panic!("it was a member") };
+        let Past::Member(member) = past_of(&answers) else { panic!("expected an existing member") };
 
         assert_eq!((member.boot, member.alive), (5, 50));
     }

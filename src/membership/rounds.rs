@@ -1,5 +1,5 @@
-//! What a node does with its peers every few seconds: compares clocks, keeps the address book,
-//! gives signs of life, and asks what they remember of it.
+//! The periodic membership worker. Every few seconds, it compares clocks with the peers, checks for
+//! a rolled-back data directory, updates the address book and publishes a liveness marker.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -19,17 +19,18 @@ use super::facts;
 use super::gossip::{Liveness, PeerState};
 use super::lives::{Awakening, LifeSign, Remembered, check_folder};
 
-/// How often peers' clocks are read.
+/// The interval between rounds once the data directory is confirmed.
 const ROUND_EVERY: Duration = Duration::from_secs(3);
-/// The first ones come soon, so that a wrong clock or folder is found out early.
+/// The interval until then. It is short so that clock skew or a rollback is detected early.
 const FIRST_ROUND: Duration = Duration::from_millis(500);
-/// Longer round trips measure the network, not the clock.
+/// The timeout for reading a peer's clock. With a longer round trip, network delay would dominate
+/// the reading.
 const READING_MAX: Duration = Duration::from_secs(2);
-/// A sign of life is given, and the book is saved, every so many rounds.
+/// The number of rounds between updates of the liveness marker and the stored address book.
 const ROUNDS_PER_SIGN: u64 = 4;
 
 impl Membership {
-    /// Does the rounds, as long as there is a node.
+    /// Returns the worker, which runs until the membership service is dropped.
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, u64)> = |(membership, round)| {
             async move {
@@ -54,7 +55,8 @@ impl Membership {
         self.look_for_strangers(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let heard = join_all(up.map(|peer| self.read_clock(me, peer))).await;
-        // What peers remember is compared before this life leaves a trace with them.
+        // Check the peers' records before this incarnation publishes a marker that would change
+        // them.
         let mut heard = heard.into_iter().flatten();
         if let Some(reason) =
             heard.find_map(|(peer, remembered)| self.compare_lives(&peer, remembered))
@@ -66,11 +68,11 @@ impl Membership {
         if (is_news || round.is_multiple_of(ROUNDS_PER_SIGN))
             && let Err(error) = self.leave_traces().await
         {
-            tracing::warn!(%error, "no sign of life could be stored");
+            tracing::warn!(%error, "failed to store the address book or the liveness marker");
         }
     }
 
-    /// Reads one peer's clock, and what it remembers of this node.
+    /// Reads one peer's clock and its record of this node.
     async fn read_clock(
         &self,
         me: NodeId,
@@ -86,7 +88,8 @@ impl Membership {
             return None;
         };
         let now = clock.monotonic();
-        // What this clock would say now if nobody had set it since the question.
+        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
+        // during the request.
         let passed = u64::try_from(now.since(sent.1).as_millis()).unwrap_or(u64::MAX);
         let received = UnixMillis(sent.0.0.saturating_add(passed));
         let ahead = ahead_by(sent.0, received, wall);
@@ -94,12 +97,13 @@ impl Membership {
         self.memory.clocks.note(peer.node, ahead, (received, now));
         if first && u128::from(ahead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis() {
             let name = peer.facts.get(facts::NAME);
-            tracing::warn!(peer = %peer.node, name, ahead_ms = ahead, "a peer's clock differs");
+            tracing::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");
         }
         Some((peer.clone(), remembered))
     }
 
-    /// Why this node must not go on, if the peer remembers more of it than its folder holds.
+    /// Returns the reason to stop this node if the peer's record shows a rollback. Otherwise,
+    /// counts the peer as a confirmation.
     fn compare_lives(&self, peer: &PeerState, remembered: Option<Remembered>) -> Option<String> {
         let checked =
             remembered.map_or(Ok(()), |remembered| check_folder(self.memory.awakening, remembered));
@@ -111,26 +115,27 @@ impl Membership {
         };
         let name = peer.facts.get(facts::NAME).map_or("a peer", String::as_str);
         Some(format!(
-            "{rollback} (told by {name}). It may have forgotten what it acknowledged: stop this \
-             node, empty its data folder and start it once with --rebuild"
+            "{rollback} (reported by {name}). The node may have lost acknowledged writes: stop \
+             it, wipe its data directory and start it once with --rebuild"
         ))
     }
 
-    /// Notes in the folder that it is outdated, for a supervisor may start this node again, and
-    /// tells why it must not go on.
+    /// Marks the data directory as rolled back and signals the node to stop. The mark is durable,
+    /// because a supervisor may restart the node.
     async fn condemn(&self, reason: String) {
         if self.verdict.borrow().is_some() {
             return;
         }
-        tracing::error!(%reason, "this node must not go on");
+        tracing::error!(%reason, "detected a rolled-back data directory; stopping the node");
         if let Err(error) = self.change_identity(|identity| identity.outdated = true).await {
-            tracing::error!(%error, "it cannot be noted in the data folder that it is outdated");
+            tracing::error!(%error, "failed to mark the data directory as rolled back");
         }
         self.verdict.send_replace(Some(reason));
     }
 
-    /// Whoever acknowledged something with this node is among any majority of the members, and this
-    /// node is one of them. Tells whether the folder is confirmed as of now.
+    /// Confirms the data directory once a majority of members, counting this node, has found no
+    /// rollback. That majority intersects any majority with which this node acknowledged a write.
+    /// Returns true only in the round that confirms the directory.
     fn judge_folder(&self) -> bool {
         let Some(layout) = self.holder().current() else { return false };
         let confirmers = self.confirmers.lock();
@@ -141,9 +146,10 @@ impl Membership {
             && self.confirmed.send_if_modified(|confirmed| !std::mem::replace(confirmed, true))
     }
 
-    /// Saves the address book, and gives a sign of life once the folder is confirmed. Until then
-    /// its last sign must stay what it is: peers judge the folder by it at the next start, too. It
-    /// is told again once a peer has compared, so that this start is remembered.
+    /// Saves the address book, and publishes a new liveness marker once the data directory is
+    /// confirmed. Until then, the stored marker must not change, because peers check it again at
+    /// the next start. After the first peer's check, the old marker is republished so that peers
+    /// record this start.
     async fn leave_traces(&self) -> Result<(), StoreError> {
         let is_accused = self.verdict.borrow().is_some();
         let is_confirmed = *self.confirmed.borrow() && !is_accused;
@@ -165,7 +171,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Warns, once, of nodes that share this cluster's secret and belong to another cluster.
+    /// Logs an error once for each node that has this cluster's secret but belongs to another
+    /// cluster.
     fn look_for_strangers(&self, peers: &[PeerState]) {
         let strangers = self.strangers_among(peers);
         let now: BTreeSet<NodeId> = strangers.iter().map(|peer| peer.node).collect();
@@ -176,12 +183,12 @@ impl Membership {
             let address = peer.peer_address;
             tracing::error!(
                 peer = %peer.node, name, %address, theirs,
-                "a node of another cluster has this cluster's secret"
+                "found a node of another cluster that uses this cluster's secret"
             );
         }
     }
 
-    /// The peers that say they belong to another cluster.
+    /// Returns the live peers that report a different cluster ID.
     pub fn strangers_among<'a>(&self, peers: &'a [PeerState]) -> Vec<&'a PeerState> {
         let Some(own) = self.identity().cluster.map(|cluster| cluster.to_string()) else {
             return Vec::new();
