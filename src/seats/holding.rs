@@ -1,4 +1,5 @@
-//! What one node's copy of a partition is worth, and what it may do with it.
+//! The state of one replica, in the in-memory form that the model checker uses. Nodes store the
+//! equivalent state differently, and apply the same functions from `rules.rs`.
 
 use std::collections::BTreeSet;
 
@@ -12,68 +13,70 @@ use super::rules::{
     Agreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,
 };
 
-/// What a copy is worth in the epoch that its node serves.
+/// The status of a replica in the epoch that its node serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Worth {
-    /// An owner's, complete: it counts in every quorum, and its node votes.
+    /// The replica is caught up, so it counts toward quorums and votes.
     Counts,
-    /// A newcomer's: it takes what it is sent, and counts for nothing.
+    /// The replica is joining. It stores writes but does not count toward quorums.
     Joins,
-    /// Of a node without a seat: it takes nothing. What it has is for the owners.
+    /// The node has no assignment. It accepts no writes, and keeps its data only for handoff.
     Spare,
 }
 
-/// What a node knows of its copy of one partition. Durable before anything is answered by it.
+/// One node's state for one partition. The state must be durable before a response depends on it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Holding {
     node: NodeId,
     disk: DiskId,
     seats: Seats,
-    /// The tenure that the copy is whole for.
+    /// The start epoch of the assignment for which the replica last caught up.
     whole_since: Option<Epoch>,
-    /// Those whose copies were merged into it in this epoch, all of each.
+    /// The nodes whose replicas were fully merged into this one in the current epoch.
     merged: BTreeSet<NodeId>,
 }
 
 impl Holding {
-    /// Of a node that holds nothing, and has just heard of these seats.
+    /// Creates the state of a node that has no data and has just learned these assignments.
     #[must_use]
     pub const fn empty(node: NodeId, disk: DiskId, seats: Seats) -> Self {
         Self { node, disk, seats, whole_since: None, merged: BTreeSet::new() }
     }
 
-    /// Of an owner of the first layout: there was nothing before.
+    /// Creates the state of a replica in the first layout, which counts immediately because there
+    /// is no earlier data.
     #[must_use]
     pub fn founding(node: NodeId, disk: DiskId, seats: Seats) -> Self {
         let whole_since = seats.seat(node).map(|seat| seat.since);
         Self { whole_since, ..Self::empty(node, disk, seats) }
     }
 
-    /// Whose copy it is.
+    /// Returns the node that stores the replica.
     #[must_use]
     pub const fn node(&self) -> NodeId {
         self.node
     }
 
-    /// On which disk.
+    /// Returns the disk that stores the replica.
     #[must_use]
     pub const fn disk(&self) -> DiskId {
         self.disk
     }
 
-    /// Those whose copies it merged in this epoch.
+    /// Returns the nodes whose replicas were merged in the current epoch.
     #[must_use]
     pub const fn merged(&self) -> &BTreeSet<NodeId> {
         &self.merged
     }
 
-    /// The seats of the epoch that it serves.
+    /// Returns the assignments of the epoch that the node serves.
     #[must_use]
     pub const fn seats(&self) -> &Seats {
         &self.seats
     }
 
-    /// Takes in a decided record: from now on the node serves its epoch, unless it is an earlier one.
+    /// Adopts decided assignments, unless they belong to an earlier epoch. Within the same epoch,
+    /// only the set of former replicas can shrink.
     pub fn follow(&mut self, decided: &Seats) {
         if decided.epoch > self.seats.epoch {
             self.seats = decided.clone();
@@ -83,22 +86,22 @@ impl Holding {
         }
     }
 
-    /// Whether a request of that epoch may be followed. If it is a later one, the node has to
-    /// [follow](Self::follow) it first; if it is an earlier one, who asks has to.
+    /// Returns whether the node serves requests of this epoch. If the request's epoch is later, the
+    /// node must [adopt](Self::follow) it first. If it is earlier, the sender must catch up.
     ///
-    /// Judged under the lock of the row that is read or written.
+    /// The check must run under the lock of the row that is read or written.
     #[must_use]
     pub fn serves(&self, asked: Epoch) -> bool {
         asked == self.seats.epoch
     }
 
-    /// What the copy is worth now.
+    /// Returns the replica's current status.
     #[must_use]
     pub fn worth(&self) -> Worth {
         self.worth_in(&self.seats)
     }
 
-    /// What the copy will be worth when its node follows these seats.
+    /// Returns the status that the replica would have after adopting these assignments.
     #[must_use]
     pub fn worth_in(&self, seats: &Seats) -> Worth {
         match seats.seat(self.node) {
@@ -108,19 +111,22 @@ impl Holding {
         }
     }
 
-    /// Whether others may merge this copy as one of an owner before this epoch.
+    /// Returns whether the replica counted in the previous epoch, which makes it a valid merge
+    /// source.
     #[must_use]
     pub fn counted_before(&self) -> bool {
         let mut before = self.seats.before.iter();
         before.any(|seat| seat.node == self.node && replica_counts(seat.since, self.whole_since))
     }
 
-    /// Notes that all of another node's copy, promises too, was merged into this one. That node
-    /// served this epoch when it began to tell, and had [counted before](Self::counted_before).
+    /// Records that all values and promises of the replica on `from` were merged. The source must
+    /// have served this epoch when the transfer began, and must have [counted in the previous
+    /// epoch](Self::counted_before).
     pub fn merge(&mut self, from: NodeId) {
         self.merged.insert(from);
         let seat = self.seats.seat(self.node);
-        // An emptied disk may have counted in this epoch: the owners before do not know of what.
+        // A wiped disk cannot join in the same epoch. Its predecessor may have voted in this epoch,
+        // and the previous replicas do not know those votes.
         let given =
             seat.filter(|seat| seat.since == self.seats.epoch && seat.disk == Some(self.disk));
         if let Some(seat) = given
@@ -130,20 +136,20 @@ impl Holding {
         }
     }
 
-    /// Whether it holds all that was decided before this epoch.
+    /// Returns whether the replica holds every value that was decided before this epoch.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         has_merged_enough(&self.seats, &self.merged, self.counted_before().then_some(self.node))
     }
 
-    /// Whether the copy of a node without a seat may go. `counting` are the owners that count,
-    /// `merged_by` those that merged this copy in this epoch.
+    /// Returns whether this former replica may be deleted. `counting` are the replicas that count
+    /// toward quorums, and `merged_by` are the replicas that merged this one in the current epoch.
     #[must_use]
     pub fn may_drop(&self, counting: &BTreeSet<NodeId>, merged_by: &BTreeSet<NodeId>) -> bool {
         may_drop_replica(&self.seats, self.node, counting, merged_by)
     }
 
-    /// Whether this node may purge what the owners agreed on.
+    /// Returns whether this replica may purge the tombstones that the agreement covers.
     #[must_use]
     pub fn may_purge(&self, agreed: &Agreement) -> bool {
         self.worth() == Worth::Counts && may_purge_tombstones(&self.seats, agreed)

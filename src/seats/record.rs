@@ -1,4 +1,4 @@
-//! The record of a partition's seats, and when it may change.
+//! A partition's replica assignments, and the rules for moving to the next epoch.
 
 use std::collections::BTreeSet;
 
@@ -8,75 +8,87 @@ use crate::consensus::{Electorate, ElectorateNumber, majority};
 use crate::ring::Epoch;
 use crate::types::{DiskId, NodeId};
 
-/// One owner's place.
+/// The assignment of one replica to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Seat {
-    /// Whose it is.
+    /// The assigned node.
     pub node: NodeId,
-    /// On which disk the copy is to be; not recorded of the first layout, which nobody joins.
+    /// The disk on which the replica must be stored. It is `None` for the first layout, in which no
+    /// replica joins, and for assignments that are derived from a layout.
     pub disk: Option<DiskId>,
-    /// The epoch in which it was given: the name of this tenure.
+    /// The epoch in which the assignment began, which identifies the assignment.
     pub since: Epoch,
 }
 
-/// Who gets a place in the next epoch.
+/// A replica proposed for the next epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// An owner that keeps its seat.
+    /// A current replica that keeps its assignment.
     Kept(NodeId),
-    /// A newcomer; also an owner whose disk was emptied, with its new one.
+    /// A new assignment, either for a joining replica or for a current replica whose disk was
+    /// wiped.
     Given {
-        /// The node.
+        /// The assigned node.
         node: NodeId,
-        /// Its disk.
+        /// The node's current disk.
         disk: DiskId,
     },
 }
 
-/// What owners said of themselves in one epoch. All of it stays true until their disk is lost.
+/// The progress that replicas reported in one epoch. A report stays true unless the replica loses
+/// its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Those that count.
+    /// The replicas that count toward quorums.
     pub counting: BTreeSet<NodeId>,
-    /// Those that are [settled](super::Holding::is_settled).
+    /// The replicas that [hold all earlier decisions](super::Holding::is_settled).
     pub settled: BTreeSet<NodeId>,
 }
 
-/// Why a change cannot be made, or not yet.
+/// The reason why a reassignment is invalid or must wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeRefused {
-    /// Two majorities would not meet.
-    #[error("more than one owner would leave the partition at once: take one seat at a time")]
+    /// The majorities of the two epochs might not intersect.
+    #[error(
+        "cannot remove more than one replica of a partition in one step; remove them one at a time"
+    )]
     SeveralLeave,
-    /// Only an owner can keep a seat.
-    #[error("{0} has no seat to keep in this partition")]
+    /// A node that is not a replica cannot keep an assignment.
+    #[error("node {0} is not a replica of this partition, so it has no assignment to keep")]
     NotAnOwner(NodeId),
-    /// A node has one vote.
-    #[error("{0} would have two seats in one partition")]
+    /// A node may have only one vote.
+    #[error("node {0} would be assigned the same partition twice")]
     SeatedTwice(NodeId),
-    /// The change before is under way.
-    #[error("{0} does not hold the partition yet: wait for it, or give its seat to another node")]
+    /// The previous reassignment is still in progress.
+    #[error(
+        "node {0} is still joining the partition; wait until it catches up, or reassign its \
+         replica to another node"
+    )]
     Joining(NodeId),
-    /// What was decided earlier is on too few of the owners.
-    #[error("the owners have not yet taken over what the last one to leave held: wait for them")]
+    /// Values decided in earlier epochs are not yet on a majority of the replicas.
+    #[error(
+        "the remaining replicas have not yet merged the data of the replica that left; wait \
+         until they finish"
+    )]
     Unsettled,
 }
 
-/// Who owns a partition's rows of one number of copies.
+/// The replica assignments of one partition at one replication factor.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Seats {
-    /// Names this record to whoever asks an owner for anything.
+    /// The epoch of these assignments, which every request to a replica carries.
     pub epoch: Epoch,
-    /// The owners, in the order of preference. A successor inherits the place.
+    /// The replicas in preference order. A replacement takes the position of the replica that it
+    /// replaces.
     pub owners: Vec<Seat>,
-    /// The owners of the epoch before: newcomers merge what these hold.
+    /// The replicas of the previous epoch, from which joining replicas merge.
     pub before: Vec<Seat>,
-    /// Nodes without a seat that may still hold a copy. It gets shorter within an epoch.
+    /// Former replicas that may still hold data. The set can shrink within an epoch.
     pub leaving: BTreeSet<NodeId>,
 }
 
 impl Seats {
-    /// Those of the first layout.
+    /// Returns the assignments of the first layout.
     #[must_use]
     pub fn first(owners: &[NodeId]) -> Self {
         let seat = |node: &NodeId| Seat { node: *node, disk: None, since: Epoch::FIRST };
@@ -84,28 +96,30 @@ impl Seats {
         Self { epoch: Epoch::FIRST, owners, before: Vec::new(), leaving: BTreeSet::new() }
     }
 
-    /// Who decides in this epoch.
+    /// Returns the voter configuration of this epoch.
     #[must_use]
     pub fn electorate(&self) -> Electorate {
         Electorate::new(self.number(), nodes(&self.owners))
     }
 
-    /// The number of the electorate of this epoch.
+    /// Returns the number of this epoch's voter configuration.
     #[must_use]
     pub const fn number(&self) -> ElectorateNumber {
         ElectorateNumber(self.epoch.version().0)
     }
 
-    /// The seat of a node.
+    /// Returns the assignment of `node`, if it is a replica.
     #[must_use]
     pub fn seat(&self, node: NodeId) -> Option<&Seat> {
         self.owners.iter().find(|seat| seat.node == node)
     }
 
-    /// The record of the next epoch, `epoch`; rounds decide it in place of this very one.
+    /// Returns the assignments for the next epoch, `epoch`. Paxos must decide them as the direct
+    /// successor of `self`.
     ///
     /// # Errors
-    /// If it is no step that keeps what was decided, or comes too early.
+    /// Returns [`ChangeRefused`] if the change could lose decided values, or must wait for the
+    /// previous change.
     pub fn next(
         &self,
         places: &[Place],
@@ -122,7 +136,7 @@ impl Seats {
         if let Some(other) = awaited().find(|seat| !left.contains(&seat.node)) {
             return Err(ChangeRefused::Joining(other.node));
         }
-        // A disk that was emptied tells nobody anything any more.
+        // A wiped disk can no longer serve stale data, so it counts as settled.
         let emptied = left.iter().filter(|node| next.seat(**node).is_some());
         let settled = progress.settled.iter().chain(emptied).copied().collect();
         match awaited().next().is_some() || self.is_carried_over(&settled) {
@@ -131,43 +145,45 @@ impl Seats {
         }
     }
 
-    /// This epoch's record once `node` has dropped its copy. No request hears of it.
+    /// Returns the assignments after `node` has dropped its former replica. The epoch stays the
+    /// same, so requests are unaffected.
     #[must_use]
     pub fn without_copy_of(&self, node: NodeId) -> Self {
         let leaving = self.leaving.iter().copied().filter(|other| *other != node).collect();
         Self { leaving, ..self.clone() }
     }
 
-    /// Those whose seat was given in this epoch.
+    /// Iterates over the assignments that began in this epoch, which are the joining replicas.
     pub fn newcomers(&self) -> impl Iterator<Item = &Seat> {
         self.owners.iter().filter(|seat| seat.since == self.epoch && !self.before.is_empty())
     }
 
-    /// Whether who merged what these nodes hold has all that was decided before this epoch: no
-    /// majority of the owners before could do without them.
+    /// Returns whether `merged` intersects every majority of the previous epoch's replicas. If so,
+    /// these nodes together hold every value decided before this epoch.
     #[must_use]
     pub fn is_enough(&self, merged: &BTreeSet<NodeId>) -> bool {
         let before = Electorate::new(self.number(), nodes(&self.before));
         !self.before.is_empty() && !before.can_do_without(merged)
     }
 
-    /// Whether the change that began this epoch is done: its newcomers count, and what was decided
-    /// before lies on a majority.
+    /// Returns whether the change that started this epoch is complete: the joining replicas count,
+    /// and all earlier decisions are on a majority.
     #[must_use]
     pub fn is_over(&self, progress: &Progress) -> bool {
         self.newcomers().all(|seat| progress.counting.contains(&seat.node))
             && self.is_carried_over(&progress.settled)
     }
 
-    /// Whether owners that stayed have to merge what one another held.
+    /// Returns whether the remaining replicas must also merge the previous replicas before the
+    /// change is complete.
     #[must_use]
     pub fn needs_settling(&self) -> bool {
         !self.is_carried_over(&BTreeSet::new())
     }
 
-    /// Whether all that was decided before this epoch lies on a majority of its owners: either
-    /// because enough of those who held it stayed, besides the newcomers, or because a majority
-    /// has merged it.
+    /// Returns whether all earlier decisions are on a majority of the current replicas, once the
+    /// joining replicas count. This holds if the remaining holders and the joining replicas form a
+    /// majority, or if a majority is in `settled`.
     fn is_carried_over(&self, settled: &BTreeSet<NodeId>) -> bool {
         let stayed = majority(self.before.len()).saturating_sub(self.left().len());
         self.before.is_empty()
@@ -175,7 +191,7 @@ impl Seats {
             || self.electorate().is_majority(settled)
     }
 
-    /// Those whose tenure ended with the epoch before.
+    /// Returns the nodes whose assignment ended with the previous epoch.
     fn left(&self) -> BTreeSet<NodeId> {
         let stays = |seat: &&Seat| self.owners.iter().any(|own| own == *seat);
         self.before.iter().filter(|seat| !stays(seat)).map(|seat| seat.node).collect()

@@ -1,7 +1,9 @@
-//! The way of a cluster's partitions to the layout that was committed, one version after the other.
+//! The rebalance planner, which moves a cluster toward its target layout one layout version at a
+//! time.
 //!
-//! In each step a partition changes at most one owner, by the rules of [`Seats`], which are asked for every number of
-//! copies that rows have: an owner of rows with five copies may be a newcomer to those with three.
+//! Each step changes at most one replica per partition. The step must satisfy the rules of
+//! [`Seats`] for every replication factor in use, because an existing replica at replication factor
+//! 5 may be a joining replica at replication factor 3.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,55 +18,58 @@ use crate::types::{DiskId, NodeId};
 
 use super::record::{Place, Progress, Seat, Seats};
 
-/// Of all partitions, the part that gets other owners in one step: requests for them that are under way begin anew.
+/// One step reassigns at most one in this many partitions, because in-flight requests to a
+/// reassigned partition must restart.
 const GIVEN_AT_ONCE: usize = 16;
 
-/// Members that decide what every member keeps, if there are so many.
+/// The desired number of metadata voters, if the cluster has enough members.
 const DECIDERS_WANTED: usize = 7;
 
-/// What a node tells of itself, as of the version that it is asked about.
+/// A node's rebalance progress, as of the layout version in the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Told {
-    /// Partitions that it is to own, and of which it has all but the last writes.
+    /// Partitions that the node will gain and has already copied, apart from the most recent
+    /// writes.
     #[serde(rename = "l")]
     pub learned: BTreeSet<Partition>,
-    /// Partitions whose owners change, and in which its copy counts.
+    /// Partitions under reassignment in which the node's replica is not waiting to join.
     #[serde(rename = "c")]
     pub counting: BTreeSet<Partition>,
-    /// Partitions whose owners change, and of which it has all that was decided before.
+    /// Partitions under reassignment for which the node holds all earlier decisions.
     #[serde(rename = "s")]
     pub settled: BTreeSet<Partition>,
-    /// Partitions that it left, and of which it holds nothing any more that is not its own.
+    /// Partitions that the node has left and completely handed off.
     #[serde(rename = "e")]
     pub emptied: BTreeSet<Partition>,
-    /// Whether it has its vote on what every member keeps.
+    /// Whether the node is a metadata voter that has caught up.
     #[serde(rename = "d")]
     pub decides: bool,
-    /// Whether nothing is left on it that it does not own; asked of those that are to leave.
+    /// Whether the node has no hints or non-owned rows left. This matters only for nodes that are
+    /// leaving.
     #[serde(rename = "i")]
     pub is_idle: bool,
 }
 
-/// What a step rests on.
+/// The inputs of one rebalance step.
 #[derive(Clone, Copy, Debug)]
 pub struct Around<'a> {
-    /// What members told. Those that told nothing are away.
+    /// The progress reported by each member. A member without an entry is treated as down.
     pub told: &'a BTreeMap<NodeId, Told>,
-    /// The numbers of copies that rows have.
+    /// The replication factors in use.
     pub copies: &'a BTreeSet<usize>,
-    /// Drawn for the next version.
+    /// The random nonce of the next layout version.
     pub word: u32,
 }
 
 impl Seats {
-    /// The owners of rows with `n` copies in a partition.
+    /// Returns the assignments of a partition at replication factor `n`.
     #[must_use]
     pub fn of(layout: &Layout, partition: Partition, n: usize) -> Self {
         let list = layout.preference_list(partition);
         Self::among(list.owners(n), layout.shift(partition), n)
     }
 
-    /// The members that decide what every member keeps.
+    /// Returns the assignments of the metadata voters.
     #[must_use]
     pub fn of_deciders(circle: &Circle) -> Self {
         Self::among(&circle.nodes, Some(&circle.shift), circle.nodes.len().max(LIST_LENGTH_MAX))
@@ -83,13 +88,14 @@ impl Seats {
     }
 }
 
-/// The next version on the way to the goal of `layout`; `None` if there is nothing to be done now.
+/// Computes the next layout on the way to the target of `layout`, or returns `None` if no step is
+/// possible now.
 #[must_use]
 pub fn advance(layout: &Layout, around: &Around<'_>) -> Option<Successor> {
     advance_keeping(layout, around, 0)
 }
 
-/// As [`advance`], but no step shortens a preference list to fewer than `length_min` nodes.
+/// Like [`advance`], but never shortens a preference list below `length_min` nodes.
 #[must_use]
 pub fn advance_keeping(
     layout: &Layout,
@@ -105,8 +111,8 @@ pub fn advance_keeping(
     way.has_changed.then_some(way.next)
 }
 
-/// The next owners of a partition on their way to those of the goal: one owner changes, or what lies behind the
-/// owners does. `None` if they are there.
+/// Returns the preference list that is one step closer to `goal`, or `None` if the lists are equal.
+/// A step changes either one replica or only the fallback nodes.
 fn toward(list: &[NodeId], goal: &[NodeId], most: usize) -> Option<Vec<NodeId>> {
     let mut next = list.to_vec();
     let wrong = (0..goal.len().min(most)).find(|&slot| list.get(slot) != Some(&goal[slot]));
@@ -117,7 +123,7 @@ fn toward(list: &[NodeId], goal: &[NodeId], most: usize) -> Option<Vec<NodeId>> 
         } else if slot == next.len() {
             next.push(wanted);
         } else {
-            // Who had the place stands in for others until the list is as it is to be.
+            // The replaced node stays on as a fallback node until the list reaches its target.
             let former = std::mem::replace(&mut next[slot], wanted);
             next.push(former);
             next.truncate(LIST_LENGTH_MAX);
@@ -131,7 +137,8 @@ fn toward(list: &[NodeId], goal: &[NodeId], most: usize) -> Option<Vec<NodeId>> 
     (list != goal).then(|| goal.to_vec())
 }
 
-/// The list without an owner that is not to stay: one that is to own the partition takes its place, if there is one.
+/// Returns the list without the replica `useless`. A replica of the target layout takes its
+/// position, if one is still missing.
 fn without(list: &[NodeId], useless: NodeId, goal: &[NodeId], most: usize) -> Vec<NodeId> {
     let (owners, behind) = list.split_at(list.len().min(most));
     let successor = goal.iter().take(most).find(|node| !owners.contains(node)).copied();
@@ -140,25 +147,25 @@ fn without(list: &[NodeId], useless: NodeId, goal: &[NodeId], most: usize) -> Ve
     owners.iter().filter_map(place).chain(behind.iter().filter(is_wanted).copied()).collect()
 }
 
-/// The next layout while it is put together.
+/// A builder for the next layout.
 struct Way<'a> {
     layout: &'a Layout,
     around: &'a Around<'a>,
     epoch: Epoch,
     most: usize,
-    /// No list is shortened to fewer nodes.
+    /// The length below which no preference list is shortened.
     length_min: usize,
-    /// Members that were given up, and did not come back.
+    /// Abandoned members that are still down.
     lost: BTreeSet<NodeId>,
     next: Successor,
     has_changed: bool,
     given: usize,
 }
 
-/// Owners, and what becomes of them.
+/// A proposed replica set for one replication factor.
 struct Step {
     places: Vec<Place>,
-    /// Who is to own rows that it did not own.
+    /// The node that gains rows in this step, if any.
     newcomer: Option<NodeId>,
 }
 
@@ -197,7 +204,7 @@ impl<'a> Way<'a> {
         }
     }
 
-    /// Brings one partition a step on.
+    /// Advances one partition by at most one step.
     fn pass(&mut self, partition: Partition) {
         let is_calm = self.layout.shift(partition).is_none_or(Shift::is_over);
         if !is_calm {
@@ -209,7 +216,7 @@ impl<'a> Way<'a> {
         if list.all() == wanted.all() {
             return;
         }
-        // Those that can do nothing for the others go first.
+        // Remove the replicas that hold no usable data first: abandoned nodes and unfinished joins.
         let owners = list.all().iter().take(self.most).copied();
         let lost = owners.filter(|node| self.lost.contains(node));
         let useless = self.waiting(partition).chain(lost).find(|node| !wanted.all().contains(node));
@@ -219,7 +226,7 @@ impl<'a> Way<'a> {
         let length_min = self.length_min.min(list.all().len());
         for next in fewer.into_iter().chain(nearer).filter(|next| next.len() >= length_min) {
             if owned(&next) == owned(list.all()) {
-                // Requests need not hear of it.
+                // Only fallback nodes change, so no new epoch is needed.
                 return self.set_list(partition, next);
             }
             if self.given < self.given_at_once() && self.may_change(partition, &next) {
@@ -228,7 +235,7 @@ impl<'a> Way<'a> {
         }
     }
 
-    /// Owners whose copies do not count yet.
+    /// Returns the joining replicas that do not count yet.
     fn waiting(&self, partition: Partition) -> impl Iterator<Item = NodeId> {
         let counting = self.progress(partition).counting;
         let seats = Seats::of(self.layout, partition, self.most);
@@ -236,7 +243,7 @@ impl<'a> Way<'a> {
         newcomers.into_iter().filter(move |node| !counting.contains(node))
     }
 
-    /// Notes what of a change in a partition is done.
+    /// Records the finished parts of a partition's current reassignment.
     fn end_change(&mut self, partition: Partition) {
         let is_over = self.is_over(partition);
         let emptied = self.nodes_that(|told| told.emptied.contains(&partition));
@@ -256,7 +263,7 @@ impl<'a> Way<'a> {
         self.around.copies.iter().all(is_over)
     }
 
-    /// What becomes of the owners of rows with `n` copies.
+    /// Translates the preference list `next` into a proposal for replication factor `n`.
     fn step(&self, partition: Partition, next: &[NodeId], n: usize) -> Step {
         let list = self.layout.preference_list(partition);
         let place_in = |list: &[NodeId], node| list.iter().position(|other| *other == node);
@@ -277,7 +284,7 @@ impl<'a> Way<'a> {
         }
     }
 
-    /// Whether the rules permit that change now.
+    /// Returns whether the rules allow the change to `next` now, for every replication factor.
     fn may_change(&self, partition: Partition, next: &[NodeId]) -> bool {
         let progress = self.progress(partition);
         let has_learned = |node: &NodeId| {
@@ -339,7 +346,8 @@ impl<'a> Way<'a> {
         }
     }
 
-    /// Brings those who decide a step on: members that go give their place to others.
+    /// Advances the metadata voter set by at most one step, replacing voters that are leaving the
+    /// cluster.
     fn pass_deciders(&mut self) {
         let circle = self.layout.deciders();
         let seats = Seats::of_deciders(&circle);
@@ -373,20 +381,22 @@ impl<'a> Way<'a> {
         }
     }
 
-    /// Who is to decide next, if that is not who does: one leaves at a time. There is an odd number of them
-    /// where there can be, for an even one bears no more losses.
+    /// Returns the next voter set, or `None` if it should not change now. At most one voter leaves
+    /// per step. The set grows to an odd size where possible, because an even size tolerates no
+    /// additional failure.
     fn next_deciders(&self, now: &[NodeId]) -> Option<Vec<NodeId>> {
         let goal = self.layout.course().goal.as_deref()?;
         let members = goal.members().iter().map(|member| member.node);
         let mut new = members.clone().filter(|node| {
-            // Nobody is to wait for a member that is away.
+            // Do not add a member that is down, because the change would have to wait for it.
             !now.contains(node) && self.around.told.contains_key(node)
         });
         let mut next = now.to_vec();
         let stays = |node: &NodeId| goal.member(*node).is_some();
         let is_up = |node: &NodeId| self.around.told.contains_key(node);
-        // Voters that were given up leave first, and of these one that never got its vote. If a running voter left
-        // before them, the rest might have no majority, and no further step could be decided.
+        // Abandoned voters leave first, starting with one that was still joining. If a running
+        // voter left before them, the remaining voters might lack a majority, and no further step
+        // could be decided.
         let is_unseated = |node: &NodeId| {
             let seats = Seats::of_deciders(&self.layout.deciders());
             seats.newcomers().any(|seat| seat.node == *node)
@@ -400,7 +410,7 @@ impl<'a> Way<'a> {
             match new.next() {
                 Some(other) => next[at] = other,
                 None if now.iter().any(stays) => drop(next.remove(at)),
-                // Nobody would be left to decide who comes next.
+                // No voter of the target layout would remain to decide the next step.
                 None => return None,
             }
             let running = next.iter().filter(|node| is_up(node)).count();
@@ -416,7 +426,8 @@ impl<'a> Way<'a> {
         (next.len() == now.len() + more).then_some(next)
     }
 
-    /// Ends the plan once all is where it is to be.
+    /// Completes the plan once all partitions and voters match the target layout, and all leaving
+    /// members are drained.
     fn end_if_there(&mut self) {
         let Some(goal) = self.layout.course().goal.as_deref() else { return };
         if self.has_changed || self.next_deciders(&self.layout.deciders().nodes).is_some() {

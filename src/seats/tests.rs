@@ -1,4 +1,4 @@
-//! Seats that change, one rule after the other; then changes at random.
+//! Unit tests of each reconfiguration rule, and a property test with random changes.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ fn after(seats: &Seats) -> Epoch {
     Epoch::of(LayoutVersion(seats.epoch.version().0 + 1), 7)
 }
 
-/// Owners keep their seats, others get one on the disk of their name.
+/// Builds a proposal in which current replicas stay and all other nodes join with their default
+/// disk.
 fn places(before: &Seats, names: &[u8]) -> Vec<Place> {
     let place = |name: &u8| match before.seat(node(*name)) {
         Some(_) => Place::Kept(node(*name)),
@@ -42,7 +43,7 @@ fn all(names: &[u8]) -> Progress {
     Progress { counting: nodes(names), settled: nodes(names) }
 }
 
-/// The next seats, when all owners count and hold everything.
+/// Returns the next assignments, assuming that all current replicas are caught up.
 fn moved(before: &Seats, names: &[u8]) -> Seats {
     let progress = Progress {
         counting: before.owners.iter().map(|seat| seat.node).collect(),
@@ -72,7 +73,7 @@ fn a_newcomer_counts_when_no_majority_of_before_can_do_without_those_it_merged()
         });
 
         let after = counts.take_while(|counts| !counts).count() + 1;
-        assert_eq!(after, enough, "of {owners}");
+        assert_eq!(after, enough, "with {owners} previous replicas");
     }
 }
 
@@ -88,7 +89,7 @@ fn an_owner_that_comes_back_counts_only_after_it_merged_again() {
     slept.merge(node(1));
     slept.merge(node(2));
 
-    assert_eq!(before, (Worth::Joins, false), "it missed an epoch");
+    assert_eq!(before, (Worth::Joins, false), "the replica missed an epoch");
     assert_eq!(slept.worth(), Worth::Counts);
 }
 
@@ -102,7 +103,7 @@ fn a_node_serves_its_latest_epoch_only() {
     owner.follow(&next);
     owner.follow(&seats);
     assert!(owner.serves(next.epoch) && !owner.serves(seats.epoch));
-    assert_eq!(owner.worth(), Worth::Counts, "it kept its seat");
+    assert_eq!(owner.worth(), Worth::Counts, "the replica kept its assignment");
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn only_a_newcomer_that_does_not_count_may_be_replaced_before_it_does() {
         |names: &[u8]| seats.next(&places(&seats, names), &all(&[1, 2]), after(&seats)).err();
 
     assert_eq!(next(&[1, 2, 5]), None);
-    assert_eq!(next(&[1, 2, 3]), None, "which is how a change is cancelled");
+    assert_eq!(next(&[1, 2, 3]), None, "restoring the former replica cancels the change");
     assert_eq!(next(&[1, 5, 4]), Some(ChangeRefused::Joining(node(4))));
 }
 
@@ -149,7 +150,7 @@ fn an_emptied_disk_gets_a_seat_in_a_later_epoch_only() {
     let mut emptied = Holding::empty(node(4), disk(0x84), seats.clone());
     emptied.merge(node(1));
     emptied.merge(node(3));
-    assert_eq!(emptied.worth(), Worth::Joins, "it may have counted, and taken part since");
+    assert_eq!(emptied.worth(), Worth::Joins, "the old disk may have voted in this epoch");
 
     let anew = [
         Place::Kept(node(1)),
@@ -169,23 +170,29 @@ fn a_copy_without_a_seat_stays_until_the_owners_have_it_and_purges_wait_for_that
     let seats = moved(&first(&[1, 2, 3]), &[1, 2, 4]);
     let mut leaver = founder(3, &first(&[1, 2, 3]));
     let mut owner = founder(1, &first(&[1, 2, 3]));
-    assert!(!leaver.may_drop(&nodes(&[1, 2, 3]), &nodes(&[1, 2])), "it has a seat still");
+    assert!(!leaver.may_drop(&nodes(&[1, 2, 3]), &nodes(&[1, 2])), "the node is still assigned");
     leaver.follow(&seats);
     owner.follow(&seats);
     let agreed = |epoch| Agreement { epoch, owners: nodes(&[1, 2, 4]) };
 
-    assert!(!leaver.may_drop(&nodes(&[1, 2]), &nodes(&[1, 2])), "the newcomer may need it");
-    assert!(!leaver.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1])), "too few have it");
+    assert!(
+        !leaver.may_drop(&nodes(&[1, 2]), &nodes(&[1, 2])),
+        "the joining replica may need the data"
+    );
+    assert!(
+        !leaver.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1])),
+        "only a minority has merged the data"
+    );
     assert!(leaver.may_drop(&nodes(&[1, 2, 4]), &nodes(&[1, 4])));
     assert!(!owner.may_purge(&agreed(seats.epoch)));
 
     owner.follow(&seats.without_copy_of(node(3)));
 
     assert!(owner.may_purge(&agreed(seats.epoch)));
-    assert!(!owner.may_purge(&agreed(first(&[]).epoch)), "others owned it then");
+    assert!(!owner.may_purge(&agreed(first(&[]).epoch)), "the agreement is from an earlier epoch");
 }
 
-/// One step of a partition's life.
+/// An event in a partition's history.
 #[derive(Clone, Debug)]
 enum Happens {
     Change(Vec<u8>),
@@ -201,8 +208,8 @@ fn happens() -> impl Strategy<Value = Happens> {
 }
 
 proptest! {
-    /// A value that a majority of the first owners holds is seen by every majority of those that
-    /// count, whatever changes come after.
+    /// After any sequence of changes, every majority of counting replicas includes a value that a
+    /// majority of the first replicas held.
     #[test]
     fn what_was_decided_is_seen_by_every_later_majority(
         owners in 1_u8..=5,

@@ -1,4 +1,5 @@
-//! Any plan comes to its end, and can be taken back if a newcomer dies on the way.
+//! Liveness tests of the rebalance planner: every plan completes, and can be cancelled if a joining
+//! node dies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ fn node(name: u8) -> NodeId {
     NodeId::from_bytes([name; 16])
 }
 
-/// What a member tells that does all that it can at once.
+/// Returns the report of a member that has finished all of its work.
 fn told() -> Told {
     let all: BTreeSet<Partition> = (0..PARTITIONS).map(Partition).collect();
     Told {
@@ -38,7 +39,8 @@ fn told() -> Told {
     }
 }
 
-/// The layout in which it was committed that these be the members.
+/// Returns the layout after committing a plan with the members `names`, which abandons the nodes in
+/// `dead`.
 fn committed(layout: &Layout, names: &BTreeSet<u8>, dead: &BTreeSet<u8>) -> Layout {
     let (goal, mut next) = (layout.next(members(names)).unwrap(), layout.successor());
     next.members.retain(|member| goal.member(member.node).is_none());
@@ -49,7 +51,7 @@ fn committed(layout: &Layout, names: &BTreeSet<u8>, dead: &BTreeSet<u8>) -> Layo
     layout.succeeded(next).unwrap()
 }
 
-/// Steps on, so many times at most, while these are dead.
+/// Runs at most `steps` rebalance steps while the nodes in `dead` are down.
 fn travel(
     mut layout: Layout,
     dead: &BTreeSet<u8>,
@@ -81,7 +83,7 @@ fn copies() -> impl Strategy<Value = BTreeSet<usize>> {
 }
 
 fn assert_there(layout: &Layout, wanted: &BTreeSet<u8>) -> Result<(), TestCaseError> {
-    prop_assert!(layout.course().goal.is_none(), "stuck at {:?}", layout.course());
+    prop_assert!(layout.course().goal.is_none(), "the plan is stuck at {:?}", layout.course());
     let there: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
     let deciders = layout.deciders().nodes;
     prop_assert!(!deciders.is_empty() && deciders.iter().all(|node| there.contains(node)));
@@ -120,8 +122,8 @@ proptest! {
 
         let first = first.unwrap();
         let layout = committed(&first, &after, &nobody);
-        prop_assert_eq!(layout.deciders(), first.deciders(), "newcomers know nothing yet");
-        // Some hear of the plan only when the others have done what they can.
+        prop_assert_eq!(layout.deciders(), first.deciders(), "new members must not vote yet");
+        // The nodes in `late` stay down until the others have made all possible progress.
         let layout = travel(layout, &late, &copies, STEPS_MAX);
         let layout = travel(layout, &nobody, &copies, STEPS_MAX);
 
@@ -156,12 +158,13 @@ proptest! {
             members(&before),
         );
         let (mut more, dead) = (before.clone(), BTreeSet::from([newcomer]));
-        // With several numbers of copies another node has to take its place.
+        // Use one replication factor. With several, another node would have to replace the dead
+        // one.
         let copies = BTreeSet::from([3]);
         more.insert(newcomer);
 
         let layout = committed(&first.unwrap(), &more, &BTreeSet::new());
-        // It got seats, and tells nothing after the last of these steps.
+        // The new node gets assignments, and dies after these steps.
         let layout = travel(layout, &BTreeSet::new(), &copies, steps);
         let layout = travel(layout, &dead, &copies, STEPS_MAX);
         let layout = committed(&layout, &before, &dead);

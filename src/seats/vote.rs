@@ -1,23 +1,24 @@
-//! What a newcomer makes of the votes on one key that it merges.
+//! The rule for merging another replica's Paxos state for one key into a joining replica.
 
 use crate::consensus::Ballot;
 
-/// What one copy holds of a key, and has promised: a vote in the rounds of an earlier epoch too.
+/// One replica's accepted and promised ballots for a key. They may date from an earlier epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// The round of its value, if it has one.
+    /// The ballot of the accepted value, if there is one.
     pub accepted: Option<Ballot>,
-    /// The latest round that it promised.
+    /// The highest promised ballot.
     pub promised: Ballot,
 }
 
 impl Vote {
-    /// Whether a newcomer may merge both, and answer for the result like an owner.
+    /// Returns whether a joining replica may merge both states and then vote with the result.
     ///
-    /// Not if one of them promised a round and does not know a value that the other holds of an
-    /// earlier one. That round may have built on something else, and one owner may have accepted
-    /// it; so the value must not gain a vote by being copied. The owners that count write the key
-    /// anew in a later round first; then there is nothing to choose.
+    /// The merge is unsafe if one replica promised a ballot without knowing the other's value,
+    /// which has an earlier ballot. The promised round may have built on a different value, and one
+    /// replica may have accepted its result. The earlier value must therefore not gain a vote by
+    /// being copied. The counting replicas first rewrite the key at a later ballot, which removes
+    /// the conflict.
     #[must_use]
     pub fn agrees(self, other: Self) -> bool {
         let (less, more) = match self.accepted < other.accepted {
