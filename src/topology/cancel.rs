@@ -1,7 +1,7 @@
-//! Cancellation: a plan whose target is the members from before the running plan.
+//! Plan cancellation, which is a plan whose target is the member list from before the running plan.
 //!
-//! It removes the nodes that the running plan added. These may already be the only replicas of some data, so a
-//! cancellation is reviewed and guarded like any other removal.
+//! A cancellation removes the nodes that the running plan added. These nodes may already be the
+//! only replicas of some data, so a cancellation gets the same safety checks as any other removal.
 
 use std::collections::BTreeSet;
 
@@ -15,36 +15,36 @@ use super::service::Topology;
 impl Topology {
     fn cancellation(&self, layout: &Layout) -> Result<Plan, TopologyError> {
         if layout.course().goal.is_none() {
-            return Err(TopologyError::Refused("no plan is being carried out".to_owned()));
+            return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
         }
         let plan = self.plan_of(layout, layout.course().origin.clone())?;
         Ok(Plan { is_cancellation: true, ..plan })
     }
 
-    /// Reports what cancelling the running plan would do.
+    /// Reports the effects of cancelling the running plan.
     ///
     /// # Errors
-    /// [`TopologyError::Refused`] if no plan is running.
+    /// Returns [`TopologyError::Refused`] if no plan is running.
     pub fn cancel_plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
-        let what = format!("cancel: return to the members {}", self.name_list(&members));
+        let what = format!("cancel: restore the members {}", self.name_list(&members));
         Ok(PlanReport { staged: vec![StagedInfo { what }], ..self.report_of(layout, &plan) })
     }
 
-    /// Returns to the members from before the running plan, unless that is dangerous.
+    /// Restores the members from before the running plan, unless that is dangerous.
     ///
     /// # Errors
-    /// As [`cancel_with`](Self::cancel_with).
+    /// Returns the same errors as [`cancel_with`](Self::cancel_with).
     pub async fn cancel(&self) -> Result<LayoutInfo, TopologyError> {
         self.cancel_with(Dangers::Refused).await
     }
 
-    /// Returns to the members from before the running plan.
+    /// Restores the members from before the running plan.
     ///
     /// # Errors
-    /// [`TopologyError::Refused`] if no plan is running; [`TopologyError::Dangerous`] if the cancellation has dangers
-    /// that are not accepted.
+    /// Returns [`TopologyError::Refused`] if no plan is running, or [`TopologyError::Dangerous`] if
+    /// the cancellation has dangers that the caller did not accept.
     pub async fn cancel_with(&self, dangers_are: Dangers) -> Result<LayoutInfo, TopologyError> {
         let cancel = |layout: &Layout| {
             let plan = self.cancellation(layout)?;

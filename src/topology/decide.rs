@@ -1,4 +1,5 @@
-//! How the next layout is decided: by a round among those who decide, in place of the one in force.
+//! Layout changes through Paxos. The metadata voters replace the active layout with a
+//! compare-and-swap on its version.
 
 use std::sync::Arc;
 
@@ -15,34 +16,35 @@ use crate::ring::{Layout, LayoutError, LayoutVersion, Partition, Successor};
 use super::record::LayoutRow;
 use super::service::Topology;
 
-/// Under which key the layout is kept.
+/// The key of the layout row.
 const KEY: &[u8] = b"layout";
 
-/// The era of these rounds.
+/// The fixed bucket epoch in the ballots of the layout row.
 const ERA: u32 = 1;
 
-/// How often a change is retried because another one came first. A running plan changes the layout many times a second.
+/// The maximum number of attempts when concurrent changes win. A running plan changes the layout
+/// many times per second.
 const TRIES_MAX: usize = 32;
 
-/// Why a layout was not changed.
+/// The reason why a layout change failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TopologyError {
-    /// It cannot be as it is asked for; the text says why, and what to do.
+    /// The request is invalid. The message gives the cause and the remedy.
     #[error("{0}")]
     Refused(String),
-    /// A plan endangers something: it is committed only if that is said to be meant.
+    /// The plan puts data or redundancy at risk, and must be forced.
     #[error("{0}")]
     Dangerous(String),
-    /// Too few of those who decide answered.
+    /// A required node is unavailable, such as a majority of the metadata voters.
     #[error("{reason}")]
     Unavailable {
-        /// What may be said of the change.
+        /// Whether the change may have taken effect.
         outcome: Outcome,
-        /// Who did not answer.
+        /// A description of the failure.
         reason: String,
     },
-    /// Another change came first.
-    #[error("the layout was changed meanwhile, so this change was not made: try again")]
+    /// A concurrent change was decided first.
+    #[error("the layout was changed concurrently, so this change was not applied; try again")]
     Overtaken,
 }
 
@@ -73,7 +75,7 @@ impl From<BootstrapError> for TopologyError {
 }
 
 impl Topology {
-    /// Changes the layout by what `change` makes of the one in force, anew if another change came first.
+    /// Applies `change` to the active layout, and retries if a concurrent change wins.
     pub(super) async fn change(
         &self,
         change: impl Fn(&Layout) -> Result<Successor, TopologyError> + Send + Sync,
@@ -88,10 +90,12 @@ impl Topology {
         Err(TopologyError::Overtaken)
     }
 
-    /// Lets those who decide put `next` in the place of `layout`, and all members that are up follow it.
+    /// Proposes `next` as the successor of `layout`, and distributes it to all live members once it
+    /// is decided.
     ///
     /// # Errors
-    /// [`TopologyError::Overtaken`] if another one stands there: this node follows it by then.
+    /// Returns [`TopologyError::Overtaken`] if another layout was decided first. This node adopts
+    /// that layout before returning.
     pub(super) async fn succeed(
         &self,
         layout: &Layout,
@@ -112,7 +116,7 @@ impl Topology {
         let row = row();
         match self.coordinator.change_row(self.subject(&row), make).await? {
             Changed::Written { .. } => {
-                probe::crash_point("layout decided, nobody told");
+                probe::crash_point("layout decided but not distributed");
                 self.membership.follow(Arc::clone(&next)).await?;
                 Ok(next)
             }
@@ -123,7 +127,8 @@ impl Topology {
         }
     }
 
-    /// Follows a layout that was decided and that nobody told, if this node voted on one: who made it is gone.
+    /// Recovers a layout that its proposer failed to distribute. Runs a Paxos read if this node has
+    /// accepted a later version than the active one.
     pub(super) async fn follow_untold(&self, layout: &Layout) -> Result<(), TopologyError> {
         let (row, known) = (row(), layout.version());
         let held = self.coordinator.replica().fetch(&row, Partition(0), Want::Record).await?;
@@ -149,7 +154,7 @@ impl Topology {
         }
     }
 
-    /// Follows what was decided in place of the layout that this node knows.
+    /// Adopts and distributes the decided layout if it is later than version `known`.
     async fn follow_standing(
         &self,
         known: LayoutVersion,
@@ -160,14 +165,14 @@ impl Topology {
             && row.number() > known
             && let Ok(decided) = row.layout()
         {
-            probe::sometimes("a member follows a layout that nobody told it");
+            probe::sometimes("a member recovered an undistributed layout");
             self.membership.follow(Arc::new(decided)).await?;
         }
         Ok(())
     }
 }
 
-/// Where the layout is kept.
+/// Returns the key of the layout row.
 fn row() -> RowKey {
     let sort = Bytes::from_static(KEY);
     RowKey { table: TableId::Layouts, routing: Bytes::new(), sort }

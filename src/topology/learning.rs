@@ -1,4 +1,5 @@
-//! How this node copies what it is to own, while others own it: when it gets the seat only the last writes are missing.
+//! The pre-copy worker, which copies the partitions that this node will gain while the current
+//! replicas still serve them. When the node is assigned, it lacks only the most recent writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,26 +15,28 @@ use crate::types::NodeId;
 
 use super::service::Topology;
 
-/// Partitions that are copied at once.
+/// The number of partitions that are copied concurrently.
 pub(super) const AT_ONCE: usize = 4;
 
-/// A copy that was complete so long ago is compared once more.
+/// The time after which a completed copy is refreshed.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// Rows that a pass may bring, if the rest can wait until the node has its seat: it merges all owners then.
+/// The maximum number of rows that a pass may pull for the copy to count as complete. The node
+/// merges the remaining rows once it is assigned.
 const FEW_ROWS: u64 = 1_000;
 
-/// Extents whose bytes may come later, of those that were written since the first pass, or that nobody can send now:
-/// whoever leaves keeps them until they are here.
+/// The maximum number of extents whose bytes may still be missing after the first pass. These are
+/// recent writes, or extents with no available source. A leaving replica keeps them until they have
+/// arrived.
 const FEW_EXTENTS: usize = 4;
 
 const AGAIN: Duration = Duration::from_millis(200);
 const IDLE: Duration = Duration::from_secs(10);
 
-/// What became of copying one partition.
+/// The result of one copy pass over a partition.
 enum Learned {
     Yes,
-    /// Somebody has rows or bytes that are not here yet.
+    /// Rows or bytes are still missing, for the given reason.
     NotYet(String),
 }
 
@@ -54,7 +57,7 @@ impl Topology {
             return next.within(IDLE);
         }
         if self.directory.unready().is_some() {
-            // An owner refuses writes to buckets that it does not know.
+            // Wait for the registry, because a replica rejects writes to unknown buckets.
             return next.within(AGAIN);
         }
         let now = self.coordinator.site().clock.monotonic();
@@ -71,7 +74,7 @@ impl Topology {
                 self.note_learned(*partition, learned);
             }
             if self.coordinator.layout().is_ok_and(|now| !Arc::ptr_eq(&now, &layout)) {
-                // Some may have got their seats.
+                // The layout changed, so some of these partitions may now be assigned.
                 return Next::now();
             }
         }
@@ -93,8 +96,8 @@ impl Topology {
         way.waits.insert(partition, waits);
     }
 
-    /// Partitions that this node is to own for rows that it does not own yet, each with an owner that has all of
-    /// these. There is no source if the plan has given up all of those owners.
+    /// Returns the partitions in which this node will gain rows, each with a live replica to copy
+    /// from. The source is `None` if the plan has abandoned all replicas of those rows.
     pub(super) fn to_learn<'a>(
         &'a self,
         layout: &'a Layout,
@@ -106,7 +109,7 @@ impl Topology {
             .filter_map(move |(goal, partition)| {
                 let (now, then) = (Keepers::of(layout, partition), Keepers::of(goal, partition));
                 let gains = |n: &&usize| then.is_owner(me, **n) && !now.is_owner(me, **n);
-                // Of rows whose owners were all given up nobody has anything.
+                // Rows whose replicas were all abandoned have no source.
                 let lost = &layout.course().lost;
                 let is_left = |node: &&NodeId| !lost.contains(node) || self.is_up(**node);
                 let left = |n: &usize| now.owners(*n).iter().filter(is_left).copied().collect();
@@ -116,7 +119,7 @@ impl Topology {
                     return Some((partition, None));
                 };
                 owners.retain(|node| self.is_up(*node));
-                // Another one for each partition, so that all give their part.
+                // Vary the source by partition to spread the load over the replicas.
                 let place = partition.as_u32() as usize % owners.len().max(1);
                 Some((partition, Some(*owners.get(place)?)))
             })
@@ -129,22 +132,24 @@ impl Topology {
     ) -> Result<Learned, ReplicationError> {
         // The operator has accepted the loss. Waiting for a source would block the plan and these keys forever.
         let Some(from) = from else { return Ok(Learned::Yes) };
-        let bytes_are_coming = || Ok(Learned::NotYet("bytes are on their way".to_owned()));
+        let bytes_are_coming =
+            || Ok(Learned::NotYet("waiting for extent data to be fetched".to_owned()));
         if self.blobs.has_yet_to_fetch(partition).await? {
             return bytes_are_coming();
         }
         let standings = Arc::clone(self.coordinator.replica().standings());
         standings.floors.forget_purged(partition).await?;
         let Some(met) = self.repair.meet(partition, from).await? else {
-            return Ok(Learned::NotYet("some rows were not taken in".to_owned()));
+            return Ok(Learned::NotYet("some rows could not be copied yet".to_owned()));
         };
-        // A few in each of a thousand partitions may be all that there is.
+        // Allow no missing extents on the first pass, because a few extents per partition may be
+        // the entire data set.
         let is_first = self.way.lock().met.insert(partition);
         if self.blobs.lacks_more_than(partition, if is_first { 0 } else { FEW_EXTENTS }).await? {
             return bytes_are_coming();
         }
         if met.pulled > FEW_ROWS {
-            return Ok(Learned::NotYet("much was written meanwhile".to_owned()));
+            return Ok(Learned::NotYet("catching up with recent writes".to_owned()));
         }
         Ok(Learned::Yes)
     }

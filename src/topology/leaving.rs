@@ -1,4 +1,4 @@
-//! How this node hands on what it owns no more, and lets it go.
+//! The handoff worker, which sends non-owned rows to their replicas and then deletes them locally.
 
 use std::time::Duration;
 
@@ -11,15 +11,16 @@ use crate::ring::{Epoch, Layout, LayoutVersion, Partition};
 use super::seating::is_under_way;
 use super::service::Topology;
 
-/// A request that began before the owners changed may leave bytes here for so long.
+/// The time for which a request that started before a reassignment may still write bytes to this
+/// node.
 const LATE: Duration = Duration::from_secs(10);
 
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// How often it is looked for rows that nobody asked this node to keep, while no members change.
+/// The interval between sweeps for non-owned rows while no rebalance is running.
 const SWEEP_EVERY: Duration = Duration::from_secs(600);
 
-/// That nothing was left of a partition.
+/// A record that a handoff found no remaining rows in a partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cleared {
     epoch: Epoch,
@@ -28,23 +29,24 @@ pub(super) struct Cleared {
 }
 
 impl Cleared {
-    /// Whether nothing came after the owners of that epoch had changed, and nothing will.
+    /// Returns whether the handoff for `epoch` is final, because the grace period for late writes
+    /// has passed.
     pub(super) fn is_done(&self, epoch: Epoch) -> bool {
         self.is_done && self.epoch == epoch
     }
 }
 
-/// That nothing was found that this node does not own, after that plan was committed.
+/// A record that a sweep found no non-owned rows after the given plan was committed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Swept {
     plan: LayoutVersion,
     at: Monotonic,
 }
 
-/// A layout, and when it was seen first.
+/// A layout version and the time at which the worker first saw it.
 type Seen = Option<(LayoutVersion, Monotonic)>;
 
-/// The plan that was committed last.
+/// Returns the layout version of the most recently committed plan.
 fn last_plan(layout: &Layout) -> LayoutVersion {
     layout.course().history.last().map_or(LayoutVersion(0), |commit| commit.version)
 }
@@ -69,7 +71,7 @@ impl Topology {
             match self.clear(partition, epoch).await {
                 Ok(is_cleared) => is_done &= is_cleared,
                 Err(error) => {
-                    tracing::debug!(%partition, %error, "what this node does not own waits");
+                    tracing::debug!(%partition, %error, "failed to hand off a partition; will retry");
                     self.way.lock().waits.insert(partition, error.to_string());
                     (is_done, left) = (false, Err(error));
                 }
@@ -84,7 +86,7 @@ impl Topology {
         next.within(if is_done { SWEEP_EVERY } else { AGAIN }).telling(&left)
     }
 
-    /// Partitions of which this node may hold what it does not own, and whose owners are all there.
+    /// Returns the partitions that this node has left and whose new replicas have all caught up.
     pub(super) fn to_leave(&self, layout: &Layout) -> Vec<(Partition, Epoch)> {
         let me = self.me();
         let shifts = layout.course().shifts.iter();
@@ -107,7 +109,7 @@ impl Topology {
         let mut way = self.way.lock();
         if left > 0 {
             way.cleared.remove(&partition);
-            way.waits.insert(partition, format!("{left} rows are not at all owners yet"));
+            way.waits.insert(partition, format!("rows not yet on all replicas: {left}"));
             return Ok(false);
         }
         let since = known.map_or(now, |known| known.since);
@@ -117,14 +119,16 @@ impl Topology {
         Ok(is_done)
     }
 
-    /// Whether this node is to leave, and found nothing left that it does not own.
+    /// Returns true if this node stays in the cluster, or if `swept` shows that it has no non-owned
+    /// rows since the last plan.
     pub(super) fn is_swept(&self, layout: &Layout, swept: Option<Swept>) -> bool {
         let goes = layout.course().goal.as_ref().is_some_and(|it| it.member(self.me()).is_none());
         !goes || swept.is_some_and(|swept| swept.plan == last_plan(layout))
     }
 
-    /// Looks, if it is time, for rows that nobody asked this node to keep, as it copied them for a plan that was
-    /// cancelled; whether there are none. The layout is in force here since then.
+    /// Runs a sweep for non-owned rows if one is due, such as rows copied for a plan that was later
+    /// cancelled. Returns false if work remains. `since` is the time at which this node first saw
+    /// `layout`.
     async fn sweep(&self, layout: &Layout, since: Monotonic) -> Result<bool, ReplicationError> {
         let now = self.coordinator.site().clock.monotonic();
         let swept = self.way.lock().swept;
@@ -142,12 +146,13 @@ impl Topology {
         if (!goes && now.since(since) < LATE) || self.repair.progress().paused {
             return Ok(false);
         }
-        // Rows that were asked for under a plan that is over may still be on their way.
+        // Wait for in-flight copies, which may still deliver rows for an earlier plan.
         drop(self.copying.write().await);
         if self.hand_on_all(layout).await? > 0 {
             return Ok(false);
         }
-        // Bytes that were being fetched for a row that is gone now get a row of their own.
+        // Create rows for bytes that were being fetched when their row was deleted, so that the
+        // second pass hands them off.
         self.blobs.register_what_is_fetched().await?;
         let is_swept = self.hand_on_all(layout).await? == 0;
         if is_swept {
@@ -156,7 +161,8 @@ impl Topology {
         Ok(is_swept)
     }
 
-    /// Hands on what is here of partitions that this node does not keep; how many rows are left.
+    /// Hands off all partitions that this node neither stores nor will gain. Returns the number of
+    /// remaining rows.
     async fn hand_on_all(&self, layout: &Layout) -> Result<usize, ReplicationError> {
         let mut left = 0;
         for partition in layout.partitions().iter().filter(|it| !self.keeps(layout, *it)) {
@@ -165,7 +171,7 @@ impl Topology {
         Ok(left)
     }
 
-    /// Whether this node owns rows of a partition, or is to.
+    /// Returns whether this node is a replica of the partition in the current or the target layout.
     fn keeps(&self, layout: &Layout, partition: Partition) -> bool {
         let goal = layout.course().goal.as_deref();
         self.owns(layout, partition) || goal.is_some_and(|goal| self.owns(goal, partition))

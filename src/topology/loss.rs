@@ -1,7 +1,9 @@
-//! Loss assessment: the acknowledged data that a plan would lose by giving up nodes that are down. Pure.
+//! Loss assessment: the acknowledged data that a plan would lose by abandoning nodes that are down.
+//! This module performs no I/O.
 //!
-//! A node that is down cannot report what it stores, so the assessment uses placement alone. A write is durable on as
-//! many nodes as acknowledged it, and it may be lost as soon as that many replicas of its partition are gone.
+//! A node that is down cannot report its data, so the assessment uses placement alone. A write is
+//! durable on the nodes that acknowledged it, and it may be lost as soon as that many replicas of
+//! its partition are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,14 +17,14 @@ use crate::types::{Code, NodeId};
 /// The maximum number of buckets that one message names.
 const NAMED_MAX: usize = 100;
 
-/// How a bucket stores some of its data.
+/// A redundancy scheme that a bucket uses for some of its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scheme {
     Replicas { n: usize, level: Level },
     Erasure(Code),
 }
 
-/// The extent of a loss, the worst last.
+/// The severity of a loss, in increasing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Severity {
     /// Writes that repair had not yet copied to the other replicas.
@@ -33,7 +35,7 @@ enum Severity {
 
 /// Nodes whose data is not available to the plan.
 pub(super) struct Casualties<'a> {
-    /// Nodes that the plan gives up.
+    /// Nodes that the plan abandons.
     pub(super) given_up: &'a BTreeSet<NodeId>,
     /// Nodes that lost their data directory earlier and are still being rebuilt.
     pub(super) rebuilding: &'a BTreeSet<NodeId>,
@@ -44,7 +46,8 @@ impl Scheme {
         let n = usize::from(bucket.n);
         let mut schemes = vec![Self::Replicas { n, level: bucket.level }];
         if bucket.settings.kv == KvMode::Strong && bucket.level == Level::All {
-            // Strong values are acknowledged by a majority, whatever the bucket's level is.
+            // Strong key-value writes are acknowledged by a majority, regardless of the bucket's
+            // consistency level.
             schemes = vec![Self::Replicas { n, level: Level::Strong }];
         }
         schemes.extend(bucket.settings.codes.iter().copied().map(Self::Erasure));
@@ -58,14 +61,15 @@ impl Scheme {
         }
     }
 
-    /// The loss if `gone` of `replicas` nodes are gone.
+    /// Returns the loss if `gone` out of `replicas` nodes are unavailable.
     fn severity(self, replicas: usize, gone: usize) -> Option<Severity> {
         let (acknowledged, needed) = match self {
             Self::Replicas { level, .. } => (level.writes(replicas), 1),
             Self::Erasure(code) => (needed_for(code, Level::Strong), code.data()),
         };
         if replicas < needed {
-            // A bucket lists every code that it ever used. No readable object has one that needs more nodes than exist.
+            // A bucket lists every code that it ever used. No readable object uses a code that
+            // needs more nodes than exist.
             return None;
         }
         if replicas < gone + needed {
@@ -76,7 +80,7 @@ impl Scheme {
 }
 
 impl Casualties<'_> {
-    /// How many of these nodes are gone; zero unless the plan gives up one of them.
+    /// Returns how many of these nodes are unavailable, or zero if the plan abandons none of them.
     fn among(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let is_gone =
             |node: &&NodeId| self.given_up.contains(node) || self.rebuilding.contains(node);
@@ -88,7 +92,8 @@ impl Casualties<'_> {
         let replicas: BTreeSet<NodeId> = keepers.owners(scheme.width()).iter().copied().collect();
         let current = scheme.severity(replicas.len(), self.among(&replicas));
         let Some(shift) = layout.shift(partition) else { return current };
-        // During a move, former replicas may store rows and bytes that the current ones have not fetched yet.
+        // During a reassignment, former replicas may store rows and bytes that the current replicas
+        // have not fetched yet.
         let former = shift.before.iter().take(scheme.width()).map(|tenure| tenure.node).collect();
         let holders = replicas.union(&shift.leaving).copied().collect();
         let unfetched = [(BTreeSet::len(&former), former), (replicas.len(), holders)];
@@ -99,7 +104,7 @@ impl Casualties<'_> {
         current.max(is_at_risk.then_some(Severity::RecentWrites))
     }
 
-    /// The worst loss for this scheme, and the number of partitions that would suffer it.
+    /// Returns the worst loss for this scheme, and the number of partitions that would suffer it.
     fn worst(&self, layout: &Layout, scheme: Scheme) -> Option<(Severity, usize)> {
         let mut counts: BTreeMap<Severity, usize> = BTreeMap::new();
         for partition in layout.partitions().iter() {
@@ -116,7 +121,8 @@ impl Casualties<'_> {
         counts.pop_last()
     }
 
-    /// One message for each kind of loss, naming the buckets. `names` lists the nodes that are given up.
+    /// Returns one message for each kind of loss, naming the affected buckets. `names` lists the
+    /// abandoned nodes.
     pub(super) fn losses<'b>(
         &self,
         layout: &Layout,
@@ -136,7 +142,7 @@ impl Casualties<'_> {
             let (severity, count) = self.worst(layout, scheme)?;
             let place = format!("{count} of {} partitions", layout.partitions().get());
             let loss = describe(scheme, severity, &bucket_list(&buckets), &place);
-            Some(format!("giving up {names} {loss}"))
+            Some(format!("abandoning {names} {loss}"))
         };
         by_scheme.into_iter().filter_map(message).collect()
     }
@@ -225,7 +231,7 @@ mod tests {
         let scheme = replicas(3, Level::Strong);
 
         assert_eq!(worst(3, &[1], &[2], scheme), Some(Severity::RecentWrites));
-        assert_eq!(worst(3, &[], &[1, 2], scheme), None, "the plan gives up nothing");
+        assert_eq!(worst(3, &[], &[1, 2], scheme), None, "the plan abandons no node");
     }
 
     #[test]

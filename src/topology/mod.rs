@@ -1,24 +1,31 @@
-//! Members that come and go: plans that operators commit, and the way of every partition to what is planned.
+//! Membership changes: staging and committing plans, and running the rebalance that carries them
+//! out.
 //!
-//! A plan is a [`Layout`](crate::ring::Layout) that is the goal of the one in force. One member after the other steps
-//! towards it: it asks all of them how far they are, and lets those who decide agree on the next layout, in which some
-//! partitions have another owner ([`seats`](crate::seats) says which may). Each node does its own part: it copies what
-//! it is to own, makes its copy whole once it has the seat, and hands on what it owns no more. Whatever stops in the
-//! middle is taken up again, by anybody: all that there is to know is in the layout and in the copies.
+//! Committing a plan sets a target [`Layout`](crate::ring::Layout). One member at a time
+//! coordinates the rebalance. It collects every member's progress and proposes the next layout to
+//! the metadata voters. That layout reassigns some partitions, within the rules of
+//! [`seats`](crate::seats).
+//!
+//! Each node copies the partitions that it will gain, catches up once it is assigned, and hands off
+//! the partitions that it has lost. All durable state is in the layout and the replicas, so any
+//! member can resume an interrupted rebalance.
 //!
 //! # Invariants
-//! 1. A layout is in force anywhere only after a majority of those who decide has agreed on it.
-//! 2. A node tells nobody how far it is but as of the layout that it is asked about.
-//! 3. Nothing is let go before all owners have it, bytes included.
+//! 1. A layout becomes active on any node only after a majority of the metadata voters has accepted
+//!    it.
+//! 2. A node reports its progress only for the layout version in the request.
+//! 3. A row is deleted only after all replicas have the row and its bytes.
 //!
-//! # What can go wrong, and what answers it
-//! - *The member that steps dies.* Another one goes on; what it decided and told nobody is found by the next round.
-//! - *Two step at once.* One of them is refused, and follows the other.
-//! - *A node that is to get seats is away.* Its partitions wait, and the others go on; the plan can be cancelled, or
-//!   changed to another node.
-//! - *A node that is to leave is down when that is committed.* The plan gives it up and does not wait for it. If
-//!   that may lose acknowledged data, the plan names the buckets and must be forced.
-//! - *A member missed a layout.* It fetches it as soon as anybody tells it of a later one.
+//! # Failure handling
+//! - *The coordinating member dies.* Another member takes over. The next Paxos round finds any
+//!   layout that was decided but not distributed.
+//! - *Two members coordinate at once.* One proposal is rejected, and its proposer adopts the other
+//!   layout.
+//! - *A node that gains partitions is down.* Its partitions wait while the others continue. The
+//!   operator can cancel the plan or switch to another node.
+//! - *A leaving node is down at commit time.* The plan abandons the node and does not wait for it.
+//!   If that may lose acknowledged data, the plan lists the affected buckets and must be forced.
+//! - *A member missed a layout.* It fetches the layout as soon as it learns of a later version.
 
 mod cancel;
 mod decide;

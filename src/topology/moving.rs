@@ -1,4 +1,5 @@
-//! The steps towards the layout that was committed: one member makes them for all.
+//! The rebalance driver. One member at a time computes and proposes the steps toward the target
+//! layout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,10 +15,10 @@ use super::decide::TopologyError;
 use super::seating::is_under_way;
 use super::service::Topology;
 
-/// Between two looks while something is on its way.
+/// The polling interval of the driving member during a rebalance.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The same of members that leave it to another.
+/// The polling interval of all other members during a rebalance.
 const WATCHING: Duration = Duration::from_secs(1);
 
 const IDLE: Duration = Duration::from_secs(10);
@@ -44,19 +45,20 @@ impl Topology {
             Ok(true) | Err(TopologyError::Overtaken) => Next::after(AGAIN / 4),
             Ok(false) => Next::after(AGAIN),
             Err(error) => {
-                tracing::debug!(%error, "the next layout is not decided yet");
+                tracing::debug!(%error, "failed to decide the next layout; will retry");
                 Next::after(WATCHING).telling(&stepped)
             }
         }
     }
 
-    /// The member that steps: the first of those who decide that is up and can keep what is decided.
+    /// Returns the member that drives the rebalance: the first metadata voter that is up and has a
+    /// writable disk.
     fn first_decider(&self, layout: &Layout) -> Option<NodeId> {
         let mut deciders = layout.deciders().nodes.into_iter();
         deciders.find(|node| self.is_up(*node) && self.takes_writes(*node))
     }
 
-    /// Makes the next step, if there is one.
+    /// Proposes the next step. Returns false if no step is possible now.
     async fn step(&self, layout: &Layout) -> Result<bool, TopologyError> {
         let answers = self.ask_members(layout).await;
         let length_min = self.list_length_min(layout, &answers);
@@ -69,7 +71,8 @@ impl Topology {
         Ok(true)
     }
 
-    /// Tells a version from another one of the same number. Never zero, which is that of first layouts.
+    /// Generates the random nonce that distinguishes layouts with the same version number. It is
+    /// never zero, because zero marks a first layout.
     pub(super) fn word(&self) -> u32 {
         let drawn = self.coordinator.site().entropy.next_u64();
         u32::try_from(drawn >> 32).unwrap_or(u32::MAX).max(1)

@@ -1,4 +1,4 @@
-//! What operators want of the members: staged, looked at, committed, cancelled.
+//! Plans for membership changes: staging, previewing and committing them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,81 +19,81 @@ use super::report::{LayoutInfo, MemberPlan, PlanReport};
 use super::review::{check_size, may_store_data, reduced_redundancy};
 use super::service::{COPIES, Topology};
 
-/// Plans that are remembered.
+/// The maximum number of plans in the layout's history.
 const HISTORY_MAX: usize = 32;
 
-/// How long a node that nobody has heard of is waited for.
+/// The maximum time to wait for a new node to appear in gossip.
 const NEWCOMER_MAX: Duration = Duration::from_secs(5);
 const NEWCOMER_AGAIN: Duration = Duration::from_millis(100);
 
-/// What an operator wants. Nodes are named as operators name them, or by id.
+/// A membership change to stage. Nodes are identified by name or by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wish {
-    /// This node joins.
+    /// Adds a node.
     Add {
-        /// Which.
+        /// The node to add.
         node: String,
     },
-    /// This node leaves.
+    /// Removes a member.
     Remove {
-        /// Which.
+        /// The member to remove.
         node: String,
     },
-    /// One node takes the place of another.
+    /// Replaces a member with a new node.
     Replace {
-        /// The one that leaves.
+        /// The member to remove.
         node: String,
-        /// The one that joins.
+        /// The node to add.
         by: String,
     },
-    /// This member has another zone or capacity.
+    /// Changes a member's zone or capacity.
     Set {
-        /// Which.
+        /// The member to change.
         node: String,
-        /// Its capacity, if that changes. Zero makes it a gateway.
+        /// The new capacity, or `None` to keep it. Zero makes the member a gateway.
         capacity: Option<ByteCount>,
-        /// Its zone, if that changes.
+        /// The new zone, or `None` to keep it.
         zone: Option<Zone>,
     },
 }
 
-/// Wishes that are staged together.
+/// A request to stage several changes atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageRequest {
-    /// What is wanted.
+    /// The changes to stage, in order.
     pub wishes: Vec<Wish>,
 }
 
-/// What is thought of the dangers that a plan names.
+/// The policy for a plan that puts data or redundancy at risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dangers {
-    /// A plan that has any is not committed.
+    /// Reject the plan if it has any danger.
     Refused,
-    /// The operator knows them, and means it.
+    /// Commit the plan anyway, because the operator has accepted the dangers.
     Accepted,
 }
 
-/// A plan before it is committed.
+/// A plan that is not committed yet.
 pub(super) struct Plan {
     pub(super) members: Vec<Member>,
     pub(super) goal: Layout,
     pub(super) lost: BTreeSet<NodeId>,
-    /// Whether the plan returns to the former members. Their number and zones are then not a danger.
+    /// Whether the plan restores the former members. If so, fewer nodes or zones are not a danger.
     pub(super) is_cancellation: bool,
 }
 
-/// Whether a node is up and has said all of itself: its zone comes last.
+/// Returns whether a node is up and has published its startup facts, of which the zone is the last.
 fn has_told_all(peer: &PeerState) -> bool {
     peer.liveness == Liveness::Up && peer.facts.contains_key(facts::ZONE)
 }
 
-/// Capacity as layouts count it.
+/// Converts bytes to layout capacity, which is in GiB, rounding up.
 fn capacity_of(bytes: ByteCount) -> Capacity {
     Capacity(u32::try_from(bytes.0.div_ceil(1 << 30)).unwrap_or(u32::MAX))
 }
 
-/// The members after these changes.
+/// Returns the members after applying `changes`.
 fn changed(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
     let mut after: BTreeMap<NodeId, Member> =
         members.iter().map(|member| (member.node, member.clone())).collect();
@@ -107,7 +107,7 @@ fn changed(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
 }
 
 impl Topology {
-    /// The members that there are to be, if nothing more is wanted.
+    /// Returns the members of the target layout, or the current members if no plan is running.
     fn wanted(layout: &Layout) -> &[Member] {
         layout.course().goal.as_deref().unwrap_or(layout).members()
     }
@@ -123,16 +123,17 @@ impl Topology {
         match (found.next(), found.next()) {
             (Some(peer), None) => Ok(peer.clone()),
             (Some(_), Some(_)) => Err(refused(format!(
-                "two nodes are called {name}: say which by its id, or give one another name"
+                "more than one node is named {name}; specify the node by its ID, or rename one \
+                 of them"
             ))),
             (None, _) => Err(refused(format!(
-                "no node called {name} is up: start it with cluster.peers and cluster.secret of this \
-                 cluster"
+                "no running node is named {name}; start it with this cluster's cluster.peers and \
+                 cluster.secret"
             ))),
         }
     }
 
-    /// The member of that name, whether it is up or not.
+    /// Finds a member by name or ID, even if it is down.
     fn member<'a>(&self, members: &'a [Member], name: &str) -> Result<&'a Member, TopologyError> {
         let names = self.coordinator.peers().names();
         let is_named = |member: &&Member| {
@@ -144,9 +145,9 @@ impl Topology {
         match (found.next(), found.next()) {
             (Some(member), None) => Ok(member),
             (Some(_), Some(_)) => Err(TopologyError::Refused(format!(
-                "two members are called {name}: say which by its id"
+                "more than one member is named {name}; specify the member by its ID"
             ))),
-            (None, _) => Err(TopologyError::Refused(format!("no member is called {name}"))),
+            (None, _) => Err(TopologyError::Refused(format!("no member is named {name}"))),
         }
     }
 
@@ -155,12 +156,12 @@ impl Topology {
         if layout.member(peer.node).is_some()
             && Self::wanted(layout).iter().any(|it| it.node == peer.node)
         {
-            return Err(TopologyError::Refused(format!("{name} is a member already")));
+            return Err(TopologyError::Refused(format!("{name} is already a member")));
         }
         let cluster = peer.facts.get(facts::CLUSTER).filter(|cluster| !cluster.is_empty());
         if cluster.is_some_and(|cluster| *cluster != layout.cluster().to_string()) {
             return Err(TopologyError::Refused(format!(
-                "{name} belongs to another cluster: empty its data folder and start it again"
+                "{name} belongs to another cluster; wipe its data directory and restart it"
             )));
         }
         Ok(MemberChange::Put(member_of(&peer)))
@@ -173,12 +174,14 @@ impl Topology {
         name: &str,
     ) -> Result<MemberChange, TopologyError> {
         let member = self.member(members, name);
-        // One that leaves may have died on its way: said once more, nothing is awaited of it.
+        // A member that is already leaving may have died. Removing it again abandons it, so that
+        // the plan stops waiting.
         let member = member.or_else(|_| self.member(layout.members(), name))?;
         Ok(MemberChange::Remove(member.node))
     }
 
-    /// What that wish changes, after what is staged.
+    /// Resolves a requested change into member changes, taking the already staged changes into
+    /// account.
     fn changes(
         &self,
         layout: &Layout,
@@ -201,7 +204,8 @@ impl Topology {
         })
     }
 
-    /// Waits a little for nodes that are to join and were started just now: gossip takes a moment to tell of them.
+    /// Waits briefly for the nodes to add, because a node that just started takes a moment to
+    /// appear in gossip.
     pub async fn await_newcomers(&self, request: &StageRequest) {
         let clock = Arc::clone(&self.coordinator.site().clock);
         let until = deadline_in(&*clock, NEWCOMER_MAX);
@@ -216,17 +220,17 @@ impl Topology {
         }
     }
 
-    /// Stages what is wanted; nothing moves before it is committed.
+    /// Stages the requested changes. No data moves until they are committed.
     ///
     /// # Errors
-    /// [`TopologyError::Refused`] if there is no such node, or it cannot do that.
+    /// Returns [`TopologyError::Refused`] if a node is unknown or a change is invalid.
     pub async fn stage(&self, request: &StageRequest) -> Result<LayoutInfo, TopologyError> {
         self.await_newcomers(request).await;
         let layout = self.change(|layout| self.staging(layout, request)).await?;
         Ok(self.info(&layout))
     }
 
-    /// The layout that has these wishes staged, too.
+    /// Returns the next layout with the requested changes added to the staged ones.
     fn staging(&self, layout: &Layout, request: &StageRequest) -> Result<Successor, TopologyError> {
         let peers = self.membership.gossip().peers().into_iter();
         let mut members = peers.filter(|peer| layout.member(peer.node).is_some());
@@ -243,10 +247,10 @@ impl Topology {
         Ok(with_course(layout, |course| course.staged = staged))
     }
 
-    /// Forgets what is staged.
+    /// Discards all staged changes.
     ///
     /// # Errors
-    /// If too few of those who decide answer.
+    /// Returns an error if a majority of the metadata voters is unavailable.
     pub async fn clear_staged(&self) -> Result<LayoutInfo, TopologyError> {
         let clear = |layout: &Layout| Ok(with_course(layout, |course| course.staged.clear()));
         Ok(self.info(&*self.change(clear).await?))
@@ -258,7 +262,7 @@ impl Topology {
         self.plan_of(layout, members)
     }
 
-    /// The plan that ends with these members. Nothing is awaited of those that leave and are down.
+    /// Builds the plan whose target has these members. Leaving members that are down are abandoned.
     pub(super) fn plan_of(
         &self,
         layout: &Layout,
@@ -271,10 +275,10 @@ impl Topology {
         Ok(Plan { members, goal, lost, is_cancellation: false })
     }
 
-    /// What a commit would do if these wishes were staged, too.
+    /// Reports the effects of a commit as if the requested changes were also staged.
     ///
     /// # Errors
-    /// As [`stage`](Self::stage) and [`plan`](Self::plan).
+    /// Returns the same errors as [`stage`](Self::stage) and [`plan`](Self::plan).
     pub fn plan_with(
         &self,
         layout: &Layout,
@@ -283,10 +287,10 @@ impl Topology {
         self.plan(&layout.succeeded(self.staging(layout, request)?)?)
     }
 
-    /// What a commit would do.
+    /// Reports the effects of committing the staged changes.
     ///
     /// # Errors
-    /// [`TopologyError::Refused`] if no layout can be made of it.
+    /// Returns [`TopologyError::Refused`] if the changes do not yield a valid layout.
     pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
         Ok(self.report_of(layout, &self.planned(layout)?))
     }
@@ -331,7 +335,7 @@ impl Topology {
         }
     }
 
-    /// About how many bytes so many copies of partitions have.
+    /// Estimates the size of `copies` partition replicas from the members' reported disk usage.
     fn bytes_of(&self, layout: &Layout, copies: usize) -> Option<ByteCount> {
         let peers = self.membership.gossip().peers();
         let of_members = peers.iter().filter(|peer| layout.member(peer.node).is_some());
@@ -346,8 +350,9 @@ impl Topology {
         let mut warnings = self.reencoding_notes(layout, &plan.goal);
         for node in &plan.lost {
             warnings.push(format!(
-                "{} is down: what it alone had is lost, and nothing is awaited of it. Once this plan is \
-                 committed, do not start it again with its data directory",
+                "{} is down; the plan will not wait for it, and data stored only on that node \
+                 will be lost. After you commit this plan, do not restart the node with its old \
+                 data directory",
                 self.name(*node)
             ));
         }
@@ -355,11 +360,14 @@ impl Topology {
             let (node, stays) = (member.node, plan.goal.member(member.node).is_some());
             if stays && !self.is_up(node) {
                 let name = self.name(node);
-                warnings.push(format!("{name} is down: what it is part of waits for it"));
+                warnings.push(format!(
+                    "{name} is down; moves that involve it will wait until it returns"
+                ));
             }
             if !stays && self.is_up(node) && !self.takes_writes(node) {
                 warnings.push(format!(
-                    "the disk of {} takes no writes, so it can hand nothing on: stop that node first",
+                    "{} cannot hand off its data because its disk rejects writes; stop that node \
+                     first",
                     self.name(node)
                 ));
             }
@@ -367,7 +375,7 @@ impl Topology {
         if plan.is_cancellation {
             warnings.extend(reduced_redundancy(layout, &plan.goal));
         } else if layout.course().goal.is_some() {
-            warnings.push("a plan is being carried out: this one takes its place".to_owned());
+            warnings.push("a plan is already in progress; this plan will replace it".to_owned());
         }
         warnings.extend(self.overload_warnings(layout, &plan.goal));
         warnings
@@ -382,7 +390,8 @@ impl Topology {
         dangers.extend(self.reencoding_danger(layout, &plan.goal, &plan.lost));
         if plan.lost.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
             dangers.push(
-                "several nodes that are down would be given up at once: what only they have is lost"
+                "the plan abandons several nodes that are down; data stored only on those nodes \
+                 will be lost"
                     .to_owned(),
             );
         }
@@ -391,13 +400,14 @@ impl Topology {
             layout.copies_report(COPIES).usable_capacity * COPIES.min(nodes) as f64
         };
         let room = room_of(&plan.goal, after);
-        // Whoever adds nodes because there is too little room is not to be kept from it.
+        // Never block a plan that adds capacity to a cluster that is already too full.
         if let Some(used) = used
             && (used >> 30) as f64 > room
             && room < room_of(layout, before)
         {
             dangers.push(format!(
-                "{} are stored, and the nodes that would be left are to hold {:.0} GiB",
+                "the cluster stores {}, but the remaining nodes can hold only \
+                 {:.0} GiB",
                 ByteCount(used),
                 room
             ));
@@ -411,17 +421,18 @@ impl Topology {
         of_members.map(|peer| peer.facts.get("used")?.parse::<u64>().ok()).sum()
     }
 
-    /// Commits what is staged: from now on it is carried out.
+    /// Commits the staged changes and starts the rebalance.
     ///
     /// # Errors
-    /// [`TopologyError::Dangerous`] if it endangers something that is not accepted; [`TopologyError::Refused`] if
-    /// nothing is staged.
+    /// Returns [`TopologyError::Dangerous`] if the plan has dangers that the caller did not accept,
+    /// or [`TopologyError::Refused`] if nothing is staged.
     pub async fn commit(&self, dangers_are: Dangers) -> Result<LayoutInfo, TopologyError> {
         let layout = self
             .change(|layout| {
                 let course = layout.course();
                 if course.staged.is_empty() {
-                    let reason = "nothing is staged: quorate layout stage add NODE";
+                    let reason = "nothing is staged; stage a change first, for example with 'quorate \
+                         layout stage add NODE'";
                     return Err(TopologyError::Refused(reason.to_owned()));
                 }
                 let plan = self.planned(layout)?;
@@ -436,7 +447,7 @@ impl Topology {
         Ok(self.info(&layout))
     }
 
-    /// The layout that has this plan as its goal.
+    /// Returns the next layout, which has the plan as its target.
     pub(super) fn begin(
         &self,
         layout: &Layout,
@@ -448,7 +459,8 @@ impl Topology {
             layout.members().iter().map(|member| (member.node, member.clone())).collect();
         for member in &plan.members {
             let known = members.get(&member.node);
-            // As long as it owns something it is no gateway.
+            // A member that becomes a gateway keeps its capacity until it has handed off its
+            // partitions.
             let owns = known.is_some_and(|known| known.capacity.owns()) && !member.capacity.owns();
             if !owns {
                 members.insert(member.node, member.clone());
@@ -460,7 +472,7 @@ impl Topology {
             if course.goal.is_none() {
                 course.origin = layout.members().to_vec();
             }
-            // One that was given up and is wanted again is waited for like any other.
+            // An abandoned member that the new plan keeps is no longer abandoned.
             course.lost.retain(|node| plan.goal.member(*node).is_none());
             course.goal = Some(Box::new(plan.goal));
             course.lost.extend(plan.lost);
@@ -474,7 +486,8 @@ impl Topology {
         Ok(next)
     }
 
-    /// Refuses to change members while one that is to stay may be of a release that cannot follow.
+    /// Rejects the plan unless every node that it does not abandon is known to support membership
+    /// changes.
     fn check_releases(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
         let peers = self.membership.gossip().peers();
         let nodes = layout.members().iter().chain(&plan.members).map(|member| member.node);
@@ -485,7 +498,7 @@ impl Topology {
                 |peer: &&PeerState| has_told_all(peer) || peer.facts.contains_key(facts::SEATS);
             let peer = peer.filter(is_known).ok_or_else(|| {
                 let name = self.name(node);
-                let reason = format!("{name} is down: start it, or remove it in the same plan");
+                let reason = format!("{name} is down; start it, or remove it in the same plan");
                 TopologyError::Unavailable { outcome: Outcome::None, reason }
             })?;
             self.check_release(peer)?;
@@ -498,24 +511,27 @@ impl Topology {
             return Ok(());
         }
         let name = self.name(peer.node);
-        let reason = format!("{name} is of a release that cannot change members: upgrade it");
+        let reason = format!(
+            "{name} runs a release that does not support membership changes; upgrade it first"
+        );
         Err(TopologyError::Unavailable { outcome: Outcome::None, reason })
     }
 
-    /// The layout in force.
+    /// Returns the active layout.
     ///
     /// # Errors
-    /// Before the first one.
+    /// Returns an error if the cluster is not initialized.
     pub fn layout(&self) -> Result<Arc<Layout>, TopologyError> {
         Ok(self.coordinator.layout()?)
     }
 }
 
-/// A layout that follows this one with the same members and owners.
+/// Returns the next layout with the same members and preference lists, and a modified rebalance
+/// state.
 fn with_course(layout: &Layout, change: impl FnOnce(&mut Course)) -> Successor {
     let mut next = layout.successor();
     change(&mut next.course);
-    // First layouts have no word, and no other may look like one.
+    // A zero nonce marks a first layout, so no later layout may use it.
     next.course.word = next.course.word.max(1);
     next
 }

@@ -1,4 +1,4 @@
-//! The decided layout, as those who decide keep it.
+//! The replicated row in which the metadata voters store the decided layout.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -7,12 +7,12 @@ use crate::codec::{Format, FormatError, decode_format};
 use crate::replication::{Record, TableId, Version};
 use crate::ring::{Layout, LayoutVersion};
 
-/// The layout that was decided last.
+/// The most recently decided layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayoutRow {
     #[serde(rename = "v")]
     version: Version,
-    /// Its version, by which the next change knows that it replaces this one.
+    /// The layout version, which the next change compares before it replaces this row.
     #[serde(rename = "n")]
     number: u64,
     #[serde(rename = "l")]
@@ -50,7 +50,7 @@ impl Record for LayoutRow {
         self.version = version;
     }
 
-    /// The first layout has no row: there is none yet that would say so.
+    /// Version 0 stands for an absent row. The first layout is never stored in this table.
     fn is_tombstone(&self) -> bool {
         self.number == 0
     }

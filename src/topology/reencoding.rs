@@ -1,9 +1,11 @@
-//! Shrinking below the width of an erasure code: the plan keeps its leaving nodes until all objects are re-encoded.
+//! Shrinking a cluster below the width of an erasure code. The plan keeps its leaving nodes until
+//! all objects are re-encoded.
 //!
 //! # Invariant
-//! No preference list becomes shorter than a code that a bucket has used, unless every member that was not given up
-//! reports, as of the current layout, that it does not block the plan. All other steps of the plan continue meanwhile,
-//! so that replicated data regains its redundancy without waiting for the re-encoding.
+//! No preference list becomes shorter than a code that a bucket has used, until every member that
+//! is not abandoned reports, for the current layout, that it does not block the plan. All other
+//! steps of the plan continue meanwhile, so that replicated data regains its redundancy without
+//! waiting for the re-encoding.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +16,12 @@ use crate::types::{Code, NodeId, ReencodingProgress};
 
 use super::service::{Answer, Topology};
 
-/// The job that re-encodes stored objects, as plans see it.
+/// The planner's interface to the job that re-encodes stored objects.
 pub trait Reencoder: Send + Sync {
-    /// The work of this node, as of `layout`.
+    /// Returns this node's re-encoding progress for `layout`.
     fn progress(&self, layout: &Layout) -> ReencodingProgress;
 
-    /// What a plan from `layout` to `target` means for erasure-coded objects.
+    /// Describes how a change from `layout` to `target` affects erasure-coded objects.
     fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String>;
 }
 
@@ -29,7 +31,8 @@ impl Topology {
         self.reencoder.get_or_init(|| reencoder);
     }
 
-    /// The widest code that any bucket has used, if `target` has too few storage nodes for it.
+    /// Returns the widest code that any bucket has used, if `target` has too few storage nodes for
+    /// it.
     fn code_too_wide_for(&self, target: &Layout) -> Option<Code> {
         let buckets = self.directory.buckets();
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
@@ -37,7 +40,8 @@ impl Topology {
         widest.filter(|code| code.fragments() > target.storage_nodes())
     }
 
-    /// The re-encoding work of this node. A hinted write may name a wide extent that no replica has seen yet.
+    /// Returns this node's re-encoding progress. Pending hints also block the plan, because a
+    /// hinted write may reference a wide extent that no replica has seen yet.
     pub(super) fn own_reencoding(&self, layout: &Layout) -> Option<ReencodingProgress> {
         let mut progress = self.reencoder.get()?.progress(layout);
         let is_awaited =
@@ -46,12 +50,14 @@ impl Topology {
             self.hints.figures().iter().any(|(node, it)| it.rows > 0 && is_awaited(node));
         if has_hints && layout.is_shrinking() && self.code_too_wide_for(layout.target()).is_some() {
             progress.blocks_plan = true;
-            progress.waits.push("hinted writes must be delivered first: quorate hints".to_owned());
+            progress
+                .waits
+                .push("hinted writes must be delivered first; see 'quorate hints'".to_owned());
         }
         Some(progress)
     }
 
-    /// The length below which the next step must not shorten a preference list.
+    /// Returns the length below which the next step must not shorten a preference list.
     pub(super) fn list_length_min(
         &self,
         layout: &Layout,
@@ -69,7 +75,7 @@ impl Topology {
         if is_open { 0 } else { code.fragments() }
     }
 
-    /// The nodes that are up and whose re-encoding job is in that `state` of [`facts::REENCODING`].
+    /// Returns the live nodes that publish `state` as their [`facts::REENCODING`].
     pub(super) fn reencoding_nodes(&self, state: &str) -> BTreeSet<NodeId> {
         let peers = self.membership.gossip().peers().into_iter();
         let found =
@@ -77,17 +83,19 @@ impl Topology {
         found.map(|peer| peer.node).filter(|node| self.is_up(*node)).collect()
     }
 
-    /// Whether the plan waits for a re-encoding job that makes progress. The rate of its partitions then predicts nothing.
+    /// Returns whether the plan is waiting for an active re-encoding job. If so, the rate of
+    /// partition moves does not predict the remaining time.
     pub(super) fn awaits_reencoding(&self) -> bool {
         !self.reencoding_nodes(facts::REENCODING_ACTIVE).is_empty()
     }
 
-    /// What `layout plan` shows about re-encoding.
+    /// Returns the re-encoding notes that `layout plan` shows.
     pub(super) fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         self.reencoder.get().map(|reencoder| reencoder.notes(layout, target)).unwrap_or_default()
     }
 
-    /// The danger of shrinking below the width of a code while a member is too old to re-encode objects.
+    /// Returns a danger message if the plan shrinks below the width of a code while a member's
+    /// release cannot re-encode objects.
     pub(super) fn reencoding_danger(
         &self,
         layout: &Layout,
@@ -103,8 +111,9 @@ impl Topology {
                 && !peer.facts.contains_key(facts::ZONE_UNSAFE)
         })?;
         Some(format!(
-            "objects stored as {code} need {} storage nodes, {} would remain, and node {} runs a release that \
-             cannot re-encode them, so they could be lost. Upgrade all nodes first",
+            "objects stored as {code} need {} storage nodes, but only {} would remain, and node \
+             {} runs a release that cannot re-encode them, so they could be lost. Upgrade all \
+             nodes first",
             code.fragments(),
             target.storage_nodes(),
             self.name(old.node)

@@ -1,4 +1,4 @@
-//! What operators are told of members, plans and moves.
+//! Operator-facing reports on members, plans and rebalance progress.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,184 +13,186 @@ use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 use super::seating::is_under_way;
 use super::service::{Answer, Topology, Way};
 
-/// Reasons that a node names one by one.
+/// The maximum number of per-partition wait reasons that a node reports.
 const WAITS_MAX: usize = 8;
 
-/// Which part of a plan must be done before its rate says how long the rest takes.
+/// The remaining time is estimated only after one in this many of a plan's partitions has moved.
 const RATED: u64 = 10;
 
-/// The layout in force, and what is planned.
+/// The active layout, with staged changes and plan history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LayoutInfo {
-    /// Its version.
+    /// The layout version.
     pub version: u64,
-    /// Partitions of the ring.
+    /// The total number of partitions.
     pub partitions: u32,
-    /// All members, by name.
+    /// All members, sorted by name.
     pub members: Vec<MemberInfo>,
-    /// Whether a plan is being carried out.
+    /// Whether a rebalance is in progress.
     pub is_moving: bool,
-    /// Partitions whose owners are not those of the plan yet.
+    /// The number of partitions that have not finished moving.
     pub partitions_left: u32,
-    /// What is staged and not committed.
+    /// Changes that are staged but not committed.
     pub staged: Vec<StagedInfo>,
-    /// The last plans, the latest last.
+    /// The most recent plans, oldest first.
     pub history: Vec<CommitInfo>,
 }
 
-/// One member.
+/// One member of the active layout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// The operator's name for it.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Zone,
-    /// What it contributes; zero for a gateway.
+    /// The node's capacity, which is zero for a gateway.
     pub capacity: ByteCount,
-    /// Partitions of which it holds a copy, at three copies.
+    /// The number of partitions that the node stores at replication factor 3.
     pub partitions: u32,
-    /// Whether it decides with others about members, buckets and credentials.
+    /// Whether the node is a metadata voter, which votes on layouts, buckets and credentials.
     pub decides: bool,
-    /// Whether it is to leave.
+    /// Whether the running plan removes the node.
     pub leaves: bool,
 }
 
 /// One staged change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedInfo {
-    /// As people read it.
+    /// A human-readable description of the change.
     pub what: String,
 }
 
-/// A plan that was committed.
+/// A committed plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommitInfo {
-    /// The version of the layout that began it.
+    /// The layout version that started the plan.
     pub version: u64,
-    /// When.
+    /// The commit time, in milliseconds since the Unix epoch.
     pub at_unix_ms: u64,
-    /// What it changed.
+    /// Descriptions of the plan's changes.
     pub what: Vec<String>,
 }
 
-/// What a commit would do.
+/// A preview of a commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PlanReport {
-    /// What is staged.
+    /// The staged changes.
     pub staged: Vec<StagedInfo>,
-    /// All nodes, those that leave too, by name.
+    /// All nodes, including leaving ones, sorted by name.
     pub members: Vec<MemberPlan>,
-    /// Copies of partitions that move, and the fewest that could.
+    /// The number of partition replicas that move.
     pub moved: u32,
-    /// See `moved`.
+    /// A lower bound on `moved` for any balanced layout of the same members.
     pub minimum: u32,
-    /// Bytes that move, as far as nodes tell what they hold.
+    /// The estimated bytes to move, or `None` if a member does not report its disk usage.
     pub bytes: Option<ByteCount>,
-    /// How long the node that gets most of them takes at least while the cluster has clients, if it may fetch as fast as
-    /// the one that was asked.
+    /// The minimum duration in seconds under client load. It is the time that the node with the
+    /// largest gain needs at the fetch rate of the node that made this report.
     #[serde(default)]
     pub least_seconds: Option<u64>,
-    /// What is worth knowing.
+    /// Warnings that do not block the commit.
     pub warnings: Vec<String>,
-    /// What is not done unless it is said to be meant.
+    /// Risks that block the commit unless it is forced.
     pub dangers: Vec<String>,
 }
 
-/// What becomes of one node.
+/// The effect of a plan on one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// Its id.
+    /// The node ID.
     pub node_id: NodeId,
-    /// Its zone afterwards.
+    /// The node's zone after the plan.
     pub zone: Zone,
-    /// What it contributes afterwards.
+    /// The node's capacity after the plan.
     pub capacity: ByteCount,
-    /// Partitions that it holds now, at three copies.
+    /// The number of partitions that the node stores now, at replication factor 3.
     pub before: u32,
-    /// The same afterwards.
+    /// The number of partitions that the node stores after the plan, at replication factor 3.
     pub after: u32,
-    /// Whether it is no member before.
+    /// Whether the plan adds the node.
     pub joins: bool,
-    /// Whether it is none afterwards.
+    /// Whether the plan removes the node.
     pub leaves: bool,
 }
 
-/// How far the plan is that is being carried out.
+/// The progress of the running plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanProgress {
-    /// What it changes.
+    /// Descriptions of the plan's changes.
     pub what: Vec<String>,
-    /// For how long it has been carried out.
+    /// The time since the commit, in seconds.
     pub elapsed_seconds: u64,
-    /// Partitions that it changes.
+    /// The number of partitions that the plan moves.
     pub partitions: u32,
-    /// Of these, those whose owners are there, and have everything.
+    /// The number of those partitions that have finished moving.
     pub done: u32,
-    /// How long the rest takes at the same rate; `null` as long as too little is done to say, or the plan is stalled.
+    /// The estimated remaining time in seconds. It is `null` if too few partitions have moved for
+    /// an estimate, or if the plan is stalled.
     pub left_seconds: Option<u64>,
-    /// The reason why the plan makes no progress; `null` while it does.
+    /// The reason why the plan is stalled, or `null` while it makes progress.
     #[serde(default)]
     pub stalled: Option<String>,
 }
 
-/// All moves that are under way.
+/// The cluster-wide status of data transfers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Transfers {
-    /// The version of the layout.
+    /// The layout version.
     pub version: u64,
-    /// Whether a plan is being carried out.
+    /// Whether a rebalance is in progress.
     pub is_moving: bool,
-    /// How far it is.
+    /// The progress of the running plan, if there is one.
     pub progress: Option<PlanProgress>,
-    /// Partitions whose owners are not those of the plan yet.
+    /// The number of partitions that have not finished moving.
     pub partitions_left: u32,
-    /// Partitions of the ring.
+    /// The total number of partitions.
     pub partitions: u32,
-    /// How far each node is, by name. Those that were removed and still run come last.
+    /// The progress of each member, sorted by name, followed by removed nodes that are still
+    /// running.
     pub nodes: Vec<NodeTransfer>,
-    /// Members that did not respond, apart from those that the plan has given up.
+    /// Members that did not respond, excluding abandoned ones.
     pub silent: Vec<String>,
 }
 
-/// How far one node is.
+/// The transfer progress of a named node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeTransfer {
-    /// Its name.
+    /// The node name.
     pub name: String,
-    /// The rest.
+    /// The progress that the node reported.
     #[serde(flatten)]
     pub transfer: OwnTransfer,
 }
 
-/// How far a node is, as it tells itself.
+/// The transfer progress that a node reports for itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct OwnTransfer {
-    /// Partitions that it is to own.
+    /// The number of partitions that the node will gain.
     pub to_copy: u32,
-    /// Of these, those that it has but for the last writes.
+    /// The number of those partitions that are copied, apart from the most recent writes.
     pub copied: u32,
-    /// Partitions whose seat it has, and where its copy does not count yet.
+    /// The number of assigned partitions whose local replica has not caught up yet.
     pub joining: u32,
-    /// Partitions that it left, and whose rows it still hands on.
+    /// The number of partitions that the node has left and is still handing off.
     pub to_hand_on: u32,
-    /// Extents whose bytes are on their way to it.
+    /// The number of extents whose bytes the node has yet to fetch.
     pub extents_missing: u64,
-    /// Bytes that were fetched since it was started.
+    /// The bytes fetched since the node started.
     pub bytes_fetched: u64,
-    /// Whether it was told to pause repair, which copies: nothing moves to it meanwhile.
+    /// Whether repair is paused on the node, which also stops transfers to it.
     pub is_paused: bool,
-    /// What some of its partitions wait for.
+    /// The reasons why some of the node's partitions are waiting.
     pub waits: Vec<String>,
-    /// Whether it can be switched off for good: it is no member any more.
+    /// Whether the node is no longer a member and can be shut down permanently.
     pub safe_to_power_off: bool,
-    /// Why the disks of a removed node should not be erased yet.
+    /// The reason why the disks of a removed node should not be erased yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_disks: Option<String>,
-    /// Its re-encoding work; `null` if its release does not re-encode objects.
+    /// The node's re-encoding progress, or `null` if its release does not re-encode objects.
     #[serde(default)]
     pub reencoding: Option<ReencodingProgress>,
 }
@@ -238,7 +240,7 @@ impl Topology {
         }
     }
 
-    /// A change as people read it.
+    /// Returns a human-readable description of a change.
     pub(super) fn describe(&self, layout: &Layout, change: &MemberChange) -> String {
         match change {
             MemberChange::Remove(node) => format!("remove {}", self.name(*node)),
@@ -250,7 +252,8 @@ impl Topology {
         }
     }
 
-    /// Partitions whose owners are not those of the plan yet, or do not have everything.
+    /// Returns the partitions whose replicas differ from the target layout, or whose reassignment
+    /// is unfinished.
     fn left(&self, layout: &Layout) -> BTreeSet<Partition> {
         let goal = layout.course().goal.as_deref().unwrap_or(layout);
         let most = self.copies().last().copied().unwrap_or(1);
@@ -262,13 +265,13 @@ impl Topology {
         layout.partitions().iter().filter(is_left).collect()
     }
 
-    /// How many partitions have other owners than those of the plan, or owners that lack something.
+    /// Returns the number of partitions that have not finished moving.
     #[must_use]
     pub fn partitions_left(&self, layout: &Layout) -> u32 {
         u32::try_from(self.left(layout).len()).unwrap_or(u32::MAX)
     }
 
-    /// How far the plan is that is being carried out, if there is one.
+    /// Returns the progress of the running plan, if there is one.
     #[must_use]
     pub fn progress(&self, layout: &Layout) -> Option<PlanProgress> {
         let course = layout.course();
@@ -295,7 +298,7 @@ impl Topology {
         })
     }
 
-    /// The layout in force, and what is planned.
+    /// Describes the layout, its staged changes and its plan history.
     #[must_use]
     pub fn info(&self, layout: &Layout) -> LayoutInfo {
         let (course, deciders) = (layout.course(), layout.deciders().nodes);
@@ -335,13 +338,13 @@ impl Topology {
         staged.map(|change| StagedInfo { what: self.describe(layout, change) }).collect()
     }
 
-    /// How far this node is.
+    /// Returns this node's transfer progress.
     #[must_use]
     pub fn own_progress(&self, layout: &Layout) -> OwnTransfer {
         self.tell(layout).1
     }
 
-    /// All moves that are under way.
+    /// Collects the transfer progress of all members, and of removed nodes that are still running.
     pub async fn transfers(&self, layout: &Layout) -> Transfers {
         let mut answers = self.ask_members(layout).await;
         let (mut nodes, mut silent) = (Vec::new(), Vec::new());
@@ -372,7 +375,7 @@ impl Topology {
     }
 }
 
-/// Whether a node that is up was a member of this layout's cluster, and is none any more.
+/// Returns whether a live node has been removed from this layout's cluster.
 #[must_use]
 pub fn is_removed(layout: &Layout, peer: &PeerState) -> bool {
     let fact = |name: &str| peer.facts.get(name).map_or("", String::as_str);

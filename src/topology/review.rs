@@ -1,4 +1,5 @@
-//! Plan review: the checks of a target layout for lost data, reduced redundancy, uneven load and cluster size.
+//! Plan review, which checks a target layout for data loss, reduced redundancy, uneven load and
+//! cluster size.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ const OVERLOAD_FACTOR: f64 = 1.25;
 const ROUNDING_PARTITIONS: f64 = 2.0;
 
 impl Topology {
-    /// The acknowledged data that would be lost by giving up these nodes, one message for each kind of loss.
+    /// Describes the acknowledged data that abandoning these nodes would lose, with one message for
+    /// each kind of loss.
     #[must_use]
     pub fn losses(&self, layout: &Layout, given_up: &BTreeSet<NodeId>) -> Vec<String> {
         let buckets = self.directory.buckets();
@@ -26,26 +28,28 @@ impl Topology {
         casualties.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name_list(given_up))
     }
 
-    /// The nodes that gossip reports as being rebuilt.
+    /// Returns the nodes that gossip reports as rebuilding.
     pub(super) fn rebuilding_nodes(&self) -> BTreeSet<NodeId> {
         let mut peers = self.membership.gossip().peers();
         peers.retain(|peer| peer.facts.get(facts::REBUILDING).is_some_and(|it| !it.is_empty()));
         peers.iter().map(|peer| peer.node).collect()
     }
 
-    /// The names of these nodes, sorted and separated by commas.
+    /// Returns the names of these nodes, sorted and separated by commas.
     pub(super) fn name_list(&self, nodes: &BTreeSet<NodeId>) -> String {
         let mut names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
         names.sort();
         names.join(", ")
     }
 
-    /// Warnings about nodes that gain partitions and end up with far more than their capacity justifies.
+    /// Returns warnings for nodes that gain partitions and end up with far more than their share by
+    /// capacity.
     pub(super) fn overload_warnings(&self, layout: &Layout, goal: &Layout) -> Vec<String> {
         let warning = |Overload { node, before, factor }: Overload| {
             format!(
-                "{} would hold {} partitions instead of {before}, {factor:.1} times its share by capacity, and \
-                 would fill up first: replicas are spread over nodes and zones, so add capacity to zone {}",
+                "{} would hold {} partitions instead of {before}, which is {factor:.1} times its \
+                 share by capacity, and would fill up first. Replicas must be spread over nodes \
+                 and zones, so add capacity to zone {}",
                 self.name(node.node),
                 node.partitions,
                 node.zone
@@ -59,7 +63,7 @@ struct Overload {
     node: NodeReport,
     /// The number of partitions that the node holds now.
     before: usize,
-    /// Its partitions in the target layout, as a multiple of its share by capacity.
+    /// The node's partitions in the target layout, as a multiple of its share by capacity.
     factor: f64,
 }
 
@@ -78,25 +82,28 @@ fn overloads(layout: &Layout, goal: &Layout) -> Vec<Overload> {
     target.into_iter().filter_map(overload).collect()
 }
 
-/// The ways in which the target layout has fewer replicas or zones than the current one.
+/// Describes each way in which the target layout has fewer replicas or zones than the current one.
 pub(super) fn reduced_redundancy(layout: &Layout, goal: &Layout) -> Vec<String> {
     let mut reductions = Vec::new();
     let (before, after) = (layout.storage_nodes(), goal.storage_nodes());
     if after < before && after < COPIES {
         reductions.push(format!(
-            "{after} nodes would be left to store objects on: buckets of {COPIES} copies would \
-             have {after}"
+            "the number of storage nodes would drop to {after}, so the replica count of buckets \
+             with replication factor {COPIES} would drop to {after}"
         ));
     }
     let spread = |layout: &Layout| layout.copies_report(COPIES).zone_spread;
     let (was, is) = (spread(layout), spread(goal));
     if is < was {
-        reductions.push(format!("copies would lie in {is} zones instead of {was}"));
+        reductions.push(format!(
+            "the minimum number of zones per partition would drop from {was} to {is}"
+        ));
     }
     reductions
 }
 
-/// Whether a node can store acknowledged data. A gateway cannot, nor can a new node before its first assignment.
+/// Returns whether a node may hold acknowledged data. A gateway does not, nor does a new node
+/// before its first assignment.
 pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
     layout.partitions().iter().any(|partition| {
         Keepers::of(layout, partition).may_hold(node)

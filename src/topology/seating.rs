@@ -1,4 +1,5 @@
-//! How this node takes the seats that it was given: its copies count once they are whole for them.
+//! The catch-up worker, which merges the previous replicas into this node's newly assigned replicas
+//! until they count toward quorums.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use crate::seats::{Seats, has_merged_enough};
 
 use super::service::Topology;
 
-/// Before a partition is tried again whose owners could not tell all.
+/// The delay before retrying a partition whose merge was incomplete.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Between two looks if nothing is known to be left.
+/// The polling interval while all replicas are caught up.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// Partitions that are made whole at once.
+/// The number of partitions that catch up concurrently.
 const AT_ONCE: usize = 8;
 
 impl Topology {
@@ -35,20 +36,22 @@ impl Topology {
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let taken = self.take_seats_of(&layout).await;
         if let Err(error) = &taken {
-            tracing::warn!(%error, "this node's seats wait");
+            tracing::warn!(%error, "failed to catch up newly assigned replicas; will retry");
         }
         let is_done = matches!(taken, Ok(true));
         next.within(if is_done { IDLE } else { AGAIN }).telling(&taken)
     }
 
-    /// Whether all seats that this node has in `layout` count.
+    /// Catches up all of this node's assignments in `layout`. Returns whether all of them are
+    /// complete.
     async fn take_seats_of(&self, layout: &Arc<Layout>) -> Result<bool, ReplicationError> {
         let standings = Arc::clone(self.coordinator.replica().standings());
         if standings.rebuilt.is_under_way() {
             standings.tenures.note_return(layout.version()).await?;
         }
         if self.membership.has_arrived_late() {
-            // It was not asked to close the past of any partition. All others have.
+            // This node joined after the other members raised their fences, so it must raise its
+            // own.
             standings.floors.begin_anew().await?;
             self.membership.forget_arrival();
         }
@@ -76,20 +79,21 @@ impl Topology {
         Ok(is_done)
     }
 
-    /// Lets whatever was taken in before this layout be told.
+    /// Waits until writes accepted under earlier layouts are committed, so that joining replicas
+    /// can fetch them.
     async fn settle(&self, layout: &Layout) -> Result<(), ReplicationError> {
         let standings = self.coordinator.replica().standings();
         if standings.tenures.has_settled(layout.version()) {
             return Ok(());
         }
         self.coordinator.replica().rows().barrier().await?;
-        // Bytes that were sealed for the owners before have rows by then.
+        // Create the rows for extents that were sealed under the previous assignments.
         self.blobs.register_now().await?;
         standings.tenures.note_settled(layout.version());
         Ok(())
     }
 
-    /// Makes this node's copy of a partition whole for the seat that it has; whether it is.
+    /// Catches up the local replica of one partition. Returns whether it is caught up.
     async fn take_seat(
         &self,
         layout: &Layout,
@@ -114,17 +118,18 @@ impl Topology {
         if let Some(since) = since {
             let is_lost = |n| self.were_all_abandoned(layout, &Seats::of(layout, partition, n));
             self.directory.record_lost_partition(layout, partition, is_lost).await?;
-            probe::crash_point("owners merged, copy does not count yet");
+            probe::crash_point("previous replicas merged, catch-up not recorded");
             tenures.note(partition, since).await?;
-            probe::crash_point("copy counts, nobody told");
-            probe::sometimes("a newcomer's copy counts");
+            probe::crash_point("catch-up recorded but not reported");
+            probe::sometimes("a joining replica caught up");
         }
         self.way.lock().settled.insert(partition, epoch);
-        // The member that steps may go on at once.
+        // The rebalance driver may now take the next step.
         Ok(true)
     }
 
-    /// Whether this node succeeds replicas that were all removed while they were down, so that their rows are lost.
+    /// Returns whether this node replaces replicas that were all abandoned, which means that their
+    /// rows are lost.
     fn were_all_abandoned(&self, layout: &Layout, seats: &Seats) -> bool {
         let is_abandoned = |node| layout.course().lost.contains(&node) && !self.is_up(node);
         seats.seat(self.me()).is_some()
@@ -132,7 +137,8 @@ impl Topology {
             && seats.before.iter().all(|seat| is_abandoned(seat.node))
     }
 
-    /// Gets this node its vote on what every member keeps, if it is to decide; whether it has it.
+    /// Catches up this node as a metadata voter if it is joining the voter set. Returns false if
+    /// the catch-up is still incomplete.
     async fn take_vote(&self, layout: &Layout) -> Result<bool, ReplicationError> {
         let tenures = &self.coordinator.replica().standings().tenures;
         let Some(since) = tenures.joining(EVERYBODY) else { return Ok(true) };
@@ -152,12 +158,12 @@ impl Topology {
             return Ok(false);
         }
         tenures.note(EVERYBODY, since).await?;
-        tracing::info!("this node decides with others what every member keeps");
+        tracing::info!("this node became a metadata voter");
         Ok(true)
     }
 }
 
-/// Whether partitions of this layout are on their way.
+/// Returns whether a rebalance or any reassignment is in progress.
 pub(super) fn is_under_way(layout: &Layout) -> bool {
     let course = layout.course();
     course.goal.is_some()

@@ -1,4 +1,5 @@
-//! What the parts of a node's topology share, and what members ask each other.
+//! The topology service: state shared by the rebalance workers, and the RPCs that report progress
+//! between members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -25,19 +26,19 @@ use super::reencoding::Reencoder;
 use super::report::OwnTransfer;
 use super::uncounted::Uncounted;
 
-/// Questions of how far a member is.
+/// The RPC service ID for rebalance progress requests.
 pub const TOPOLOGY_SERVICE: ServiceId = ServiceId(10);
 
-/// Copies of the rows of a bucket that says nothing else.
+/// The default replication factor of a bucket.
 pub(super) const COPIES: usize = 3;
 
-/// How long a member may take to say how far it is.
+/// The timeout of a progress request.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// A question of one member to another.
+/// A request between members.
 #[derive(Debug, Serialize, Deserialize)]
 enum Question {
-    /// How far are you, as of this version of the layout?
+    /// Requests the node's progress as of this layout version.
     Tell { version: LayoutVersion },
     /// Requests the partitions in which the node's replica does not count. Earlier releases reject it.
     Uncounted,
@@ -49,7 +50,7 @@ enum Reply {
         told: Told,
         transfer: OwnTransfer,
     },
-    /// Another version is in force here. How far this node is with it is for people.
+    /// The node has a different active layout version. Its progress is only for display.
     Elsewhere {
         version: LayoutVersion,
         transfer: OwnTransfer,
@@ -59,29 +60,29 @@ enum Reply {
     },
 }
 
-/// What a member told.
+/// A member's response to a progress request.
 pub(super) struct Answer {
-    /// Nothing, if it follows another version than the one it was asked about.
+    /// The progress, or `None` if the member has a different layout version than requested.
     pub(super) told: Option<Told>,
     pub(super) transfer: OwnTransfer,
 }
 
-/// How far this node is with partitions that are on their way. None of it is needed after a start.
+/// This node's in-memory rebalance state. All of it can be rebuilt after a restart.
 #[derive(Default)]
 pub(super) struct Way {
-    /// Partitions that it is to own, and whose rows it has got once.
+    /// Partitions to gain whose rows have been copied at least once.
     pub(super) met: BTreeSet<Partition>,
-    /// Partitions that it is to own, and when all of each was here last.
+    /// Partitions to gain, with the time at which each was last fully copied.
     pub(super) learned: BTreeMap<Partition, crate::env::Monotonic>,
-    /// Partitions that it owns still, and the epoch for which it merged what the others held before.
+    /// Assigned partitions, with the epoch in which this node merged the previous replicas.
     pub(super) settled: BTreeMap<Partition, Epoch>,
-    /// Partitions that it left.
+    /// The handoff state of partitions that this node has left.
     pub(super) cleared: BTreeMap<Partition, Cleared>,
-    /// When it held nothing that it does not own.
+    /// The last sweep that found no non-owned rows.
     pub(super) swept: Option<Swept>,
-    /// What it waits for, as people read it.
+    /// A human-readable reason for each partition that is waiting.
     pub(super) waits: BTreeMap<Partition, String>,
-    /// When each of its unfinished joins was first seen.
+    /// The time at which each unfinished join was first seen.
     pub(super) joining_since: BTreeMap<(Partition, Epoch), crate::env::Monotonic>,
     /// The responses to the last survey of uncounted replicas.
     pub(super) uncounted: Uncounted,
@@ -89,7 +90,7 @@ pub(super) struct Way {
     pub(super) last_step: Option<(LayoutVersion, crate::env::Monotonic)>,
 }
 
-/// A node's part in changes of the members. Cheap to clone.
+/// The service that runs this node's part of membership changes. Cloning is cheap.
 #[derive(Clone)]
 pub struct Topology {
     pub(super) coordinator: Coordinator,
@@ -99,17 +100,18 @@ pub struct Topology {
     pub(super) hints: Arc<Hints>,
     pub(super) membership: Arc<Membership>,
     pub(super) way: Arc<Mutex<Way>>,
-    /// Shared by all that copies rows to this node, from before it looks at the layout. Who has had it alone knows that
-    /// nothing comes any more for an earlier one.
+    /// A lock that every task that copies rows to this node holds in shared mode, from before it
+    /// reads the layout. Acquiring it exclusively guarantees that no more rows arrive for an
+    /// earlier layout.
     pub(super) copying: Arc<RwLock<()>>,
-    /// Called when another layout is in force.
+    /// One notifier per worker, signalled when the active layout changes.
     pub(super) news: [Arc<Notify>; 4],
     /// The job that a shrinking plan waits for.
     pub(super) reencoder: Arc<OnceLock<Arc<dyn Reencoder>>>,
 }
 
 impl Topology {
-    /// The topology over these parts of a node.
+    /// Creates the service from the node's other components.
     #[must_use]
     pub fn new(
         directory: &Directory,
@@ -133,13 +135,13 @@ impl Topology {
         }
     }
 
-    /// What goes on beside requests.
+    /// Returns the background workers.
     #[must_use]
     pub fn workers(&self) -> [Worker; 4] {
         [self.seater(), self.learner(), self.leaver(), self.mover()]
     }
 
-    /// Another layout is in force.
+    /// Wakes the workers after the active layout has changed.
     pub fn heed_layout(&self) {
         self.news.iter().for_each(|news| news.notify_one());
     }
@@ -152,7 +154,7 @@ impl Topology {
         node == self.me() || self.coordinator.peers().liveness(node) == Liveness::Up
     }
 
-    /// Whether the disk of a member is not known to have failed.
+    /// Returns false if a member's disk is known to reject writes.
     pub(super) fn takes_writes(&self, node: NodeId) -> bool {
         match node == self.me() {
             true => self.coordinator.replica().rows().stopped().is_none(),
@@ -160,18 +162,19 @@ impl Topology {
         }
     }
 
-    /// The numbers of copies that rows have, of buckets that are gone too: their tombstones are left.
+    /// Returns the replication factors in use. Deleted buckets are included, because their
+    /// tombstones remain.
     pub(super) fn copies(&self) -> BTreeSet<usize> {
         let ever = self.directory.copies_ever().into_iter().map(usize::from);
         ever.chain([COPIES]).filter(|copies| *copies > 0).collect()
     }
 
-    /// What all members that are up tell, as of this layout.
+    /// Collects the progress of all live members as of `layout`.
     pub(super) async fn ask_members(&self, layout: &Layout) -> BTreeMap<NodeId, Answer> {
         self.ask_all(layout, layout.members().iter().map(|member| member.node)).await
     }
 
-    /// What those of these nodes tell that are up.
+    /// Collects the progress of those `nodes` that are up.
     pub(super) async fn ask_all(
         &self,
         layout: &Layout,
@@ -190,14 +193,15 @@ impl Topology {
         match self.call(node, &Question::Tell { version: layout.version() }).await? {
             Reply::Told { told, transfer } => Some(Answer { told: Some(told), transfer }),
             Reply::Elsewhere { version, transfer } => {
-                tracing::debug!(%node, %version, "a member follows another layout");
+                tracing::debug!(%node, %version, "a member reported a different layout version");
                 Some(Answer { told: None, transfer })
             }
             Reply::Uncounted { .. } => None,
         }
     }
 
-    /// The partitions in which a node's replica does not count; `None` if the node does not respond.
+    /// Returns the partitions in which a node's replica does not count, or `None` if the node does
+    /// not respond.
     pub(super) async fn query_uncounted(
         &self,
         node: NodeId,
@@ -220,10 +224,10 @@ impl Topology {
         decode_message::<Reply>(&answer.ok()?.body).ok()
     }
 
-    /// Answers a member.
+    /// Handles a request from another member.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns [`HandlerError`] if the request cannot be decoded or served.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let question = decode_message::<Question>(&request.body);
         let reply = match question.map_err(|error| HandlerError::Refused(error.to_string()))? {
@@ -251,7 +255,7 @@ impl Topology {
         }
     }
 
-    /// How far this node is.
+    /// Returns this node's progress, for the rebalance driver and for operators.
     pub(super) fn tell(&self, layout: &Layout) -> (Told, OwnTransfer) {
         let (me, copies) = (self.me(), self.copies());
         let tenures = &self.coordinator.replica().standings().tenures;

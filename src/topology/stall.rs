@@ -1,4 +1,4 @@
-//! Stall detection: whether the running plan has stopped making progress, and why.
+//! Stall detection, which reports whether and why the running plan has stopped making progress.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use super::learning::AT_ONCE;
 use super::service::{COPIES, Topology};
 use super::uncounted::joins;
 
-/// A pause shorter than this is never a stall: a handoff alone waits ten seconds for late writes.
+/// The shortest pause that can count as a stall. A handoff alone waits ten seconds for late writes.
 const STALL_MIN: Duration = Duration::from_secs(30);
 
-/// The longest normal pause of a plan that moved `done` partitions in `active`, `parallel` of them at a time. Partitions
-/// finish in waves, so the limit is the duration of two waves.
+/// Returns the longest normal pause of a plan that moved `done` partitions in the time `active`,
+/// `parallel` at a time. Partitions finish in batches, so the limit is the duration of two batches.
 fn longest_pause(active: Duration, done: u64, parallel: u64) -> Duration {
     let waves = u32::try_from(done / parallel.max(1)).unwrap_or(u32::MAX).max(1);
     (active.saturating_mul(2) / waves).max(STALL_MIN)
@@ -32,7 +32,7 @@ impl Topology {
         }
     }
 
-    /// The reason why the plan cannot finish at its present rate, if there is one.
+    /// Returns the reason why the plan is stalled, if it is.
     pub(super) fn stall(&self, layout: &Layout, elapsed: Duration, done: u64) -> Option<String> {
         let members = layout.members().iter().map(|member| member.node);
         let is_awaited = |node: &NodeId| !self.is_up(*node) && !layout.course().lost.contains(node);
@@ -59,7 +59,7 @@ impl Topology {
         if let Some(node) = self.abandoned_joiner(layout) {
             let name = self.name(node);
             return Some(format!(
-                "{name} was given up while it was joining, and no node can take its place"
+                "{name} was abandoned while it was joining, and no other node can replace it"
             ));
         }
         let is_stalled =
@@ -67,8 +67,9 @@ impl Topology {
         is_stalled.then(|| format!("no partition has moved for {} s", idle.as_secs()))
     }
 
-    /// A node that was given up in the middle of a join, in a partition that gains no other node. If buckets have
-    /// different replication factors, dropping it would change two replicas in one step, which is not allowed.
+    /// Returns a node that was abandoned during a join, in a partition that gains no other node. If
+    /// buckets have different replication factors, removing that node would change two replicas in
+    /// one step, which is not allowed.
     fn abandoned_joiner(&self, layout: &Layout) -> Option<NodeId> {
         let goal = layout.course().goal.as_deref()?;
         let widest = self.copies().last().copied().unwrap_or(COPIES);

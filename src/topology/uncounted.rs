@@ -1,8 +1,9 @@
-//! Uncounted replicas: replicas on nodes that are up, but that do not count towards a quorum.
+//! Uncounted replicas: replicas on live nodes that do not count toward quorums.
 //!
-//! A joining replica counts once it has merged the former replicas, and a rebuilding replica once it has been refilled.
-//! Only the node itself knows when that has happened. The survey queries only nodes that the layout or gossip shows to
-//! be joining or rebuilding, so it sends nothing in a stable cluster.
+//! A joining replica counts once it has merged the previous replicas, and a rebuilding replica
+//! counts once its data is restored. Only the node itself knows when that has happened. The survey
+//! queries only the nodes that the layout or gossip shows as joining or rebuilding, so it sends
+//! nothing in a stable cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const JOIN_GRACE: Duration = Duration::from_millis(2_500);
 /// For each node, the partitions in which its replica does not count.
 pub type Uncounted = BTreeMap<NodeId, BTreeSet<Partition>>;
 
-/// The partitions in which a replica is still joining, each with the node that joins.
+/// Iterates over the unfinished joins, yielding the partition, its reassignment and the joining
+/// node.
 pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Shift, NodeId)> {
     let open = layout.course().shifts.iter().filter(|(_, shift)| !shift.before.is_empty());
     open.flat_map(|(partition, shift)| {
@@ -34,7 +36,8 @@ impl Topology {
         shift.before.iter().any(|tenure| !self.is_up(tenure.node))
     }
 
-    /// The partitions in which this node's replica does not count, apart from joins that are about to finish.
+    /// Returns the partitions in which this node's replica does not count, excluding joins that are
+    /// about to finish.
     pub(super) fn own_uncounted(&self, layout: &Layout) -> BTreeSet<Partition> {
         let (me, now) = (self.me(), self.coordinator.site().clock.monotonic());
         let standings = self.coordinator.replica().standings();
@@ -55,8 +58,8 @@ impl Topology {
         uncounted
     }
 
-    /// An estimate for each node that is joining or rebuilding. It applies to nodes that do not answer the survey,
-    /// such as those of an earlier release.
+    /// Estimates the uncounted replicas of each joining or rebuilding node. The estimate is used
+    /// for nodes that do not respond to the survey, such as nodes on an earlier release.
     fn estimate_uncounted(&self, layout: &Layout) -> Uncounted {
         let mut estimate = Uncounted::new();
         for (partition, shift, node) in joins(layout) {
@@ -79,7 +82,7 @@ impl Topology {
         self.way.lock().uncounted = responses;
     }
 
-    /// The uncounted replicas as of the last survey. Sends nothing.
+    /// Returns the uncounted replicas as of the last survey, without sending requests.
     #[must_use]
     pub fn uncounted(&self, layout: &Layout) -> Uncounted {
         let mut uncounted = self.estimate_uncounted(layout);
