@@ -1,8 +1,10 @@
-//! The seats for which this node's copies are whole, where seats were given after the first layout.
+//! The durable record of the assignments for which this node's replicas have caught up. It covers
+//! assignments that began after the first layout.
 //!
-//! A node that gets a seat takes what it is sent, and its copy counts for nothing until it has merged what the
-//! owners before decided ([`seats`](crate::seats)). That is noted with the epoch in which the seat was given: if the
-//! node loses the seat and gets it once more, its copy has to be made whole anew.
+//! A newly assigned replica stores writes, but does not count toward quorums until it has merged
+//! the previous replicas (see [`seats`](crate::seats)). The catch-up is recorded with the epoch in
+//! which the assignment began. A node that loses a partition and later regains it must therefore
+//! catch up again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,24 +18,27 @@ use crate::seats::replica_counts;
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 use crate::types::NodeId;
 
-/// Before the partition's number, big-endian, in the family of this node's own facts.
+/// The key prefix in the local column family. The big-endian partition number follows it.
 const KEY_PREFIX: &[u8] = b"tenure|";
 
-/// The row that says which layout was in force when this node's emptied folder came back.
+/// The key of the layout version that was active when this node rejoined with a wiped data
+/// directory.
 const RETURNED_KEY: &[u8] = b"returned layout";
 
-/// Stands for what every member keeps, in the place of a partition.
+/// The pseudo-partition of the tables that every member stores.
 pub const EVERYBODY: Partition = Partition(u32::MAX);
 
-/// For which seats this node's copies are whole.
+/// The catch-up state of this node's replicas.
 pub struct Tenures {
     rows: Rows,
     node: NodeId,
     layout: Arc<LayoutHolder>,
     whole: RwLock<BTreeMap<Partition, Epoch>>,
-    /// Seats that were given up to this version are refilled as those of a lost folder: see `Rebuilt`.
+    /// The layout version at which this node rejoined after a wipe, or 0. `Rebuilt` tracks the
+    /// assignments up to that version.
     returned: AtomicU64,
-    /// The latest version whose owners are told all that was taken in before it.
+    /// The latest layout version for which all writes accepted under earlier versions are
+    /// committed.
     settled: AtomicU64,
 }
 
@@ -45,7 +50,8 @@ fn number(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.try_into().ok()?))
 }
 
-/// Since when a node has its seat among these, or had it until the change that is under way.
+/// Returns the epoch in which the assignment of `node` began. For a node that the current
+/// reassignment removes, returns the epoch of its previous assignment.
 fn since(shift: &Shift, node: NodeId) -> Epoch {
     let has_seat = shift.tenures.iter().any(|tenure| tenure.node == node);
     let before = shift.before.iter().find(|tenure| tenure.node == node);
@@ -56,10 +62,10 @@ fn since(shift: &Shift, node: NodeId) -> Epoch {
 }
 
 impl Tenures {
-    /// Reads what was noted.
+    /// Loads the stored catch-up state.
     ///
     /// # Errors
-    /// If the tables cannot be read.
+    /// Returns an error if the metadata store cannot be read.
     pub(super) fn open(
         rows: Rows,
         node: NodeId,
@@ -85,10 +91,11 @@ impl Tenures {
         })
     }
 
-    /// Notes that this node's folder was emptied, and came back when this layout was in force.
+    /// Records the layout version at which this node rejoined with a wiped data directory. Only the
+    /// first call has an effect.
     ///
     /// # Errors
-    /// If it cannot be stored.
+    /// Returns an error if the write fails.
     pub async fn note_return(&self, version: LayoutVersion) -> Result<(), StoreError> {
         if self.returned.load(Ordering::Acquire) > 0 {
             return Ok(());
@@ -100,7 +107,8 @@ impl Tenures {
         Ok(())
     }
 
-    /// The epoch in which this node got its seat in a partition, if its copy is not whole for that.
+    /// Returns the start epoch of this node's assignment if the local replica has not caught up for
+    /// it yet.
     #[must_use]
     pub fn joining(&self, partition: Partition) -> Option<Epoch> {
         let layout = self.layout.current()?;
@@ -120,10 +128,11 @@ impl Tenures {
         (!is_whole).then_some(since)
     }
 
-    /// Notes durably that this node's copy is whole for the seat that was given in that epoch.
+    /// Records durably that the local replica has caught up for the assignment that began in epoch
+    /// `since`.
     ///
     /// # Errors
-    /// If it cannot be stored; then it does not count.
+    /// Returns an error if the write fails, in which case the replica does not count yet.
     pub async fn note(&self, partition: Partition, since: Epoch) -> Result<(), StoreError> {
         let mut batch = Batch::new();
         batch.put(Family::Local, key(partition), since.0.to_le_bytes().to_vec());
@@ -132,23 +141,25 @@ impl Tenures {
         Ok(())
     }
 
-    /// Notes that whatever was taken in before this version came into force can be told now.
+    /// Records that all writes accepted before layout `version` are committed, so that peers can
+    /// fetch them.
     pub fn note_settled(&self, version: LayoutVersion) {
         self.settled.fetch_max(version.0, Ordering::AcqRel);
     }
 
-    /// Whether what was taken in before this version came into force can be told already.
+    /// Returns whether all writes accepted before layout `version` are committed.
     #[must_use]
     pub fn has_settled(&self, version: LayoutVersion) -> bool {
         version.0 <= self.settled.load(Ordering::Acquire)
     }
 
-    /// Whether others can be told all that was taken in before that epoch.
+    /// Returns whether all writes accepted before `epoch` are committed.
     pub(in crate::replication) fn is_settled(&self, epoch: Epoch) -> bool {
         epoch.version().0 <= self.settled.load(Ordering::Acquire)
     }
 
-    /// Whether this node serves that epoch of a partition, or of what every member keeps.
+    /// Returns whether `asked` is this node's current epoch for the partition, which may be
+    /// [`EVERYBODY`].
     pub(super) fn serves(&self, partition: Partition, asked: Epoch) -> bool {
         let epoch = |layout: Arc<Layout>| match partition {
             EVERYBODY => epoch_of(layout.course().deciders.as_ref()),

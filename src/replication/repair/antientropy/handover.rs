@@ -1,12 +1,15 @@
-//! What a node holds and does not own goes to the owners, and then away: of a partition that it left, or was to own and
-//! does not any more.
+//! Handoff of non-owned rows. A node sends the rows to their replicas and then deletes them
+//! locally. The rows belong to a partition that the node has left, or that it copied for a plan
+//! that has since changed.
 //!
-//! # What can go wrong, and what answers it
-//! - *An owner is away.* The row stays until all owners have it, bytes included.
-//! - *An owner has just lost a disk.* Until it has flagged all that lay there, its rows prove no bytes.
-//! - *It is kept for an owner that was away, too.* Then its hint decides when it goes.
-//! - *The owners purged it long ago.* They say that they have it, and take nothing in.
-//! - *The node dies in the middle.* What has not gone is compared once more.
+//! # Failure handling
+//! - *A replica is down.* The row stays until all replicas have the row and its bytes.
+//! - *A replica has just lost a disk.* Until it has flagged all extents of that disk, its rows do
+//!   not prove that it has their bytes.
+//! - *The row also has a hint for a replica that was down.* The row is deleted together with its
+//!   last hint.
+//! - *The replicas purged the row long ago.* They acknowledge the row without storing it.
+//! - *The node crashes during the handoff.* The remaining rows are compared again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,15 +33,15 @@ use super::local;
 use super::message::{Ask, RepairReply, TreeName};
 use super::service::{Repair, Scope, unavailable, unexpected};
 
-/// Rows that are brought at once: each may have 16 KiB beside it.
+/// The number of rows per push request. Each row may carry up to 16 KiB of inline data.
 const BROUGHT_AT_ONCE: usize = 32;
 
 impl Repair {
-    /// Brings what this node holds of a partition and does not own to the owners, and lets it go; returns how many
-    /// rows are left.
+    /// Hands off this node's non-owned rows of a partition and deletes them locally. Returns the
+    /// number of rows that remain.
     ///
     /// # Errors
-    /// If an owner does not answer, or storage fails.
+    /// Returns an error if a replica does not respond or local storage fails.
     pub async fn hand_on(&self, partition: Partition) -> Result<usize, ReplicationError> {
         let (scope, me) = (self.scope(partition)?, self.me());
         let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
@@ -64,7 +67,7 @@ impl Repair {
             });
             let page = page.await?;
             let lacking = self.bring_to_owners(scope, tree, &start, &page).await?;
-            probe::crash_point("rows handed on, not let go");
+            probe::crash_point("rows handed off but not deleted");
             let let_go = page.rows.iter().map(|row| async {
                 let may_drop = may_drop_row(&assignments, self.me(), lacking.get(&row.key));
                 let replica = self.coordinator.replica();
@@ -73,7 +76,7 @@ impl Repair {
                     None => Ok(false),
                 }
             });
-            // Together they take one sync of the disk.
+            // Run the deletes concurrently so that they share one fsync.
             for gone in join_all(let_go).await {
                 left += usize::from(!gone?);
             }
@@ -81,12 +84,13 @@ impl Repair {
             self.pause_for(Duration::ZERO).await;
         }
         if left == 0 {
-            probe::sometimes("a node lets go what it does not own");
+            probe::sometimes("a node dropped its non-owned rows");
         }
         Ok(left)
     }
 
-    /// Brings these rows to all owners; returns the keys of those that some owner has not got.
+    /// Sends a page of rows to all replicas. Returns the replicas that still lack each row,
+    /// omitting rows that all replicas have.
     async fn bring_to_owners(
         &self,
         scope: &Scope,
@@ -111,7 +115,7 @@ impl Repair {
         Ok(lacking)
     }
 
-    /// What an owner holds between the first and the last key of a page.
+    /// Fetches a replica's row digests for the key range of a page.
     async fn rows_of(
         &self,
         scope: &Scope,
@@ -132,9 +136,12 @@ impl Repair {
             };
             let is_forward = next.as_ref().is_none_or(|next| *next > first);
             let theirs = RowPage::decode(bytes, next).filter(|_| is_forward);
-            let theirs = theirs.ok_or_else(|| unavailable("its rows cannot be read".to_owned()))?;
+            let theirs = theirs.ok_or_else(|| {
+                unavailable("the replica sent an invalid page of row digests".to_owned())
+            })?;
             for mut row in theirs.rows {
-                // The owner is then asked for the bytes themselves.
+                // If the replica may have lost bytes that it has not flagged yet, treat them as
+                // missing so that they are checked.
                 row.missing |= unflagged;
                 rows.insert(row.key.clone(), row);
             }
@@ -143,7 +150,8 @@ impl Repair {
         Ok(rows)
     }
 
-    /// Brings some rows to an owner, their bytes first; returns the keys of those that it has not got.
+    /// Sends rows to one replica, with extent bytes before their rows. Returns the keys of the rows
+    /// that the replica still lacks.
     async fn bring(
         &self,
         scope: &Scope,
@@ -160,18 +168,20 @@ impl Repair {
             let held = replica.fetch(&row, partition, Want::RecordAndBytes).await?;
             let Some(record) = held.record else { continue };
             let known = theirs.get(&digest.key);
-            // An extent has one other row than the live one: that it is gone.
+            // An extent row is either live or deleted, so a different digest means that one side
+            // has deleted the extent.
             let is_gone = known.is_some_and(|known| known.digest != digest.digest);
             if tree.table == TableId::Extents
                 && !is_gone
                 && let Err(reason) = self.hints.bring_bytes(owner, &row, &record).await
             {
-                tracing::debug!(%partition, %owner, reason, "bytes wait to be handed on");
+                tracing::debug!(%partition, %owner, reason, "failed to hand off extent bytes; will retry");
                 lacking.push(digest.key.clone());
                 if known.is_some() {
                     continue;
                 }
-                // An owner that knows of the extent fetches by itself what it is to have of it.
+                // Send the row anyway. A replica that has the row fetches its share of the bytes
+                // itself.
             }
             bytes.extend_from_slice(&held.inline);
             let inline_length = u32::try_from(held.inline.len()).unwrap_or(u32::MAX);

@@ -1,5 +1,5 @@
-//! How a node that got a seat makes its copy whole for it: it merges what those hold without whom no majority of the
-//! owners before could decide anything, and their promises ([`seats`](crate::seats)).
+//! Catch-up of a joining replica. The replica merges the rows and promises of enough previous
+//! replicas to intersect every majority of the previous epoch (see [`seats`](crate::seats)).
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,12 @@ use super::message::{Ask, RepairReply};
 use super::service::{Repair, unexpected};
 
 impl Repair {
-    /// Merges what the owners before hold of a partition, until that is enough for rows of all these numbers of
-    /// copies; whether it is. To be tried again if not: an owner may be away, or a round has to settle a row first.
+    /// Merges previous replicas of a partition until they suffice for every replication factor in
+    /// `copies`, and returns whether they do. On false, the caller should retry: a replica may be
+    /// down, or a row may need a Paxos round first.
     ///
     /// # Errors
-    /// If storage fails here.
+    /// Returns an error if local storage fails.
     pub async fn merge_owners(
         &self,
         layout: &Layout,
@@ -33,7 +34,7 @@ impl Repair {
         let before = layout.shift(partition).map(|shift| &shift.before[..]).unwrap_or_default();
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|tenure| tenure.node).filter(|node| *node != me));
-        // Those that seem to be away are asked last: it takes long.
+        // Try nodes that appear to be down last, because their requests are slow to fail.
         sources.sort_by_key(|source| !self.is_up(*source));
         for source in sources {
             if is_enough(&seats, &merged, me) {
@@ -44,11 +45,12 @@ impl Repair {
                 Ok(false) => {}
                 Err(error @ ReplicationError::Store(_)) => return Err(error),
                 Err(error) => {
-                    tracing::debug!(%partition, %source, %error, "it cannot tell what it holds");
+                    tracing::debug!(%partition, %source, %error, "failed to merge a previous replica");
                 }
             }
         }
-        // What only those had that were given up is lost: all others are enough then.
+        // Weaker than the model: data that only abandoned nodes held is lost, so merging all other
+        // previous replicas is enough.
         let lost = &layout.course().lost;
         let is_had = |tenure: &Tenure| {
             let is_lost = lost.contains(&tenure.node) && !self.is_up(tenure.node);
@@ -58,7 +60,8 @@ impl Repair {
         Ok(is_enough(&seats, &merged, me) || is_all)
     }
 
-    /// Merges what one owner holds, promises too; false if its copy does not count, or a row waits for a round.
+    /// Merges one replica's rows and promises. Returns false if that replica does not count, or if
+    /// a row needs a Paxos round first.
     async fn merge_owner(
         &self,
         partition: Partition,
@@ -69,11 +72,11 @@ impl Repair {
         Ok(counts && self.take_promises(partition, source).await?)
     }
 
-    /// Takes over what a peer promised in a partition, or of what every member keeps. False if its copy does not
-    /// count, or a row has to be written anew first.
+    /// Merges a peer's promises for a partition, or for the tables that every member stores.
+    /// Returns false if the peer's replica does not count, or if a row must be rewritten first.
     ///
     /// # Errors
-    /// If it does not answer, or storage fails.
+    /// Returns an error if the peer does not respond or local storage fails.
     pub async fn take_promises(
         &self,
         home: Partition,
@@ -97,13 +100,14 @@ impl Repair {
             from = told.next;
         }
         if !agree {
-            probe::sometimes("a newcomer waits until a row is written anew");
+            probe::sometimes("a joining replica waited for a row to be rewritten");
         }
         Ok(agree)
     }
 }
 
-/// Whether who merged what these hold, besides its own, has all that was decided before.
+/// Returns whether `merged` suffices for every replication factor. The local replica counts as a
+/// source if its assignment is unchanged.
 fn is_enough(seats: &[Seats], merged: &BTreeSet<NodeId>, me: NodeId) -> bool {
     seats.iter().all(|seats| {
         let stayed = |seat: &&Seat| seat.node == me && seats.seat(me) == Some(*seat);

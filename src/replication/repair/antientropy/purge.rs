@@ -1,7 +1,8 @@
-//! Purges tombstones: the second and last step on each owner, once all owners are known to have their deletes.
+//! Tombstone purging: the final step of a purge, which each replica runs once all replicas are
+//! known to have the tombstones.
 //!
-//! What is left of a deleted bucket goes with them (uploads that were open, or are remembered): its rows are as good
-//! as tombstones.
+//! The remaining rows of deleted buckets, such as open or completed uploads, are treated as
+//! tombstones and purged too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,25 +35,26 @@ impl Scope {
 }
 
 impl Repair {
-    /// Raises the purge floor durably, then erases this node's tombstones that are not above it.
-    /// Right only when every two owners exchanged their rows since all were fenced at the floor.
+    /// Raises the purge watermark durably to `floor`, and then erases the local tombstones at or
+    /// below it. This is safe only if every pair of replicas has completed an exchange since all of
+    /// them raised their fences to `floor`.
     pub(super) async fn purge(
         &self,
         partition: Partition,
         floor: HybridTime,
     ) -> Result<u64, ReplicationError> {
         self.standings().floors.raise_purged(partition, floor).await?;
-        probe::crash_point("floor raised, nothing purged yet");
+        probe::crash_point("purge watermark raised, nothing erased yet");
         let mut erased = 0;
         for table in TableId::SHARDED {
             erased += self.purge_table(partition, table, floor).await?;
         }
         let replica = self.coordinator.replica();
         if replica.forget_idle_promises(partition, floor).await? > 0 {
-            probe::sometimes("promises of keys without a record are purged");
+            probe::sometimes("promises of keys without a record were purged");
         }
         if erased > 0 {
-            probe::sometimes("tombstones are purged");
+            probe::sometimes("tombstones were purged");
         }
         figures::PURGED.inc_by(erased);
         self.tallies.purged.fetch_add(erased, Ordering::Relaxed);
@@ -84,9 +86,9 @@ impl Repair {
             for outcome in futures_util::future::join_all(erasing).await {
                 match outcome {
                     Ok(is_erased) => erased += u64::from(is_erased),
-                    // One that cannot be read must not keep the others.
+                    // One corrupt row must not block the purge of the others.
                     Err(ReplicationError::Damaged(reason)) => {
-                        tracing::warn!(%partition, ?table, reason, "a row is not purged");
+                        tracing::warn!(%partition, ?table, reason, "skipped a corrupt row during a purge");
                     }
                     Err(error) => return Err(error),
                 }
