@@ -1,9 +1,9 @@
-//! Whether what clients were told of one register can have happened one after the other.
+//! A linearizability checker for the history of one register.
 //!
-//! A search in the manner of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993),
-//! small enough to run in every state of the model.
+//! The search follows Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), and is
+//! cheap enough to run in every state of the model.
 
-/// What an operation does to the register; 0 is a key without content.
+/// An operation on the register. The value 0 means that the key is absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Does {
     Read,
@@ -11,16 +11,16 @@ pub(crate) enum Does {
     Swap { from: u8, to: u8 },
 }
 
-/// What is known of an operation.
+/// The result that the client observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Told {
-    /// It took effect.
+    /// The write took effect.
     Applied,
-    /// It saw this: a read, or a condition that failed.
+    /// A read or a failed condition observed this value.
     Saw(u8),
-    /// It may take effect now, later or never.
+    /// The write may take effect now, later or never.
     Open,
-    /// It takes no effect.
+    /// The operation has no effect.
     Nothing,
 }
 
@@ -29,11 +29,11 @@ pub(crate) enum Told {
 pub(crate) struct Event {
     pub(crate) does: Does,
     pub(crate) told: Told,
-    /// The operations, by their place, that were over before this one began.
+    /// A bit mask of the operations that completed before this one began.
     pub(crate) after: u16,
 }
 
-/// Whether some order explains everything that was told.
+/// Returns whether some sequential order is consistent with all observed results.
 pub(crate) fn is_linearizable(history: &[Event]) -> bool {
     let must = |event: &Event| matches!(event.told, Told::Applied | Told::Saw(_));
     let goal = history.iter().enumerate().filter(|(_, event)| must(event));
@@ -55,7 +55,8 @@ fn explain(history: &[Event], goal: u16, done: u16, register: u8) -> bool {
     false
 }
 
-/// The register after the event, if the event can happen now.
+/// Returns the register value after the event, or `None` if the event is impossible with the
+/// current value.
 fn step(event: Event, register: u8) -> Option<u8> {
     match (event.told, event.does) {
         (Told::Nothing, _) | (Told::Open, Does::Read) => None,
@@ -85,7 +86,7 @@ mod tests {
         let read = |saw| event(Does::Read, Told::Saw(saw), 0b10);
 
         assert!(is_linearizable(&[put, swap, read(2)]));
-        assert!(!is_linearizable(&[put, swap, read(1)]), "the put took effect twice");
+        assert!(!is_linearizable(&[put, swap, read(1)]), "the put would have taken effect twice");
     }
 
     #[test]
@@ -96,8 +97,8 @@ mod tests {
         assert!(is_linearizable(&[put, event(Does::Read, Told::Saw(0), 1)]));
     }
 
-    /// Every history of two clients with two operations each, in every interleaving, judged by
-    /// stateright's own tester too.
+    /// Compares this checker with stateright's tester on every history of two clients with two
+    /// operations each.
     #[test]
     fn another_checker_agrees_on_every_small_history() {
         let mut judged = [0_u32; 2];
@@ -120,7 +121,7 @@ mod tests {
                     tester.on_invoke(client, op).unwrap();
                 } else {
                     over |= 1 << place;
-                    // After its first contradiction the tester only says that there was one.
+                    // After the first violation, the tester only returns an error.
                     drop(tester.on_return(client, ret));
                 }
                 steps[client] += 1;

@@ -1,11 +1,11 @@
-//! The strong mode's rounds, model-checked: the product's acceptors and proposers, driven in
-//! every order of a few operations on one key, with messages lost, late and twice, coordinators
-//! that die, nodes that lose power or their disk, anti-entropy, and purges.
+//! A model check of the Paxos path. It runs the production acceptor and proposer through every
+//! interleaving of a few operations on one key. The model includes lost, delayed and duplicated
+//! messages, coordinator crashes, power loss, disk loss, anti-entropy and purges.
 //!
-//! In every state what clients were told, and what a new reader would find through any majority,
-//! must be linearizable. Then the rules of `quorate::consensus::rules`, and the duties of the
-//! drivers around them, are broken in turn: the search must find a history that shows it. What is
-//! covered and what not is written in `docs/strong-rounds.md`.
+//! In every state, the results returned to clients must be linearizable together with a new read
+//! from any majority. The tests then break each rule of `quorate::consensus::rules` and each duty
+//! of its drivers in turn, and require the search to find a violation. `docs/strong-rounds.md`
+//! describes the coverage.
 
 mod history;
 mod plan;
@@ -22,30 +22,31 @@ use stateright::{Checker, Model};
 use plan::{EVERYWHERE, Mutation, Plan};
 use world::NOTHING_BROKEN;
 
-/// A search copies its states all the time.
+/// jemalloc speeds up the search, which clones states constantly.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A quick run that explores more states than this has got out of hand.
+/// The state limit of a quick run. Reaching it fails the test.
 const QUICK_STATES_MAX: usize = 3_000_000;
-/// Where a larger run of one plan stops if it has not seen everything.
+/// The state limit per plan of a large run. Reaching it only ends the search.
 const LARGE_STATES_MAX: usize = 40_000_000;
 
-/// Set to "large" for every message everywhere, late answers and longer plans: hours. Set to a part of a
-/// plan's name for the plans of that name alone.
+/// The environment variable that selects the plans. The value "large" adds unrestricted delivery,
+/// delayed responses and longer plans, and takes hours. Any other value selects the plans whose
+/// name contains it.
 const SIZE: &str = "QUORATE_MODEL";
 
-/// Whether a plan of that name is to be run.
+/// Returns whether the environment selects this plan.
 fn is_asked(plan: &str) -> bool {
     std::env::var(SIZE).map_or(true, |size| size == "large" || plan.contains(&size))
 }
 
-/// What a search found.
+/// The result of one search.
 struct Found {
     states: usize,
     generated: usize,
     complete: bool,
-    /// The steps to the first breach.
+    /// The steps that lead to the first violation.
     breach: Option<Vec<String>>,
     missing: Vec<&'static str>,
     took: Duration,
@@ -56,7 +57,8 @@ fn search(plan: Plan, states_max: usize) -> Found {
     explore(plan, sometimes, states_max, |world| format!("{:?}", world.breach))
 }
 
-/// Searches a model, breadth first, for what must never be seen, and for what must be seen sometimes.
+/// Runs a breadth-first search for safety violations and for the states in `sometimes`, which must
+/// be reachable.
 fn explore<M>(
     model: M,
     sometimes: Vec<&'static str>,
@@ -68,7 +70,7 @@ where
     M::State: Clone + Debug + Hash + PartialEq + Send + Sync + 'static,
     M::Action: Clone + Debug + PartialEq,
 {
-    #[expect(clippy::disallowed_methods, reason = "tells a person how long the search took")]
+    #[expect(clippy::disallowed_methods, reason = "reports the duration of the search")]
     let started = Instant::now();
     let checker = model.checker().target_state_count(states_max).spawn_bfs().join();
     let mut discoveries = checker.discoveries();
@@ -91,7 +93,7 @@ where
 }
 
 impl Found {
-    /// Prints what was seen of a plan that must hold; what speaks against it.
+    /// Prints the statistics of a plan that must pass, and returns its failures.
     fn objections(self, name: &str, states_max: usize) -> Vec<String> {
         let seconds = self.took.as_secs_f32();
         let seen = if self.complete { "complete" } else { "capped" };
@@ -101,18 +103,21 @@ impl Found {
             objections.push(format!("{name}:\n  {}", steps.join("\n  ")));
         }
         if self.complete && !self.missing.is_empty() {
-            objections.push(format!("{name}: never seen: {}", self.missing.join(", ")));
+            objections.push(format!(
+                "{name}: expected states were not reached: {}",
+                self.missing.join(", ")
+            ));
         }
         if !self.complete && states_max == QUICK_STATES_MAX {
-            objections.push(format!("{name}: not all states were seen"));
+            objections.push(format!("{name}: the search reached the state limit"));
         }
         objections
     }
 }
 
-/// Runs plans that must hold, and prints what was seen.
+/// Checks plans that must pass, and prints their statistics.
 fn hold(plans: Vec<Plan>, states_max: usize) {
-    println!("| plan | states | steps taken | seconds | |\n|---|---|---|---|---|");
+    println!("| plan | states | transitions | seconds | |\n|---|---|---|---|---|");
     let mut failed = Vec::new();
     for plan in plans {
         let name = plan.name;
@@ -134,11 +139,11 @@ fn rounds_hold_in_every_order() {
 
 #[test]
 fn every_planted_fault_is_found() {
-    println!("| fault | plan | steps to it | states | seconds |\n|---|---|---|---|---|");
+    println!("| fault | plan | steps to violation | states | seconds |\n|---|---|---|---|---|");
     let mut unnoticed = Vec::new();
     for (mutation, name) in suite::MUTATIONS.iter().filter(|(_, name)| is_asked(name)) {
         let plan = suite::plans().into_iter().find(|plan| plan.name == *name);
-        let plan = plan.unwrap_or_else(|| panic!("there is no plan '{name}'"));
+        let plan = plan.unwrap_or_else(|| panic!("unknown plan '{name}'"));
         let plan = Plan { mutation: Some(*mutation), sometimes: Vec::new(), ..plan };
         let found = search(plan, QUICK_STATES_MAX);
         let steps = found.breach.map_or(0, |steps| steps.len() - 1);
@@ -148,12 +153,13 @@ fn every_planted_fault_is_found() {
             unnoticed.push(*mutation);
         }
     }
-    assert!(unnoticed.is_empty(), "not noticed: {unnoticed:?}");
+    assert!(unnoticed.is_empty(), "undetected faults: {unnoticed:?}");
     let planted = |mutation: &Mutation| suite::MUTATIONS.iter().any(|(known, _)| known == mutation);
-    assert!(Mutation::ALL.iter().all(planted), "a fault that no plan looks for");
+    assert!(Mutation::ALL.iter().all(planted), "a fault has no plan that detects it");
 }
 
-/// The same with every message everywhere, late answers, and longer plans.
+/// Returns the longer plans, and variants of all plans with unrestricted delivery, delayed
+/// responses and duplicates.
 fn larger_worlds() -> Vec<Plan> {
     let everywhere = |plan: Plan| {
         let ops = plan.ops.iter().map(|op| op.reaching(EVERYWHERE)).collect();

@@ -1,4 +1,5 @@
-//! What is run in a model: operations, faults, and the one rule that is broken, if any.
+//! Model configurations. A plan lists the operations, the failures, and at most one deliberately
+//! broken rule.
 
 use std::collections::BTreeSet;
 
@@ -23,12 +24,12 @@ impl quorate::consensus::Content for Content {
     }
 }
 
-/// A write that depends on what is there.
+/// A write that depends on the current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Edit {
-    /// If the content is `from`, make it `to`.
+    /// A compare-and-swap from `from` to `to`.
     Swap { from: Option<Content>, to: Option<Content> },
-    /// A new version, on top of whatever is there.
+    /// A new object version, which retains the current one.
     Version(Content),
 }
 
@@ -46,14 +47,14 @@ impl Change<Content> for Edit {
     }
 }
 
-/// How an operation begins.
+/// The first phase of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Start {
-    /// A read of one round, if that is enough.
+    /// A fast read, which falls back to a Paxos round if the replicas disagree.
     Read,
-    /// An accept without prepare.
+    /// An accept without a prepare.
     Blind,
-    /// Prepare, then accept.
+    /// A prepare followed by an accept.
     Full,
 }
 
@@ -62,22 +63,22 @@ pub(crate) enum Start {
 pub(crate) struct Op {
     pub(crate) intent: Intent<Content, Edit>,
     pub(crate) start: Start,
-    /// It begins when this one is over.
+    /// The index of an operation that must finish before this one starts.
     pub(crate) after: Option<usize>,
-    /// The earliest and the latest time of its first ballot: how far clocks may be apart.
+    /// The inclusive range of times for the first ballot, which models clock skew.
     pub(crate) times: (u64, u64),
-    /// The most tries it makes.
+    /// The maximum number of attempts.
     pub(crate) tries: u8,
-    /// Whether its coordinator may lose patience at any time.
+    /// Whether the coordinator may time out at any point.
     pub(crate) patience: Patience,
-    /// The nodes that its requests can reach, a bit each from the first: the others' are lost.
+    /// A bit mask of the nodes that the requests can reach. Requests to other nodes are lost.
     pub(crate) reach: u8,
 }
 
-/// Every node.
+/// The mask of all nodes.
 pub(crate) const EVERYWHERE: u8 = 0b1111;
 
-/// Whether a coordinator waits for ever.
+/// The timeout behaviour of a coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Patience {
     Endless,
@@ -118,7 +119,7 @@ impl Op {
     }
 }
 
-/// The register's number for a content; 0 for none.
+/// Returns the register value for a content, or 0 if it is absent.
 pub(crate) const fn number(content: Option<Content>) -> u8 {
     match content {
         None => 0,
@@ -148,7 +149,7 @@ pub(crate) const fn swap(from: u8, to: u8) -> Op {
     op(Intent::Change(Edit::Swap { from, to }), Start::Full)
 }
 
-/// Puts a version of an object that keeps the one before.
+/// Returns a put of an object version that retains the previous version.
 pub(crate) const fn version(to: u8) -> Op {
     op(Intent::Change(Edit::Version(Content(to))), Start::Full)
 }
@@ -161,45 +162,45 @@ pub(crate) const fn read() -> Op {
     op(Intent::Read, Start::Read)
 }
 
-/// A read that writes what it finds, whatever a majority holds.
+/// Returns a read that always writes its result back, even if a majority already holds it.
 pub(crate) const fn renewal() -> Op {
     op(Intent::Renew, Start::Full)
 }
 
-/// Something that can be seen in a state, and its name.
+/// A named predicate that some reachable state must satisfy.
 pub(crate) type Sight = (&'static str, fn(&Plan, &World) -> bool);
 
-/// What the world of a model does besides.
+/// The configuration of one model run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) name: &'static str,
     pub(crate) ops: Vec<Op>,
-    /// The latest time that any ballot is drawn at.
+    /// The maximum ballot time.
     pub(crate) time_max: u64,
-    /// Whether every message may come again.
+    /// Whether any message may be duplicated.
     pub(crate) duplicates: bool,
-    /// Whether answers may come late, not only at once or never.
+    /// Whether responses may be delayed. Otherwise, they arrive immediately or never.
     pub(crate) delayed: bool,
-    /// Whether any answer may be lost alone, not only what was accepted.
+    /// Whether any response may be lost. Otherwise, only responses to accepts are lost.
     pub(crate) lossy: bool,
-    /// How often anti-entropy may bring one node's value to another.
+    /// The number of times that anti-entropy may copy a value between nodes.
     pub(crate) replays: u8,
-    /// How many operations values remember.
+    /// The maximum length of a value's lineage.
     pub(crate) lineage: usize,
-    /// How many past acceptances acceptors remember.
+    /// The maximum length of an acceptor's history.
     pub(crate) trail: usize,
-    /// Up to which time deletes are purged.
+    /// The purge watermark, if the plan purges tombstones.
     pub(crate) floor: Option<u64>,
-    /// Whether node 1 loses its disk, once, at any time; it is rebuilt in a later electorate of
-    /// the same owners.
+    /// Whether node 1 loses its disk once. It is rebuilt in a later voter configuration with the
+    /// same replicas.
     pub(crate) wiped: bool,
-    /// The operation that is over before it does, if not at any time.
+    /// The operation that must finish before the disk loss, or `None` for any time.
     pub(crate) wiped_after: Option<usize>,
-    /// Whether contents are versions, and nodes keep those that were replaced in rows.
+    /// Whether contents are object versions, and nodes keep replaced versions in separate rows.
     pub(crate) versioned: bool,
-    /// Whether the first operation was over before the key's bucket was strong.
+    /// Whether the first operation finished before the bucket switched to strong consistency.
     pub(crate) legacy: bool,
-    /// What must be seen somewhere, or the plan is about nothing.
+    /// States that must be reachable, so that the plan does not pass vacuously.
     pub(crate) sometimes: Vec<Sight>,
     pub(crate) mutation: Option<Mutation>,
 }
@@ -237,14 +238,14 @@ impl Plan {
 
 macro_rules! faults {
     ($($name:ident,)+) => {
-        /// A planted fault: one rule that is not kept.
+        /// A planted fault, which breaks one rule.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub(crate) enum Mutation {
             $($name,)+
         }
 
         impl Mutation {
-            /// Every one.
+            /// All faults.
             pub(crate) const ALL: &[Self] = &[$(Self::$name,)+];
         }
     };
@@ -295,7 +296,7 @@ faults! {
     ForgottenEffectDenied,
 }
 
-/// The product's rules with at most one bent.
+/// The production rules with at most one planted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Bent {
     mutation: Option<Mutation>,
@@ -304,7 +305,7 @@ pub(crate) struct Bent {
 }
 
 impl Bent {
-    /// With another rule bent instead.
+    /// Returns the rules with a different fault planted.
     pub(crate) const fn with(self, mutation: Mutation) -> Self {
         Self { mutation: Some(mutation), ..self }
     }
@@ -314,7 +315,7 @@ impl Bent {
     }
 }
 
-/// The id of a storage node, or of a coordinator.
+/// Returns the ID of a storage node or a coordinator.
 pub(crate) const fn node(name: u8) -> NodeId {
     NodeId::from_bytes([name; 16])
 }

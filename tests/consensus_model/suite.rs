@@ -1,4 +1,8 @@
-//! The plans that are run, and which planted fault each of them finds.
+//! The Paxos model's plans, and the plan that detects each planted fault.
+//!
+//! In plan names, "cut short" means that the coordinator may time out, and "short memory" means
+//! that acceptors keep no history. "A key from before" was written before its bucket switched to
+//! strong consistency.
 
 use quorate::consensus::{Acceptor, Outcome};
 
@@ -7,7 +11,7 @@ use crate::plan::{
 };
 use crate::world::Node;
 
-/// Every plan; without a mutation none of them may break anything.
+/// Returns all quick plans. Each must pass when no fault is planted.
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = simple();
     plans.extend(tried_again());
@@ -21,37 +25,42 @@ pub(crate) fn plans() -> Vec<Plan> {
     plans
 }
 
-/// What must be seen in a plan, or it is about nothing.
+/// Returns the states that a plan must reach, so that it does not pass vacuously.
 fn sometimes(name: &str) -> Vec<Sight> {
     match name {
         "blind put, create" => vec![("the create fails", |_, world| {
             matches!(world.told(1), Some((Outcome::Mismatch(_), _)))
         })],
         "blind put tried again, swap" => vec![
-            ("the put takes effect with its second try", |_, world| {
+            ("the put takes effect on its second attempt", |_, world| {
                 world.told(0) == Some((&Outcome::Applied, 2))
             }),
-            ("nobody took the put in, and it is told so", |_, world| {
+            ("no replica stores the put, and it is reported as not applied", |_, world| {
                 matches!(world.told(0), Some((Outcome::NotBegun, _)))
             }),
-            ("the put's first try was swapped, and it knows", |_, world| {
-                world.told(0) == Some((&Outcome::Applied, 2))
-                    && world.told(1) == Some((&Outcome::Applied, 1))
-            }),
+            (
+                "the put is reported as applied after a swap replaced its first attempt",
+                |_, world| {
+                    world.told(0) == Some((&Outcome::Applied, 2))
+                        && world.told(1) == Some((&Outcome::Applied, 1))
+                },
+            ),
         ],
-        "create tried again, swap" => vec![("the create lost, and it knows", |_, world| {
-            world.told(0) == Some((&Outcome::NotBegun, 2))
-        })],
-        "create tried again, create on two nodes" => {
-            vec![("the create lost, and it knows", |_, world| {
+        "create tried again, swap" => {
+            vec![("the create loses and is reported as not applied", |_, world| {
                 world.told(0) == Some((&Outcome::NotBegun, 2))
             })]
         }
-        "two versions" => vec![("both are there", |_, world| {
+        "create tried again, create on two nodes" => {
+            vec![("the create loses and is reported as not applied", |_, world| {
+                world.told(0) == Some((&Outcome::NotBegun, 2))
+            })]
+        }
+        "two versions" => vec![("both versions are applied", |_, world| {
             let applied = |op| world.told(op).is_some_and(|told| *told.0 == Outcome::Applied);
             applied(0) && applied(1)
         })],
-        "purge, put, delete" => vec![("the delete is erased", |_, world| {
+        "purge, put, delete" => vec![("the tombstone is erased", |_, world| {
             let erased = |node: &Node| node.acceptor == Acceptor::default();
             world.told(1) == Some((&Outcome::Applied, 1)) && world.nodes.iter().all(erased)
         })],
@@ -59,7 +68,7 @@ fn sometimes(name: &str) -> Vec<Sight> {
     }
 }
 
-/// One try of each operation.
+/// Returns plans in which each operation makes one attempt.
 fn simple() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
@@ -90,7 +99,7 @@ fn simple() -> Vec<Plan> {
     ]
 }
 
-/// Writes that are tried again (R1 to R4).
+/// Returns plans with retried writes (R1 to R4).
 fn tried_again() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
@@ -139,7 +148,7 @@ fn tried_again() -> Vec<Plan> {
     ]
 }
 
-/// The same with creates, with requests that come twice, and with a short memory.
+/// Returns retry plans with creates, duplicated requests and short histories.
 fn tried_again_beside_others() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
@@ -181,13 +190,13 @@ fn tried_again_beside_others() -> Vec<Plan> {
     ]
 }
 
-/// Purges (rule 11, R9).
+/// Returns plans with purges (rule 11, R9).
 fn purged() -> Vec<Plan> {
     let plan = Plan::new("purge, put, delete", &[blind(1), delete().at((2, 2))]);
     vec![Plan { floor: Some(2), ..plan }]
 }
 
-/// A node loses its disk (rule 9).
+/// Returns plans in which a node loses its disk (rule 9).
 fn rebuilt() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
@@ -225,8 +234,8 @@ fn rebuilt() -> Vec<Plan> {
     ]
 }
 
-/// Heads that keep the version before (R7), and keys from before their bucket was strong
-/// (rule 13).
+/// Returns plans with versioned objects (R7), and with keys written before their bucket became
+/// strong (rule 13).
 fn versioned_and_legacy() -> Vec<Plan> {
     let plan = Plan::new;
     vec![
@@ -259,7 +268,7 @@ fn versioned_and_legacy() -> Vec<Plan> {
     ]
 }
 
-/// Each planted fault, and the plan that finds it.
+/// Each planted fault and the name of the plan that detects it.
 pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::BallotComesTwice, "two blind puts"),
     (Mutation::PromiseGoesBack, "two creates"),
@@ -305,7 +314,7 @@ pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::ForgottenEffectDenied, "create tried again, swap, short lineage"),
 ];
 
-/// Longer plans for whoever has the time.
+/// Returns the longer plans, which run only in a large run.
 pub(crate) fn larger_plans() -> Vec<Plan> {
     let plan = Plan::new;
     vec![

@@ -1,7 +1,8 @@
-//! The model: acceptors, coordinators and the messages between them, as the product's state
-//! machines, driven in every possible order.
+//! The Paxos model's state and transitions. It runs the production acceptors and proposers, and
+//! delivers their messages in every possible order.
 //!
-//! Loss is a message that is never delivered, a crashed coordinator one whose messages are not.
+//! A lost message is modelled as one that is never delivered. A crashed coordinator is modelled as
+//! one whose remaining messages are never delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,25 +18,26 @@ use stateright::{Model, Property};
 use crate::history::{Does, Event, Told, is_linearizable};
 use crate::plan::{Bent, Content, EVERYWHERE, Edit, Mutation, Patience, Plan, Start, node, number};
 
-/// Up to where a rebuilding that goes by fences raises them.
+/// The fence that the faulty fence-based rebuild raises.
 const REBUILT_FENCE: HybridTime = HybridTime(1);
 
 /// The storage nodes.
 const NODES: [u8; 3] = [1, 2, 3];
 
-/// The property that every plan keeps.
-pub(crate) const NOTHING_BROKEN: &str = "nothing is broken";
+/// The name of the safety property that every plan must satisfy.
+pub(crate) const NOTHING_BROKEN: &str = "no safety violation";
 
 type Coordinator = Proposer<Content, Edit, Bent>;
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Message {
-    /// To an acceptor, from an operation's coordinator or, without one, from anti-entropy.
+    /// A request to an acceptor, from an operation's coordinator, or from anti-entropy if `from` is
+    /// `None`.
     Request { to: u8, from: Option<usize>, asked: Asked<Content> },
-    /// To a node, from an operation that reads as clients do: what do you hold?
+    /// A fast read of a node's accepted value.
     Read { to: u8, from: usize },
-    /// To an operation's coordinator.
+    /// A response to an operation's coordinator.
     Answer { to: usize, from: u8, answer: Answer<Content> },
 }
 
@@ -44,15 +46,16 @@ pub(crate) enum Message {
 pub(crate) struct Node {
     pub(crate) ground: Ground,
     pub(crate) acceptor: Acceptor<Content>,
-    /// The versions that it keeps beside the present one, a bit each.
+    /// A bit mask of the replaced versions that the node stores.
     rows: u8,
-    /// What a crash leaves, where that is not what is in memory: only broken rules do that.
+    /// The state on disk, if it differs from the state in memory. Only planted faults cause a
+    /// difference.
     disk: Option<Acceptor<Content>>,
-    /// Answers that wait for the disk.
+    /// Responses that wait for an fsync.
     held: Vec<(usize, Answer<Content>)>,
 }
 
-/// Where an operation stands.
+/// The progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Waiting,
@@ -60,10 +63,10 @@ enum Stage {
     Over { outcome: Outcome<Content>, tries: u8 },
 }
 
-/// What nodes told an operation that reads as clients do, without a round; `None` for any other.
+/// The responses to a fast read, or `None` for any other operation.
 type Held = Option<BTreeMap<u8, Option<Accepted<Content>>>>;
 
-/// A coordinator that may try again.
+/// The reason why a coordinator is waiting to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Pause {
     Mixed,
@@ -73,7 +76,7 @@ enum Pause {
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Client {
-    /// What was over when it began.
+    /// A bit mask of the operations that completed before this one began.
     after: u16,
     stage: Stage,
 }
@@ -87,7 +90,7 @@ impl Client {
     }
 }
 
-/// What must never be seen.
+/// A safety violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Breach {
     NotLinearizable,
@@ -103,30 +106,30 @@ pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     clients: Vec<Client>,
     messages: BTreeSet<Arc<Message>>,
-    /// The operation whose new messages are looked at next: what its coordinator just did can as
-    /// well have been done right before one of them arrives.
+    /// The operation whose new messages are delivered next. This reduces the state space, because
+    /// the coordinator's last step could equally have happened just before one of those deliveries.
     urgent: Option<usize>,
-    /// How many nodes heard of anything: those that did not are alike, so the first of them hears
-    /// first.
+    /// The number of nodes that have received anything. The untouched nodes are symmetric, so only
+    /// the first of them is explored.
     touched: u8,
     replays: u8,
     proven: bool,
     wiped: bool,
-    /// The latest electorate that was decided.
+    /// The number of the latest decided voter configuration.
     decided: u64,
-    /// What was copied from each owner for the wiped one.
+    /// The values that the wiped node has copied from each replica.
     copied: BTreeMap<u8, Option<Accepted<Content>>>,
     pub(crate) breach: Option<Breach>,
 }
 
-/// What becomes of an answer.
+/// Whether a response is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Lost,
     Heard,
 }
 
-/// What can happen next.
+/// A state transition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Begin {
@@ -144,8 +147,8 @@ pub(crate) enum Action {
     TimeOut {
         op: usize,
     },
-    /// A message arrives; and if its receiver answers, so does the answer, unless it is lost or
-    /// the plan delays answers.
+    /// Delivers a message. Its response is delivered in the same step, unless it is lost or the
+    /// plan delays responses.
     Deliver {
         message: Arc<Message>,
         answer: Fate,
@@ -201,7 +204,7 @@ impl Plan {
         self.follow(world, op, step);
     }
 
-    /// Whether an operation's requests can come to a node.
+    /// Returns whether an operation's requests can reach a node.
     fn reaches(&self, op: usize, name: u8) -> bool {
         self.ops[op].reach & (1 << (name - 1)) != 0
     }
@@ -224,8 +227,8 @@ impl Plan {
         self.follow(world, op, step);
     }
 
-    /// Rule 5: a read may answer with what a majority holds, whatever the others have. Where there is no such
-    /// thing, a round follows.
+    /// Handles one node's response to a fast read. The read may return a value that a majority
+    /// holds, and otherwise falls back to a Paxos round (rule 5).
     fn read(&self, world: &mut World, op: usize, from: u8) {
         let place = &world.nodes[usize::from(from - 1)];
         let Stage::Running { held: Some(held), tries, pause, .. } = &mut world.clients[op].stage
@@ -253,7 +256,7 @@ impl Plan {
         }
     }
 
-    /// The driver: does what the coordinator says.
+    /// Acts as the driver and executes the proposer's next step.
     fn follow(&self, world: &mut World, op: usize, step: Step<Content>) {
         let Stage::Running { pause, tries, .. } = &mut world.clients[op].stage else {
             return;
@@ -316,7 +319,7 @@ impl Plan {
         }
     }
 
-    /// One node's answer, unless it has to wait for the disk.
+    /// Runs a request on one node. Returns the response, or `None` if it must wait for an fsync.
     fn ask(
         &self,
         world: &mut World,
@@ -326,7 +329,8 @@ impl Plan {
     ) -> Option<Answer<Content>> {
         let rules = self.rules();
         let place = &mut world.nodes[usize::from(to - 1)];
-        // A node that knows less learns the decided layout before it answers (rule 12).
+        // A node that is behind learns the decided voter configuration before it responds (rule
+        // 12).
         place.ground.electorate = place.ground.electorate.max(asked.electorate);
         let lost = match &asked.request {
             Request::Prepare { .. } => self.broken(Mutation::PromiseNotStored),
@@ -346,7 +350,7 @@ impl Plan {
         let held = |acceptor: &Acceptor<Content>| {
             acceptor.accepted().map(|at| (at.cell.lineage.writer(), at.cell.content))
         };
-        // The same version under another ballot is no new one (R7).
+        // The same version at another ballot is not a new version (R7).
         if self.versioned
             && let (Some((old, Some(content))), Some((new, _))) =
                 (held(&before), held(&place.acceptor))
@@ -371,7 +375,7 @@ impl Plan {
         }
     }
 
-    /// What nodes do by themselves.
+    /// Applies an action that is not part of a client operation.
     fn tend(&self, world: &mut World, action: &Action) -> Option<()> {
         let at = |name: u8| usize::from(name - 1);
         match *action {
@@ -423,7 +427,7 @@ impl Plan {
         Some(())
     }
 
-    /// Anti-entropy that copies a value over a promise.
+    /// Models faulty anti-entropy that copies a value despite a later promise.
     fn force(&self, place: &mut Node, asked: Asked<Content>) -> Effect<Content> {
         let Request::Accept { ballot, .. } = &asked.request else {
             return place.acceptor.handle(&self.rules(), &place.ground, asked);
@@ -469,12 +473,12 @@ impl Plan {
             && world.nodes.iter().all(|node| old.is_none() || held(node) == old)
     }
 
-    /// Whether an electorate may begin for the wiped node.
+    /// Returns whether a new voter configuration may be decided for the wiped node.
     fn may_decide(&self, world: &World) -> bool {
         world.wiped && world.decided == 1 && !self.broken(Mutation::RebuiltByFence)
     }
 
-    /// The wiped node takes what the others held and votes again.
+    /// Merges the copied values into the wiped node and restores its vote.
     fn rebuild(&self, world: &mut World) {
         let copied = std::mem::take(&mut world.copied).into_values().flatten();
         let held = copied.max_by_key(|held| held.ballot);
@@ -495,8 +499,8 @@ impl Plan {
         }
     }
 
-    /// Rule 11, of the wiped node: what the others closed is closed here too, and what came to it
-    /// meanwhile and was purged by them goes.
+    /// Copies the other nodes' fence and purge watermark to the wiped node, and erases its value if
+    /// they have purged it (rule 11).
     fn take_floor(&self, world: &mut World, theirs: Option<Ballot>) {
         let of = |place: usize| world.nodes[place].ground;
         let fence = of(1).fence.max(of(2).fence);
@@ -515,8 +519,8 @@ impl Plan {
         Ground { electorate, memory, fence: none, purged: none }
     }
 
-    /// What the nodes hold of a key that was written before its bucket was strong: the first two
-    /// took a write that was acknowledged, with a stamp from the future.
+    /// Returns the initial acceptors. In a legacy plan, the first two hold an acknowledged
+    /// last-write-wins write with a timestamp in the future.
     fn acceptors(&self) -> Vec<Acceptor<Content>> {
         if !self.legacy {
             return vec![Acceptor::default(); NODES.len()];
@@ -602,7 +606,7 @@ impl Plan {
         }
     }
 
-    /// Every message that can arrive, of one operation or of all.
+    /// Adds an action for every deliverable message, optionally limited to one operation.
     fn deliveries(&self, world: &World, only: Option<usize>, actions: &mut Vec<Action>) {
         for message in &world.messages {
             let wanted = match &**message {
@@ -625,8 +629,9 @@ impl Plan {
         }
     }
 
-    /// Whether an answer is also tried as lost. A promise that its coordinator does not hear of
-    /// does what one does that is given later: by default only acceptances are lost.
+    /// Returns whether the loss of this request's response is explored. A lost promise is
+    /// equivalent to a promise that is made later, so by default only responses to accepts are
+    /// lost.
     fn loses(&self, message: &Message) -> bool {
         let accepts = |asked: &Asked<Content>| matches!(asked.request, Request::Accept { .. });
         match message {
@@ -635,7 +640,8 @@ impl Plan {
         }
     }
 
-    /// Of nodes that are alike, the first hears first.
+    /// Applies the symmetry reduction: of several equivalent nodes, only the first may be touched
+    /// next.
     fn may_touch(&self, world: &World, name: u8) -> bool {
         let alike = !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == EVERYWHERE);
         !alike || name <= world.touched + 1
@@ -690,7 +696,7 @@ impl Plan {
         }
     }
 
-    /// Drops messages that can never change anything any more.
+    /// Drops messages that can no longer affect the state.
     fn tidy(&self, world: &mut World) {
         let (nodes, clients) = (&world.nodes, &world.clients);
         let rules = self.rules();
@@ -724,15 +730,15 @@ impl World {
         least.is_some_and(|fence| fence > HybridTime(0))
     }
 
-    /// The operations of which something certain is known.
+    /// Returns a bit mask of the operations that finished with a definite outcome.
     fn over(&self) -> u16 {
         let certain = |client: &Client| matches!(&client.stage, Stage::Over { outcome, .. } if *outcome != Outcome::Unknown);
         let clients = self.clients.iter().enumerate().filter(|(_, client)| certain(client));
         clients.fold(0, |mask, (op, _)| mask | 1 << op)
     }
 
-    /// Whether everything that was told, and a read by a new client of any majority now, can be
-    /// explained.
+    /// Checks that the returned results are linearizable together with a new read from any
+    /// majority.
     fn judge(&mut self, plan: &Plan) {
         let told = |client: &Client| match &client.stage {
             Stage::Waiting => Told::Nothing,
@@ -767,7 +773,7 @@ impl World {
         }
     }
 
-    /// What new rounds would find now, each through another majority.
+    /// Returns the values that a new Paxos round could read now, across all majorities.
     fn hidden_reads(&self) -> BTreeSet<u8> {
         let mut found = BTreeSet::new();
         for absent in 0..self.nodes.len() {
@@ -782,7 +788,7 @@ impl World {
         found
     }
 
-    /// P2 and P3, of all that acceptors remember.
+    /// Checks P2 and P3 on the acceptors' current values and histories.
     fn judge_chain(&mut self) {
         let mut accepted: Vec<(Ballot, u8, &quorate::consensus::Lineage)> = Vec::new();
         let mut two = false;
@@ -818,8 +824,8 @@ impl World {
         }
     }
 
-    /// R7: every version that led to a chosen one is on a majority, as the present one or in a
-    /// row, and none is both.
+    /// Checks R7: every ancestor of a chosen version is on a majority, either as the current value
+    /// or as a row, but never as both on one node.
     fn judge_versions(&mut self, plan: &Plan) {
         let current = |node: &Node| node.acceptor.accepted().and_then(|at| at.cell.content);
         let holds = |node: &Node, content: u8| {
@@ -849,7 +855,7 @@ impl World {
         }
     }
 
-    /// What an operation was told in the end, and with which try.
+    /// Returns an operation's final outcome and its number of attempts.
     pub(crate) fn told(&self, op: usize) -> Option<(&Outcome<Content>, u8)> {
         match &self.clients[op].stage {
             Stage::Over { outcome, tries, .. } => Some((outcome, *tries)),
@@ -919,7 +925,8 @@ impl Model for Plan {
                     true => Step::Done(coordinator.give_up()),
                     false => coordinator.time_out(),
                 };
-                // To be told nothing is to be told that nothing is known.
+                // An unknown outcome is equivalent to no response, unless another operation waits
+                // for this one.
                 let told = Step::Done(Outcome::Unknown);
                 if step == told && !self.ops.iter().any(|other| other.after == Some(op)) {
                     return None;

@@ -1,9 +1,10 @@
-//! Seats that change while clients read and write: the product's own arithmetic
-//! (`quorate::seats`) with its acceptors and proposers, on one key, through several changes in a row.
+//! A model check of reconfiguration under client load. It runs the production rules of
+//! `quorate::seats`, with the production acceptor and proposer, on one key through several
+//! consecutive changes. That module's comment lists what the model does not cover.
 //!
-//! In every state what clients were told, and what a new reader would find through any majority of
-//! any epoch, must be linearizable; and the owners must be able to go on. Then one rule after the
-//! other is broken, and the search must show what that leads to.
+//! In every state, the results returned to clients must be linearizable together with a new read
+//! from any majority of any epoch, and the replicas must be able to make progress. The tests then
+//! break each rule in turn, and require the search to find a violation.
 
 mod plan;
 mod suite;
@@ -20,7 +21,7 @@ fn search(plan: Plan, states_max: usize) -> Found {
 
 #[test]
 fn seats_change_and_nothing_is_lost() {
-    println!("| plan | states | steps taken | seconds | |\n|---|---|---|---|---|");
+    println!("| plan | states | transitions | seconds | |\n|---|---|---|---|---|");
     let mut failed = Vec::new();
     let (plans, states_max) = match std::env::var(SIZE).as_deref() {
         Ok("large") => (suite::larger_plans(), LARGE_STATES_MAX),
@@ -36,12 +37,13 @@ fn seats_change_and_nothing_is_lost() {
 #[test]
 fn every_fault_of_seats_is_found() {
     println!(
-        "| fault | plan | steps to it | states | seconds | breach |\n|---|---|---|---|---|---|"
+        "| fault | plan | steps to violation | states | seconds | violation \
+         |\n|---|---|---|---|---|---|"
     );
     let mut unnoticed = Vec::new();
     for (fault, name) in suite::FAULTS.iter().filter(|(_, name)| is_asked(name)) {
         let plan = suite::plans().into_iter().find(|plan| plan.name == *name);
-        let plan = plan.unwrap_or_else(|| panic!("there is no plan '{name}'"));
+        let plan = plan.unwrap_or_else(|| panic!("unknown plan '{name}'"));
         let found = search(Plan { fault: Some(*fault), ..plan }, QUICK_STATES_MAX);
         let (states, seconds) = (found.states, found.took.as_secs_f32());
         let Some((breach, steps)) = found.breach.as_ref().and_then(|steps| steps.split_last())
@@ -52,7 +54,7 @@ fn every_fault_of_seats_is_found() {
         let count = steps.len();
         println!("| {fault:?} | {name} | {count} | {states} | {seconds:.1} | {breach} |");
     }
-    assert!(unnoticed.is_empty(), "not noticed: {unnoticed:?}");
+    assert!(unnoticed.is_empty(), "undetected faults: {unnoticed:?}");
     let planted = |fault: &Fault| suite::FAULTS.iter().any(|(known, _)| known == fault);
-    assert!(Fault::ALL.iter().all(planted), "a fault that no plan looks for");
+    assert!(Fault::ALL.iter().all(planted), "a fault has no plan that detects it");
 }

@@ -1,5 +1,5 @@
-//! What is run in a model of seats: the owners of each epoch, operations, and the one rule that is
-//! broken, if any.
+//! Configurations of the reconfiguration model. A plan lists the replicas of each epoch, the
+//! operations, and at most one deliberately broken rule.
 
 use quorate::causality::HybridTime;
 use quorate::consensus::rules::Rules;
@@ -10,10 +10,10 @@ use quorate::types::DiskId;
 
 use crate::plan::{Op, node};
 
-/// A node of [`Plan::owners`] whose disk was emptied before that epoch.
+/// A flag on a node in [`Plan::owners`], meaning that its disk is wiped before that epoch.
 pub(crate) const ANEW: u8 = 0x80;
 
-/// The product's rules. Acceptors remember no more past acceptances than the plan needs.
+/// The production rules, with the acceptor history limited to the length that the plan needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Terse {
     trail: usize,
@@ -30,12 +30,12 @@ impl Rules for Terse {
     }
 }
 
-/// An operation, and the epochs in which its coordinator may believe to be.
+/// An operation, and the range of epochs in which its coordinator may start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Act {
     pub(crate) op: Op,
     pub(crate) epochs: (usize, usize),
-    /// Whether its coordinator may hear of the next epoch, and go on in that.
+    /// Whether the coordinator may learn the next epoch and continue in it.
     pub(crate) goes_on: bool,
 }
 
@@ -45,52 +45,54 @@ impl Act {
     }
 }
 
-/// In any epoch.
+/// Lets the operation start in any epoch.
 pub(crate) const fn ever(op: Op) -> Act {
     Act { op, epochs: (0, usize::MAX), goes_on: false }
 }
 
-/// In this epoch only.
+/// Lets the operation start only in this epoch.
 pub(crate) const fn during(epoch: usize, op: Op) -> Act {
     Act { op, epochs: (epoch, epoch), goes_on: false }
 }
 
-/// What anti-entropy and handovers bring besides the merges of newcomers.
+/// The background transfers that may happen in addition to the merges of joining replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Brings {
     Nothing,
-    /// What a former owner has, at any time later.
+    /// A former replica may hand off its value at any later time.
     Handovers,
-    /// Anything from anybody.
+    /// Any node may send its value to any replica.
     All,
 }
 
-/// What the world of a model does.
+/// The configuration of one model run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) name: &'static str,
-    /// The owners of each epoch, one after the other.
+    /// The replicas of each epoch, in order.
     pub(crate) owners: Vec<Vec<u8>>,
     pub(crate) acts: Vec<Act>,
-    /// Who may hold what was acknowledged before all else: sets of the first owners, a bit each.
+    /// The possible sets of nodes that hold the initial value, as bit masks.
     pub(crate) held: Vec<u8>,
-    /// Whether owners that stay merge, too, what others held: the next change may wait for it.
+    /// Whether the remaining replicas also merge the previous replicas, which the next change may
+    /// have to wait for.
     pub(crate) settles: bool,
     pub(crate) brings: Brings,
-    /// Whether what a copy tells may be merged later, not only at once.
+    /// Whether other steps may happen between reading a source replica and merging its state.
     pub(crate) slow: bool,
-    /// Whether coordinators hear of refusals.
+    /// Whether coordinators receive rejections.
     pub(crate) refusals: bool,
-    /// Whether former owners drop their copies.
+    /// Whether former replicas drop their data.
     pub(crate) drops: bool,
-    /// Whether one owner alone could acknowledge what was there before: then no read need see it.
+    /// Whether a single replica may have acknowledged the initial value. If so, reads need not see
+    /// it.
     pub(crate) sloppy: bool,
-    /// Nodes that never answer.
+    /// A bit mask of the nodes that never respond.
     pub(crate) dead: u8,
-    /// Up to which time deletes are purged.
+    /// The purge watermark, if the plan purges tombstones.
     pub(crate) floor: Option<u64>,
-    /// Owners that a rival proposed for the last epoch: one decider voted for it, and no round
-    /// decided it.
+    /// A competing replica set for the last epoch, which one metadata voter accepted but which was
+    /// never decided.
     pub(crate) rival: Option<Vec<u8>>,
     pub(crate) fault: Option<Fault>,
 }
@@ -127,7 +129,7 @@ impl Plan {
         self.fault == Some(fault)
     }
 
-    /// The places of the owners of an epoch, given the seats before it.
+    /// Builds the proposal for an epoch with these replicas, given the previous assignments.
     pub(crate) fn places(&self, owners: &[u8], before: &Seats) -> Vec<Place> {
         let place = |name: &u8| {
             let id = node(name & !ANEW);
@@ -139,7 +141,7 @@ impl Plan {
         owners.iter().map(place).collect()
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes in the plan.
     pub(crate) fn nodes(&self) -> u8 {
         let names = self.owners.iter().chain(&self.rival).flatten().map(|name| name & !ANEW);
         let holders = self.held.iter().map(|set| 8 - set.leading_zeros() as u8);
@@ -147,26 +149,26 @@ impl Plan {
     }
 }
 
-/// Every least majority of the first owners, whose names count from 1.
+/// Returns every minimal majority of this many replicas, as bit masks in which bit 0 is node 1.
 pub(crate) fn majorities(owners: usize) -> Vec<u8> {
     let least = |set: &u8| set.count_ones() as usize == majority(owners);
     (0..1 << owners).filter(least).collect()
 }
 
-/// A node's first disk, or the one after.
+/// Returns the ID of a node's first disk, or of its replacement if `name` includes [`ANEW`].
 pub(crate) const fn disk(name: u8) -> DiskId {
     DiskId::from_bytes([name; 16])
 }
 
-/// The node that proposes changes, and one that proposes others.
+/// The nonces of the regular proposer and of the competing proposer.
 pub(crate) const MOVERS: [u8; 2] = [0x30, 0x31];
 
-/// The epoch after that of `seats`, with the word that a mover draws for it.
+/// Returns the next epoch, with the nonce of the given proposer.
 pub(crate) const fn epoch_after(seats: &Seats, mover: u8) -> Epoch {
     Epoch::of(LayoutVersion(seats.epoch.version().0 + 1), mover as u32)
 }
 
-/// Seats that no rule allows: all at once.
+/// Returns assignments that remove several replicas at once, bypassing the rules.
 pub(crate) fn forced(before: &Seats, owners: &[u8]) -> Seats {
     let epoch = epoch_after(before, MOVERS[0]);
     let kept = |name: &u8| before.seat(node(*name)).copied();
@@ -180,54 +182,54 @@ pub(crate) fn forced(before: &Seats, owners: &[u8]) -> Seats {
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)+) => {
-        /// A planted fault: one rule of seats that is not kept.
+        /// A planted fault, which breaks one reconfiguration rule.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub(crate) enum Fault {
             $($(#[$doc])* $name,)+
         }
 
         impl Fault {
-            /// Every one.
+            /// All faults.
             pub(crate) const ALL: &[Self] = &[$(Self::$name,)+];
         }
     };
 }
 
 faults! {
-    /// A newcomer's copy counts from its first epoch's beginning.
+    /// A joining replica counts as soon as it is assigned.
     NewcomerCounts,
-    /// Merges bring values and no promises.
+    /// A joining replica merges values but not promises.
     PromisesLeftBehind,
-    /// A newcomer takes for its own vote a value that another owner promised to overtake.
+    /// A joining replica merges a value that another replica's promise may supersede.
     MergeOverPromise,
-    /// A newcomer keeps what comes to it below a promise that it merged.
+    /// A joining replica stores a value below a promise that it merged.
     NewcomerBreaksPromise,
-    /// Those who tell a newcomer still serve the epoch before.
+    /// A merge source keeps serving the previous epoch.
     MergeBeforeFollow,
-    /// A newcomer counts when one owner told it.
+    /// A joining replica counts after merging a single source.
     MergeFromOne,
-    /// A newcomer takes for an owner of before one that never counted.
+    /// A joining replica merges from a previous replica that never counted.
     MergeFromNewcomer,
-    /// The next change does not wait until a majority merged what the last one to leave held.
+    /// The next change does not wait until a majority has merged the previous replicas.
     ChangeUnproven,
-    /// The same, of promises.
+    /// A remaining replica merges values but not promises.
     PromisesUnproven,
-    /// The next change does not wait for the newcomer.
+    /// The next change does not wait for the joining replica.
     ChangeWhileJoining,
-    /// Two owners leave at once.
+    /// Two replicas leave at once.
     SeveralLeave,
-    /// A node follows requests of an epoch that is over for it.
+    /// A node serves requests of a superseded epoch.
     OldEpochServed,
-    /// An owner that comes back counts at once: it has a copy, after all.
+    /// A returning replica counts immediately because it still has old data.
     TenureOverlooked,
-    /// A node whose disk was emptied joins in the epoch that it finds.
+    /// A node with a wiped disk joins again in the current epoch.
     EmptiedJoinsAgain,
-    /// A former owner drops its copy when it hears that it is one.
+    /// A former replica drops its data as soon as it learns that it was removed.
     DropBeforeProof,
-    /// Owners purge while a newcomer joins, or somebody who left holds a copy.
+    /// Replicas purge while a replica is joining or a former replica still holds data.
     PurgeWhileMoving,
-    /// Merges do not bring the purge floor.
+    /// Merges do not transfer the purge watermark.
     FloorLeftBehind,
-    /// Nodes follow seats that one decider voted for.
+    /// Nodes adopt assignments that only one metadata voter accepted.
     SeatFromAVote,
 }

@@ -1,10 +1,15 @@
-//! The plans that are run, and which planted fault each of them finds.
+//! The reconfiguration model's plans, and the plan that detects each planted fault.
+//!
+//! In plan names, a "seat" is a replica assignment, an "owner" is a replica, and a "newcomer" is a
+//! joining replica. "Emptied" means that the disk is wiped, and a sequence of numbers gives the
+//! replica count of each epoch.
 
 use crate::plan::{Op, Start, blind, delete, put, read, swap};
 
 use super::plan::{ANEW, Act, Brings, Fault, Plan, during, ever, majorities};
 
-/// A swap whose clock is ahead, planned in the first epoch, and a put planned in any.
+/// Returns two competing writes: a swap with a fast clock in the first epoch, and a put in any
+/// epoch.
 fn rivals() -> [Act; 2] {
     [during(0, swap(1, 3).at((5, 5))), ever(blind(2).at((3, 3)))]
 }
@@ -13,12 +18,12 @@ fn one_put() -> [Act; 1] {
     [ever(blind(2).at((3, 3)))]
 }
 
-/// A read that prepares at once.
+/// Returns a read that starts with a prepare instead of a fast read.
 const fn identity() -> Op {
     Op { start: Start::Full, ..read() }
 }
 
-/// Every plan; without a fault none of them may break anything.
+/// Returns all quick plans. Each must pass when no fault is planted.
 pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = one_change();
     plans.extend(several_changes());
@@ -27,8 +32,8 @@ pub(crate) fn plans() -> Vec<Plan> {
     plans
 }
 
-/// The same, whoever held what was there, with two operations each, merges that take their time,
-/// and former owners that hand over what they have at any time.
+/// Returns larger variants of the plans, with all initial majorities, at least two operations, slow
+/// merges, and handoffs at any time.
 pub(crate) fn larger_plans() -> Vec<Plan> {
     let larger = |plan: Plan| {
         if plan.sloppy || plan.floor.is_some() {
@@ -42,7 +47,8 @@ pub(crate) fn larger_plans() -> Vec<Plan> {
     plans().into_iter().map(larger).collect()
 }
 
-/// With what was there on the last two of three owners: it is the first to get lost.
+/// Restricts the initial value to the last two of three replicas, which is the placement most at
+/// risk.
 fn briefly(plan: Plan) -> Plan {
     Plan { held: vec![0b110], ..plan }
 }
@@ -128,7 +134,7 @@ fn other_numbers() -> Vec<Plan> {
     ]
 }
 
-/// What lies with nodes that have no seat any more, or never had one.
+/// Returns plans in which data remains on former replicas or fallback nodes.
 fn former_owners() -> Vec<Plan> {
     let moved: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4]];
     let plan = |name, acts: &[Act]| Plan::new(name, moved, acts);
@@ -150,14 +156,14 @@ fn former_owners() -> Vec<Plan> {
         },
         Plan {
             floor: Some(3),
-            // The newcomer copied the partition before it got the seat.
+            // The joining replica copied the partition before it was assigned.
             held: vec![0b1011, 0b1110],
             ..plan("a delete is purged", &[ever(delete().at((3, 3)))])
         },
         Plan {
             floor: Some(3),
             brings: Brings::Handovers,
-            // Node 5 took the first write for an owner that was away.
+            // Node 5 stored the first write as a fallback node for a replica that was down.
             held: vec![0b1_0110],
             ..plan("a delete is purged, late hint", &[ever(delete().at((3, 3)))])
         },
@@ -173,7 +179,7 @@ fn former_owners() -> Vec<Plan> {
     ]
 }
 
-/// Each planted fault, and the plan that finds it.
+/// Each planted fault and the name of the plan that detects it.
 pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::NewcomerCounts, "one seat moves, put"),
     (Fault::PromisesLeftBehind, "one seat moves"),

@@ -1,7 +1,9 @@
-//! The model: acceptors, coordinators and holdings, as the product's state machines.
+//! The reconfiguration model's state and transitions. It runs the production acceptors and
+//! proposers, and keeps each replica's state in a `Holding`.
 //!
-//! A request that is refused or lost is no step, unless the plan says so. A node hears of an epoch
-//! with the first request that names it: to hear of it earlier changes nothing but what it refuses.
+//! A rejected or lost request is not a transition unless the plan enables rejections. A node learns
+//! an epoch from the first request that carries it, because learning it earlier would only cause
+//! more rejections.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,10 +23,10 @@ use crate::world::NOTHING_BROKEN;
 
 use super::plan::{ANEW, Brings, Fault, MOVERS, Plan, Terse, disk, epoch_after, forced};
 
-/// What every plan must show somewhere.
-pub(crate) const ARRIVED: &str = "all owners of the last epoch count";
+/// The name of the property that every plan must reach in some state.
+pub(crate) const ARRIVED: &str = "all replicas of the last epoch count";
 
-/// What was there before all else.
+/// The initial value of the key.
 const FIRST: u8 = 1;
 
 type Coordinator = Proposer<Content, Edit, Terse>;
@@ -36,7 +38,7 @@ struct Node {
     acceptor: Acceptor<Content>,
     fence: HybridTime,
     purged: HybridTime,
-    /// The owners that took over the copy of this node since it has no seat, a bit each.
+    /// A bit mask of the replicas that have merged this node's data since it lost its assignment.
     handed: u8,
 }
 
@@ -50,7 +52,7 @@ impl Node {
     }
 }
 
-/// Where an operation stands.
+/// The progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Waiting,
@@ -61,27 +63,27 @@ enum Stage {
 /// One operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Client {
-    /// What was over when it began.
+    /// A bit mask of the operations that completed before this one began.
     after: u16,
-    /// The epoch that its coordinator believes to be in, by its place in [`World::seats`].
+    /// The coordinator's epoch, as an index into [`World::seats`].
     epoch: usize,
     stage: Stage,
     tries: u8,
-    /// What may still arrive somewhere.
+    /// The requests that are still in flight.
     sent: Vec<Sent>,
 }
 
-/// A request of an operation.
+/// An in-flight request of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Sent {
     asked: Asked<Content>,
-    /// The epoch that it names, by its place in [`World::seats`].
+    /// The request's epoch, as an index into [`World::seats`].
     epoch: usize,
-    /// The nodes that did not get it yet, a bit each.
+    /// A bit mask of the nodes that have not received the request yet.
     pending: u8,
 }
 
-/// What a node told of its copy, before an owner took it in.
+/// A snapshot of a source replica that has not been merged yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Tale {
     pair: Pair,
@@ -89,14 +91,14 @@ struct Tale {
     source: Arc<Node>,
 }
 
-/// What must never be seen.
+/// A violation of a checked property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Breach {
-    /// No order explains what clients were told.
+    /// The results returned to clients are not linearizable.
     NotLinearizable,
-    /// A copy is gone, and what its node may have acknowledged alone is on no majority.
+    /// A former replica was dropped although its value is not on a majority.
     Dropped,
-    /// Too few owners count, and nobody can tell the others enough.
+    /// Too few replicas count, and too few sources remain for the others to catch up.
     Stuck,
 }
 
@@ -105,53 +107,53 @@ pub(crate) enum Breach {
 pub(crate) struct World {
     nodes: Vec<Arc<Node>>,
     clients: Vec<Arc<Client>>,
-    /// The records that rounds decided, one after the other; then a rival's, if there is one.
+    /// The decided assignments in order, followed by the competing proposal if there is one.
     seats: Vec<Arc<Seats>>,
-    /// How many of them were decided.
+    /// The number of decided entries in `seats`.
     decided: usize,
-    /// The node whose disk was emptied.
+    /// The node whose disk was wiped.
     emptied: Option<u8>,
-    /// When all owners were found to agree.
+    /// The index of the epoch in which all replicas were verified in sync.
     agreed: Option<usize>,
     renewals: u8,
-    /// What is on its way from a copy to another.
+    /// The merge that is in flight.
     tale: Option<Tale>,
     pub(crate) breach: Option<Breach>,
 }
 
-/// Two nodes, of which one takes what the other has.
+/// The destination and the source of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pair {
     to: usize,
     from: usize,
 }
 
-/// What can happen next. Nodes are named by their place.
+/// A state transition. Nodes and epochs are identified by index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Rounds decide the next record.
+    /// The next assignments are decided.
     Decide,
-    /// An operation's coordinator begins, in the epoch of that place.
+    /// A coordinator starts an operation in the given epoch.
     Begin { op: usize, epoch: usize },
-    /// An operation's coordinator hears of the next epoch, and goes on with its owners.
+    /// A coordinator learns the next epoch and continues with its replicas.
     GoOn { op: usize },
     /// An operation's request arrives.
     Deliver { op: usize, sent: usize, to: usize },
-    /// A node tells an owner all that it holds, in the epoch of that place.
+    /// A source sends a snapshot of its state to a replica in the given epoch.
     Tell { pair: Pair, epoch: usize },
-    /// The owner merges it.
+    /// The replica merges the snapshot.
     Merge,
-    /// Anti-entropy or a handover brings a value.
+    /// Anti-entropy or a handoff copies a value.
     Bring(Pair),
     /// A node loses its disk.
     Empty(usize),
-    /// A node without a seat drops its copy.
+    /// A former replica drops its data.
     Drop(usize),
-    /// An owner closes the past.
+    /// A replica raises its fence.
     Fence(usize),
-    /// All owners of that epoch were compared.
+    /// All replicas of the given epoch are verified in sync.
     Agree { epoch: usize },
-    /// An owner purges.
+    /// A replica purges tombstones.
     Purge(usize),
 }
 
@@ -168,7 +170,7 @@ fn each(mask: u8) -> impl Iterator<Item = usize> {
 }
 
 impl Plan {
-    /// Whether a copy counts in an epoch that its node serves or will follow.
+    /// Returns whether a replica counts under assignments that its node has adopted or will adopt.
     fn counts_in(&self, at: &Node, seats: &Seats) -> bool {
         let told = || at.holding.serves(seats.epoch) && !at.holding.merged().is_empty();
         match at.holding.worth_in(seats) {
@@ -187,7 +189,7 @@ impl Plan {
         self.counts_in(at, at.holding.seats())
     }
 
-    /// Whether the node was an owner from the start.
+    /// Returns whether the node was a replica in the first epoch and still has that disk.
     fn founded(&self, at: &Node) -> bool {
         self.owners[0].iter().any(|name| disk(*name) == at.holding.disk())
     }
@@ -256,7 +258,7 @@ impl Plan {
         self.obey(world, op, step);
     }
 
-    /// The driver: does what the coordinator says.
+    /// Acts as the driver and executes the proposer's next step.
     fn obey(&self, world: &mut World, op: usize, step: Step<Content>) {
         let planned = self.acts[op].op;
         let seats = Arc::clone(&world.seats[world.clients[op].epoch]);
@@ -297,7 +299,7 @@ impl Plan {
         let electorate = Arc::new(world.seats[client.epoch].electorate());
         let Stage::Running(coordinator) = &mut client.stage else { return None };
         coordinator.go_on(electorate);
-        // Above all its ballots of before.
+        // Use a ballot above all of the operation's earlier ballots.
         let step = coordinator.prepare(ballot(op, planned.times.1 + 10 * client.epoch as u64));
         self.obey(world, op, step);
         Some(())
@@ -319,12 +321,13 @@ impl Plan {
                     let electorate = asked.electorate;
                     ground = Ground { electorate, memory: Memory::Whole, ..ground };
                 }
-                // It says so by itself: the numbers differ.
+                // The acceptor rejects the request itself, because the configuration numbers
+                // differ.
                 _ if self.refusals => {}
                 _ => return None,
             }
         }
-        // A newcomer keeps what the owners decide, and says that it has no vote.
+        // A joining replica stores the value but abstains from voting.
         let answer = at.acceptor.handle(&self.rules(), &ground, asked).into_answer();
         let refused = matches!(answer, Answer::Refused(_));
         if refused && !self.refusals {
@@ -340,7 +343,8 @@ impl Plan {
         Some(())
     }
 
-    /// A node tells an owner what it held before this epoch, and has taken in since.
+    /// Takes a snapshot of a previous replica for a merge, including the values that it accepted in
+    /// this epoch.
     fn tell(&self, world: &mut World, pair: Pair, epoch: usize) -> Option<()> {
         let seats = Arc::clone(&world.seats[epoch]);
         let mut source = (*world.nodes[pair.from]).clone();
@@ -362,7 +366,7 @@ impl Plan {
         }
     }
 
-    /// An owner takes over what it was told.
+    /// Merges the pending snapshot into its destination.
     fn merge(&self, world: &mut World) -> Option<()> {
         let Tale { pair, epoch, source } = world.tale.take()?;
         let (seats, to) = (Arc::clone(&world.seats[epoch]), pair.to);
@@ -391,8 +395,8 @@ impl Plan {
         Some(())
     }
 
-    /// What an exchange brings from one node to another: its floor, and what passes that of the
-    /// other. False if a promise keeps the value out.
+    /// Models an anti-entropy exchange, which transfers the source's purge watermark, and its value
+    /// unless the destination has purged it. Returns false if a promise rejects the value.
     fn take(&self, at: &mut Node, source: &Node) -> bool {
         let old = |held: Option<Ballot>, floor: HybridTime| held.is_some_and(|b| b.time <= floor);
         if source.purged > at.purged && !self.broken(Fault::FloorLeftBehind) {
@@ -414,7 +418,7 @@ impl Plan {
         at.accepted() == source.accepted()
     }
 
-    /// An identity round closes a difference that a promise keeps open.
+    /// Runs an identity round to resolve a difference that a promise prevents from being merged.
     fn renew(&self, world: &mut World, epoch: usize) -> Option<()> {
         let seats = Arc::clone(&world.seats[epoch]);
         world.renewals += 1;
@@ -453,7 +457,7 @@ impl Plan {
         let source = source.clone();
         let at = Arc::make_mut(&mut world.nodes[to]);
         follow(at, &seats);
-        // Nobody breaks a promise, with or without a vote.
+        // No replica breaks a promise, whether or not it votes.
         if source.accepted() < Some(at.acceptor.promised()) && source.accepted() > at.accepted() {
             return None;
         }
@@ -489,7 +493,8 @@ impl Plan {
         Some(())
     }
 
-    /// All owners hold the same of what is old, in one epoch, after all had closed the past.
+    /// Verifies that all replicas of an epoch have raised their fences and hold the same value up
+    /// to the watermark.
     fn agree(&self, world: &mut World, epoch: usize, floor: HybridTime) -> Option<()> {
         let seats = &world.seats[epoch];
         let mut told = BTreeSet::new();
@@ -517,7 +522,7 @@ impl Plan {
         at.purged = floor;
         let (promised, held, trail) = at.acceptor.clone().into_parts();
         if held.is_some_and(|held| is_purged(&held, floor)) {
-            // The fence says no less than a promise below it.
+            // The fence subsumes any promise below it.
             let promised = if promised.time <= floor { Ballot::NONE } else { promised };
             at.acceptor = Acceptor::from_parts(promised, None, trail);
         }
@@ -574,7 +579,7 @@ impl Plan {
         }
     }
 
-    /// Every merge of an owner that still has something to learn, in the last two epochs.
+    /// Adds every useful merge of the last two epochs as an action.
     fn merges(&self, world: &World, actions: &mut Vec<Action>) {
         let first = world.decided.saturating_sub(2).max(1);
         for (epoch, seats) in world.seats.iter().enumerate().skip(first) {
@@ -612,7 +617,7 @@ impl Plan {
         }
     }
 
-    /// Drops requests that nobody will follow any more.
+    /// Drops requests that can no longer affect the state.
     fn tidy(&self, world: &mut World) {
         for op in 0..world.clients.len() {
             let client = Arc::clone(&world.clients[op]);
@@ -639,7 +644,7 @@ impl Plan {
             Request::Prepare { ballot, .. } => over || votes && *ballot <= at.acceptor.promised(),
             Request::Accept { ballot, .. } => {
                 let held = Some(*ballot) == at.accepted();
-                // What is accepted is acknowledged again (R5).
+                // A duplicate accept is acknowledged again (R5).
                 let news = Some(*ballot) > at.accepted();
                 let late = votes && *ballot < at.acceptor.promised();
                 if held { over } else { !news || late }
@@ -649,7 +654,7 @@ impl Plan {
     }
 }
 
-/// Begins a try.
+/// Starts an attempt.
 fn open(coordinator: &mut Coordinator, start: Start, ballot: Ballot) -> Step<Content> {
     match start {
         Start::Blind => coordinator.write_blind(ballot),
@@ -657,7 +662,7 @@ fn open(coordinator: &mut Coordinator, start: Start, ballot: Ballot) -> Step<Con
     }
 }
 
-/// A node serves the latest epoch that it hears of.
+/// Makes a node adopt the assignments if they are later than its own.
 fn follow(at: &mut Node, seats: &Seats) {
     let before = at.holding.seats().epoch;
     at.holding.follow(seats);
@@ -680,7 +685,8 @@ fn ballot(op: usize, time: u64) -> Ballot {
 }
 
 impl World {
-    /// The operations of which something certain is known; the first is what was there before.
+    /// Returns a bit mask of the operations with a definite outcome. Bit 0 stands for the initial
+    /// write.
     fn over(&self) -> u16 {
         let certain = |client: &Client| match &client.stage {
             Stage::Over(outcome) => !matches!(outcome, Outcome::Unknown),
@@ -690,8 +696,8 @@ impl World {
         clients.fold(1, |mask, (op, _)| mask | 2 << op)
     }
 
-    /// Whether everything that was told, and a read by a new client of any majority in any epoch
-    /// now, can be explained.
+    /// Checks that the returned results are linearizable together with a new read from any majority
+    /// of any epoch.
     fn judge(&mut self, plan: &Plan) {
         let first = Event { does: Does::Write(FIRST), told: Told::Applied, after: 0 };
         let events = plan.acts.iter().zip(&self.clients).map(|(act, client)| {
@@ -719,7 +725,8 @@ impl World {
         }
     }
 
-    /// What new rounds would find now, each through another majority, each epoch in turn.
+    /// Returns the values that a new Paxos round could read now, across all majorities of all
+    /// epochs.
     fn hidden_reads(&self, plan: &Plan) -> BTreeSet<u8> {
         let mut found = BTreeSet::new();
         for seats in &self.seats {
@@ -740,7 +747,8 @@ impl World {
         found
     }
 
-    /// Whether enough owners of the latest epoch would count if everybody heard of it now.
+    /// Returns whether a majority of the latest epoch's replicas could count if all live nodes
+    /// adopted that epoch now.
     fn goes_on(&self, plan: &Plan) -> bool {
         let seats = &self.seats[self.decided - 1];
         let alive = |at: &&Arc<Node>| plan.dead & bit(place(at.holding.node())) == 0;
