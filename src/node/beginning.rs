@@ -22,9 +22,9 @@ use crate::directory::{CreateBucket, DirectoryError, OwnerId, RootChange};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::ring::LayoutVersion;
 
+use super::admin::control::Control;
+use super::admin::founding::is_left_out;
 use super::config::{Beginning, HostPort, RootCredential};
-use super::control::Control;
-use super::founding::is_left_out;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long all that are expected must have been up before they are one cluster.

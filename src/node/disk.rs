@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::IntGauge;
 
-use crate::admin::{DiskState, Finding, HealthLevel, NodeStatus};
+use crate::admin::DiskState;
 use crate::env::metrics::gauge;
 use crate::env::{Next, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
@@ -23,13 +23,10 @@ use crate::store::{DiskSpace, StoreError};
 use super::fullness::{Fullness, Usage};
 use super::start::Node;
 
-/// The code of the finding that a disk is nearly full.
-pub(super) const NEARFULL: &str = "DISK_NEARFULL";
-
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The gossip fact that names the directory whose disk is full; empty if there is none.
-const FULL_DIRECTORY: &str = "full_directory";
+pub(super) const FULL_DIRECTORY: &str = "full_directory";
 
 /// The longest path that fits into a gossip fact, in bytes.
 const DIRECTORY_BYTES_MAX: usize = 200;
@@ -139,40 +136,6 @@ fn note(state: DiskState) {
             "the disk is stopped: this node takes no writes until it is started again"
         ),
     }
-}
-
-/// What is wrong with the disk of a node that is up.
-pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
-    let name = &node.name;
-    let peer = peers.iter().find(|peer| peer.node == node.node_id);
-    let directory =
-        peer.and_then(|peer| peer.facts.get(FULL_DIRECTORY)).filter(|it| !it.is_empty());
-    let directory = directory.map(|directory| format!(" ({directory})")).unwrap_or_default();
-    let (code, summary, next) = match (node.liveness, node.disk) {
-        (Liveness::Down, _) | (_, DiskState::Ok) => return None,
-        (_, DiskState::NearFull) => (
-            NEARFULL,
-            format!("less than a tenth of the disk of node {name} is free"),
-            format!("make room on the disk of node {name}, or delete objects"),
-        ),
-        (_, DiskState::Full) => (
-            "DISK_FULL",
-            format!("the disk of node {name}{directory} is full and rejects new objects"),
-            format!(
-                "free space on that disk, add a disk to node.disks of node {name}, or delete objects and their \
-                 old versions; their space returns shortly after twice limits.request_deadline (default: 1 min)"
-            ),
-        ),
-        (_, DiskState::Stopped) => (
-            "DISK_STOPPED",
-            format!("a write or sync failed on node {name}: it takes no writes any more"),
-            format!(
-                "look at the log and the disk of node {name}, then restart it; if the log reports damaged \
-                 tables, stop it, empty its data directory, run 'quorate node rebuild {name}' and start it"
-            ),
-        ),
-    };
-    Some(Finding { code: code.to_owned(), level: HealthLevel::Warn, summary, next })
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@ use crate::ring::Layout;
 use crate::store::{DiskSpace, MetaFigures, SegmentFigures};
 use crate::topology::OwnTransfer;
 
+use super::admin::health::reach::{Ability, Reach};
 use super::quorum::ability;
-use super::reach::{Ability, Reach};
 
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
@@ -152,7 +152,7 @@ mod tests {
 
     use super::{ability, unseen};
     use crate::membership::{Liveness, PeerState};
-    use crate::node::reach::{Ability, Demands, reach};
+    use crate::node::admin::health::reach::{Ability, Demands, reach};
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 

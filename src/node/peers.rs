@@ -15,8 +15,8 @@ use crate::net::Transport;
 use crate::replication::PeerView;
 use crate::types::NodeId;
 
+use super::admin::traffic::is_idle;
 use super::disk::told;
-use super::traffic::is_idle;
 
 /// How old a snapshot may become while gossip is silent: round trips change without it.
 const REFRESH: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use crate::membership::{Liveness, PeerState, facts};
 use crate::ring::Layout;
 use crate::types::NodeId;
 
-use super::reach::{Ability, Reach, reach};
+use super::admin::health::reach::{Ability, Reach, reach};
 use super::start::Node;
 use super::{disk, figures};
 

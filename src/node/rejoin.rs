@@ -28,7 +28,7 @@ use crate::types::{DiskId, NodeId};
 
 use super::addresses::addresses;
 use super::config::Config;
-use super::secret_rotation::Secrets;
+use super::secrets::Secrets;
 use super::start::Seams;
 
 /// How long one peer is waited for. At the first start of a cluster nobody answers.

@@ -33,21 +33,21 @@ use crate::store::{
 use crate::types::{ByteCount, Zone};
 
 use super::addresses::addresses;
+use super::admin::control::Control;
+use super::admin::traffic::Traffic;
 use super::beginning::Begin;
 use super::certificates;
 use super::config::{Beginning, Config, Kept};
 use super::console::{self, Apis, Served};
-use super::control::Control;
 use super::discovery::Discovery;
-use super::founding::warn_of_changes;
+use super::layout_overrides::warn_of_changes;
 use super::memory::usual_block_cache;
 use super::peer_readiness::PeerReadiness;
 use super::preflight::try_claims;
 use super::rejoin::{EmptyFolder, Outside, re_enter, recall};
-use super::secret_rotation::Secrets;
+use super::secrets::Secrets;
 use super::sizes;
 use super::start::{Foundation, Node, NodeSettings, Seams};
-use super::traffic::Traffic;
 use super::vault::VaultKeeper;
 
 /// What an upload holds in memory at most, near enough: queued chunks and read buffers.

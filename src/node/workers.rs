@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
-use crate::env::{Doing, Monotonic, Next, Step, Worker, WorkerState, blocking};
+use crate::env::{Next, Step, Worker, blocking};
 
 use super::figures;
 use super::start::Node;
@@ -17,47 +16,7 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often facts about this node are published.
 const FACTS_EVERY: Duration = Duration::from_secs(10);
 
-/// Whole milliseconds.
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// A worker at that moment of its clock, as operators see it.
-fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
-    let (activity, since, until, is_called) = match state.doing {
-        Doing::Working(since) => (WorkerActivity::Working, Some(since), None, false),
-        Doing::Waiting { until, is_callable } => {
-            (WorkerActivity::Waiting, None, until, is_callable)
-        }
-        Doing::Ended => (WorkerActivity::Done, None, None, false),
-    };
-    WorkerInfo {
-        name: state.name.to_owned(),
-        activity,
-        working_ms: since.map(|since| millis(now.since(since))),
-        next_in_ms: until.map(|until| millis(until.since(now))),
-        is_called,
-        steps: state.steps,
-        errors: state.errors,
-        error: state.error,
-        last: state.last.map(|last| LastStepInfo {
-            ago_ms: millis(now.since(last.begun)),
-            took_ms: millis(last.took),
-            count: last.done,
-        }),
-        counts: (!state.counts.is_empty()).then(|| state.counts.to_owned()),
-        total: state.total,
-    }
-}
-
 impl Node {
-    /// What this node does beside requests.
-    pub(super) fn workers_report(&self) -> WorkersReport {
-        let now = self.seams.clock.monotonic();
-        let workers = self.workers.states().into_iter().map(|state| info(state, now));
-        WorkersReport { node: self.settings.name.clone(), workers: workers.collect() }
-    }
-
     /// Starts everything that goes on beside requests for as long as there is this node.
     pub(super) fn start_workers(self: &Arc<Self>) {
         self.workers.start(self.blobs.workers());

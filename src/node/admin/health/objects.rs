@@ -1,25 +1,18 @@
 //! Object counts and data loss as `quorate status` and the admin API report them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use futures_util::future::join;
 
-use crate::admin::{
-    AdminError, BucketLoss, ClusterStatus, ErrorKind, Finding, HealthLevel, ListedObject,
-    LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery, ObjectPart, SkippedShard,
-};
-use crate::catalog::{ObjectAtRisk, WeakestPart};
+use crate::admin::{BucketLoss, ClusterStatus, Finding, HealthLevel, LossReport, ObjectCounts};
 use crate::directory::{BucketRecord, ShardId};
-use crate::object_health::{ClusterObjects, Evidence, ListQuery, ShardTally, Tally};
+use crate::node::admin::status::urgency;
+use crate::node::start::Node;
+use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use crate::replication::{Inventory, Level};
-use crate::topology::Transfers;
 use crate::types::counted;
 
-use super::control::Control;
 use super::findings::some_of;
-use super::start::Node;
-use super::status::urgency;
 
 impl Node {
     /// The cluster's status as `quorate status` shows it.
@@ -35,7 +28,7 @@ impl Node {
 
     /// Gathers the object counts, and marks the partitions of `inventory` in which objects lack bytes. Anti-entropy
     /// cannot see a fragment that no replica is assigned to, nor an extent whose every row was lost.
-    pub(super) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
+    pub(in crate::node) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
         let is_missing = inventory.partitions.iter().any(|partition| partition.rows_missing > 0);
         let evidence = if is_missing { Evidence::BytesMissing } else { Evidence::None };
         let objects = self.object_monitor.gather(evidence).await.unwrap_or_else(|error| {
@@ -51,7 +44,11 @@ impl Node {
     }
 
     /// Adds the counts and their findings to a status.
-    pub(super) fn add_object_health(&self, status: &mut ClusterStatus, objects: &ClusterObjects) {
+    pub(in crate::node) fn add_object_health(
+        &self,
+        status: &mut ClusterStatus,
+        objects: &ClusterObjects,
+    ) {
         let counts = counts_of(&objects.tally);
         status.objects = Some(counts);
         let health = &mut status.health;
@@ -115,7 +112,7 @@ impl Node {
         findings
     }
 
-    fn loss_report(&self, objects: &ClusterObjects) -> LossReport {
+    pub(in crate::node) fn loss_report(&self, objects: &ClusterObjects) -> LossReport {
         let layout = self.membership.holder().current();
         let mut by_name: BTreeMap<String, BucketLoss> = BTreeMap::new();
         let mut update = |shard: ShardId, change: &dyn Fn(&mut BucketLoss, &BucketRecord)| {
@@ -193,88 +190,4 @@ fn data_lost(report: &LossReport) -> Option<Finding> {
                acknowledge"
             .to_owned(),
     })
-}
-
-fn listed((bucket, object): (String, ObjectAtRisk)) -> ListedObject {
-    let ObjectAtRisk { key, version, size, health } = object;
-    ListedObject {
-        bucket,
-        key,
-        version_id: version.map(|version| version.to_string()),
-        size,
-        state: health.availability,
-        part: match health.part {
-            WeakestPart::Metadata => ObjectPart::Metadata,
-            WeakestPart::Replicas => ObjectPart::Replicas,
-            WeakestPart::Fragments => ObjectPart::Fragments,
-        },
-        available: health.available,
-        wanted: health.wanted,
-    }
-}
-
-impl Control {
-    /// Whether the cluster serves clients, for probes without credentials.
-    pub(super) async fn is_cluster_served(&self) -> bool {
-        // Anti-entropy raises only warnings, so its inventory is not gathered.
-        let mut status = self.node.cluster_status(self.default_level, None);
-        if let Ok(objects) = self.node.object_monitor.gather_cached().await {
-            self.node.add_object_health(&mut status, &objects);
-        }
-        status.is_served()
-    }
-
-    pub(super) async fn list_objects_at_risk(
-        &self,
-        query: ObjectListQuery,
-    ) -> Result<ObjectList, AdminError> {
-        self.layout_in_force()?;
-        let cursor = query.cursor.as_deref().map(str::parse).transpose();
-        let cursor = cursor.map_err(|error| self.failure(ErrorKind::Invalid, &error))?;
-        let buckets: Vec<Arc<BucketRecord>> = match &query.bucket {
-            Some(name) => vec![self.bucket_record(name)?],
-            None => self.node.directory.buckets(),
-        };
-        let query =
-            ListQuery { buckets, at_least: query.state, cursor: cursor.unwrap_or_default() };
-        let page = self.node.object_monitor.list(query).await;
-        let skipped = page.skipped.into_iter().map(|(bucket, shard, error)| SkippedShard {
-            bucket,
-            shard,
-            reason: self.node.catalog.with_names(&error.to_string()),
-        });
-        Ok(ObjectList {
-            objects: page.objects.into_iter().map(listed).collect(),
-            examined: page.examined,
-            unreadable_omitted: page.unreadable_omitted,
-            skipped: skipped.collect(),
-            next: page.next.map(|cursor| cursor.to_string()),
-        })
-    }
-
-    pub(super) async fn handle_losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
-        self.layout_in_force()?;
-        let monitor = &self.node.object_monitor;
-        let failed = |error| self.failure(ErrorKind::Unavailable, &error);
-        let objects = monitor.gather(Evidence::None).await.map_err(failed)?;
-        let mut report = self.node.loss_report(&objects);
-        if action == LossAction::Acknowledge {
-            monitor.acknowledge(&objects).await.map_err(failed)?;
-            report.buckets.iter_mut().for_each(|loss| loss.acknowledged = true);
-        }
-        Ok(report)
-    }
-
-    /// Withdraws "safe to power off" while data is at risk: a removed node's disks may hold its last bytes.
-    pub(super) async fn hold_removed_nodes(&self, transfers: &mut Transfers) {
-        if !transfers.nodes.iter().any(|node| node.transfer.safe_to_power_off) {
-            return;
-        }
-        let status = self.node.status(self.default_level).await;
-        let Some(finding) = status.data_at_risk() else { return };
-        for node in transfers.nodes.iter_mut().filter(|node| node.transfer.safe_to_power_off) {
-            node.transfer.safe_to_power_off = false;
-            node.transfer.keep_disks = Some(finding.summary.clone());
-        }
-    }
 }

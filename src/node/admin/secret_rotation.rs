@@ -1,73 +1,17 @@
 //! The operator's side of a cluster secret rotation: the report across all members, and the guards of each step.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use anyhow::Context;
 use futures_util::future::join_all;
-use prometheus::IntGauge;
 
-use crate::admin::{
-    AdminError, AdminToken, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport,
-};
+use crate::admin::{AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport};
 use crate::directory::SecretState;
-use crate::env::{blocking, metrics};
-use crate::net::{ClusterSecret, NetError, PeerIdentity};
-use crate::types::NodeId;
+use crate::env::blocking;
+use crate::node::config::{Kept, KeptError};
+use crate::node::secrets::Secrets;
 
-use super::config::{Config, Kept, KeptError, RootCredential, Secret, derived_admin_token};
 use super::control::Control;
-
-static HAS_PREVIOUS: LazyLock<IntGauge> = LazyLock::new(|| {
-    metrics::gauge(
-        "quorate_previous_secret_accepted",
-        "1 while the node accepts cluster.previous_secret, otherwise 0.",
-    )
-});
-
-/// The cluster secrets of a running node.
-#[derive(Clone)]
-pub(super) struct Secrets {
-    pub(super) current: ClusterSecret,
-    pub(super) previous: Option<ClusterSecret>,
-    /// The root credential derived from the previous secret, unless the operator configured it explicitly.
-    previous_root: Option<RootCredential>,
-    data_dir: PathBuf,
-}
-
-impl Secrets {
-    /// Parses the secrets of a complete configuration. `root` is the root credential that the node maintains.
-    pub(super) fn of(config: &Config, root: Option<&RootCredential>) -> anyhow::Result<Self> {
-        let parse = |secret: &Secret| ClusterSecret::parse(secret.reveal());
-        let current = parse(config.cluster.secret.as_ref().context("cluster.secret is missing")?)?;
-        let previous = config.cluster.previous_secret.as_ref().map(parse).transpose()?;
-        HAS_PREVIOUS.set(i64::from(previous.is_some()));
-        let is_unused =
-            |it: &RootCredential| root.is_none_or(|root| root.access_key_id != it.access_key_id);
-        let previous_root = previous.as_ref().map(RootCredential::derive).filter(is_unused);
-        Ok(Self { current, previous, previous_root, data_dir: config.node.data_dir.clone() })
-    }
-
-    /// The certificates of `node`.
-    pub(super) fn identity(&self, node: NodeId) -> Result<PeerIdentity, NetError> {
-        PeerIdentity::derive_with_previous(&self.current, self.previous.as_ref(), node)
-    }
-
-    /// The cluster name for gossip. Nodes of older releases check it, and they have only the previous secret.
-    pub(super) fn gossip_name(&self) -> String {
-        hex::encode(&self.previous.as_ref().unwrap_or(&self.current).derive("gossip")[..8])
-    }
-
-    /// The tokens that the admin API accepts. A token derived from the previous secret is valid as long as that secret.
-    pub(super) fn admin_token(&self, token: &str) -> AdminToken {
-        let is_derived = token == derived_admin_token(&self.current);
-        match self.previous.as_ref().filter(|_| is_derived) {
-            Some(previous) => AdminToken::new(token).or(&derived_admin_token(previous)),
-            None => AdminToken::new(token),
-        }
-    }
-}
 
 /// The names of the members whose state matches.
 fn names_where(nodes: &[NodeSecret], matches: impl Fn(Option<&SecretState>) -> bool) -> String {

@@ -3,13 +3,15 @@
 use crate::admin::{DiskState, Finding, HealthLevel, NodeStatus, Rebuilt};
 use crate::catalog::ClassFault;
 use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, alike, facts};
+use crate::node::admin::status::name_of;
+use crate::node::start::Node;
+use crate::node::vault;
+use crate::types::counted;
 
-use super::start::Node;
-use super::status::name_of;
-use super::{disk, disks};
+use super::disks;
 
 /// How far a peer says that it has been rebuilt.
-pub(super) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
+pub(in crate::node) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
     let (done, total) = peer.facts.get(facts::REBUILDING)?.split_once('/')?;
     Some(Rebuilt { done: done.parse().ok()?, total: total.parse().ok()? })
 }
@@ -17,7 +19,7 @@ pub(super) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
 impl Node {
     /// Findings about disks, clocks, rebuilding nodes, nodes of other clusters, and this node's
     /// folder.
-    pub(super) fn membership_findings(
+    pub(in crate::node) fn membership_findings(
         &self,
         peers: &[PeerState],
         nodes: &[NodeStatus],
@@ -35,12 +37,12 @@ impl Node {
             nodes
                 .iter()
                 .filter(|node| !is_told(node))
-                .filter_map(|node| disk::finding(node, peers)),
+                .filter_map(|node| disks::finding(node, peers)),
         );
         findings.extend(self.clock_findings(nodes));
         findings.extend(alike_finding(peers));
         findings.extend(self.certificate_finding());
-        findings.extend(super::vault_health::findings(peers));
+        findings.extend(vault::findings(peers));
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
         for peer in self.membership.strangers_among(peers) {
@@ -167,4 +169,35 @@ fn rebuilding(node: &NodeStatus) -> Option<Finding> {
         ),
         next: "leave it running, and keep the other nodes up; quorate repair status".to_owned(),
     })
+}
+
+impl Node {
+    /// The warning about stored objects whose erasure code does not survive the loss of a zone.
+    fn zone_unsafe_finding(&self, peers: &[PeerState]) -> Option<Finding> {
+        let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
+        let counts = up.filter_map(|peer| peer.facts.get(facts::ZONE_UNSAFE)?.parse::<u64>().ok());
+        let objects = counts.fold(0, u64::saturating_add);
+        if objects == 0 {
+            return None;
+        }
+        let faults = self.catalog.class_faults();
+        let obstacle = faults.iter().find(|fault| !matches!(fault, ClassFault::TooWide { .. }));
+        let next = match obstacle {
+            Some(fault) => fault.remedy(),
+            None if self.repair.progress().paused => {
+                "quorate repair resume, because re-encoding is paused together with repair".to_owned()
+            }
+            None => "keep all nodes up while the objects are re-encoded in the background: quorate transfers"
+                .to_owned(),
+        };
+        Some(Finding {
+            code: "OBJECTS_ZONE_UNSAFE".to_owned(),
+            level: HealthLevel::Warn,
+            summary: format!(
+                "{} would not survive the loss of a zone, because one zone holds too many fragments",
+                counted(objects, "erasure-coded object")
+            ),
+            next,
+        })
+    }
 }

@@ -26,33 +26,33 @@ use crate::directory::{
 };
 use crate::env::Monotonic;
 use crate::membership::Liveness;
+use crate::node::peer_readiness::PeerReadiness;
+use crate::node::secrets::Secrets;
+use crate::node::start::Node;
 use crate::replication::Level;
 use crate::ring::PartitionCount;
 use crate::s3::Health;
 use crate::topology::{LayoutInfo, PlanReport, StageRequest, Transfers};
 use crate::types::{Key, NodeId, Zone};
 
-use super::peer_readiness::PeerReadiness;
-use super::secret_rotation::Secrets;
-use super::start::Node;
 use super::traffic::Traffic;
 
 /// For so long after its start a node is not ready without its vote.
 const VOTE_AWAITED: Duration = Duration::from_secs(5);
 
 /// A node as the admin API sees it.
-pub(super) struct Control {
-    pub(super) node: Arc<Node>,
-    pub(super) partitions: PartitionCount,
-    pub(super) default_level: Level,
+pub(in crate::node) struct Control {
+    pub(in crate::node) node: Arc<Node>,
+    pub(in crate::node) partitions: PartitionCount,
+    pub(in crate::node) default_level: Level,
     /// How many other nodes the configuration names.
-    pub(super) others: usize,
+    pub(in crate::node) others: usize,
     /// Whether what there is to be from the start is there.
-    pub(super) has_begun: AtomicBool,
-    pub(super) started: Monotonic,
-    pub(super) traffic: Traffic,
-    pub(super) secrets: Secrets,
-    pub(super) peers: Arc<PeerReadiness>,
+    pub(in crate::node) has_begun: AtomicBool,
+    pub(in crate::node) started: Monotonic,
+    pub(in crate::node) traffic: Traffic,
+    pub(in crate::node) secrets: Secrets,
+    pub(in crate::node) peers: Arc<PeerReadiness>,
 }
 
 /// What owners have: the names of their buckets, and grants for those of others.
@@ -118,7 +118,7 @@ impl Control {
     }
 
     /// Why requests cannot be served now.
-    pub(super) fn obstacle(&self) -> Option<String> {
+    pub(in crate::node) fn obstacle(&self) -> Option<String> {
         self.no_member().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
             stopped.or_else(|| self.node.directory.unready())

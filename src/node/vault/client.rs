@@ -17,11 +17,11 @@ use crate::catalog::{KeeperError, OuterKeeper};
 use crate::client::{Answer, Authorization, Call, Client, Endpoint, Silence, Trust, encoded};
 use crate::directory::KeyName;
 use crate::env::{Next, Step, Worker, metrics};
+use crate::node::config::Vault;
+use crate::node::start::Node;
 
-use super::config::Vault;
-use super::start::Node;
-use super::vault_health::{Operation, VaultHealth, outcome_label};
-use super::vault_token::{Lease, VaultToken};
+use super::health::{Operation, VaultHealth, outcome_label};
+use super::token::{Lease, VaultToken};
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,7 +49,7 @@ static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// This node's connection to Vault.
-pub(super) struct VaultKeeper {
+pub(in crate::node) struct VaultKeeper {
     client: Client,
     endpoint: Endpoint,
     mount: String,
@@ -90,7 +90,7 @@ impl VaultKeeper {
     ///
     /// # Errors
     /// If the configuration is invalid.
-    pub(super) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
+    pub(in crate::node) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(url) = &vault.url else { return Ok(None) };
         let uri: Uri = url.parse().with_context(|| format!("vault.url '{url}' is no URL"))?;
         let Some(endpoint) = Endpoint::of(&uri) else {
@@ -234,7 +234,7 @@ impl VaultKeeper {
     }
 
     /// The worker that re-reads and renews the token, and keeps the health finding current.
-    pub(super) fn watcher(self: &Arc<Self>) -> Worker {
+    pub(in crate::node) fn watcher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> =
             |keeper| async move { Some(keeper.upgrade()?.check().await) }.boxed();
         Worker::new("vault", Next::now(), Arc::downgrade(self), step)

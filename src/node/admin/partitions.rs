@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::admin::{PartitionInfo, PartitionsReport};
+use crate::node::start::{COPIES, Node};
 use crate::replication::{Command, Keepers};
 use crate::ring::Layout;
 use crate::types::NodeId;
-
-use super::start::{COPIES, Node};
 
 impl Node {
     /// All partitions of `layout`. Proofs are asked of the nodes that are up.

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use crate::admin::{AdminError, CREDENTIALS_SEALED, ErrorKind, Finding, HealthLevel};
 use crate::directory::is_named_key;
 use crate::membership::Liveness;
+use crate::node::start::Node;
 
 use super::findings::some_of;
-use super::start::Node;
 
 impl Node {
     /// Findings about this node's secret and those of its peers.
@@ -19,7 +19,7 @@ impl Node {
     }
 
     /// Fails if this node has the wrong secret. Its lists of credentials and keys would look empty.
-    pub(super) fn check_secret(&self) -> Result<(), AdminError> {
+    pub(in crate::node) fn check_secret(&self) -> Result<(), AdminError> {
         let findings = if self.has_wrong_secret() { self.secret_findings() } else { Vec::new() };
         findings.into_iter().next().map_or(Ok(()), |finding| {
             Err(AdminError::new(ErrorKind::Conflict, finding.summary).next(finding.next))

@@ -12,7 +12,7 @@ use super::founding::{first_step, is_left_out};
 
 impl Control {
     /// Why this node is no member of a cluster, if it is none.
-    pub(super) fn no_member(&self) -> Option<String> {
+    pub(in crate::node) fn no_member(&self) -> Option<String> {
         let name = &self.node.settings.name;
         match self.node.membership.holder().current() {
             None if is_left_out(&self.node.membership.gossip().peers()) => Some(format!(

@@ -18,8 +18,7 @@ use crate::catalog::{KeeperError, vault_key_version};
 use crate::directory::KeyName;
 use crate::env::{Clock, Monotonic, metrics};
 use crate::membership::{Gossip, Liveness, PeerState};
-
-use super::status::name_of;
+use crate::node::admin::status::name_of;
 
 /// The gossip fact: `LEVEL KIND MESSAGE` of the node's worst fault, or empty.
 const FACT: &str = "vault";
@@ -271,7 +270,7 @@ impl VaultHealth {
 }
 
 /// One finding for each kind of fault that nodes report, with the message of the worst report.
-pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |kind: Kind| {
         let report_of = |peer: &PeerState| {
             let (level, rest) = peer.facts.get(FACT)?.split_once(' ')?;

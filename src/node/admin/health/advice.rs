@@ -26,7 +26,7 @@ const MEMBERSHIP_COMMANDS: [&str; 4] =
     ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
 
 /// The facts that decide which remedies work.
-pub(super) struct Situation<'a> {
+pub(in crate::node) struct Situation<'a> {
     /// Members that are down and that the cluster waits for.
     down: Vec<&'a NodeStatus>,
     /// Members that are being rebuilt.
@@ -46,7 +46,7 @@ fn warning(code: &str, summary: String, next: String) -> Finding {
 }
 
 impl<'a> Situation<'a> {
-    pub(super) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
+    pub(in crate::node) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
         let voters = layout.map(|layout| layout.deciders().nodes).unwrap_or_default();
         let lost = layout.map(|layout| layout.course().lost.clone()).unwrap_or_default();
         Self::among(nodes, &voters, &lost)
@@ -79,7 +79,7 @@ impl<'a> Situation<'a> {
     }
 
     /// The step that restores a majority of the metadata voters, if there is none.
-    pub(super) fn restore_majority(&self) -> Option<String> {
+    pub(in crate::node) fn restore_majority(&self) -> Option<String> {
         if self.missing_voters.is_empty() {
             return None;
         }
@@ -96,7 +96,7 @@ impl<'a> Situation<'a> {
 
     /// The findings about members that are down, and about the metadata voters. `loses_data` reports whether giving
     /// up a node would lose acknowledged data.
-    pub(super) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
+    pub(in crate::node) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
         let down = self.down.iter().map(|node| {
             let summary = format!("node {} ({}) is down", node.name, node.address);
             let next = format!(
@@ -138,7 +138,7 @@ impl<'a> Situation<'a> {
     }
 
     /// Replaces the general advice of findings with the step that applies now.
-    pub(super) fn adapt(&self, findings: &mut [Finding]) {
+    pub(in crate::node) fn adapt(&self, findings: &mut [Finding]) {
         let is_paused = findings.iter().any(|finding| finding.code == "REPAIR_PAUSED");
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
         let is_stalled = findings.iter().any(|finding| finding.code == "PLAN_STALLED");
@@ -179,7 +179,7 @@ impl<'a> Situation<'a> {
 }
 
 /// The finding that the running plan makes no progress.
-pub(super) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
+pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
     let summary = format!(
         "the membership change is stalled at {} of {} partitions: {}",
         plan.done,

@@ -8,9 +8,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::env::{Tasks, blocking};
+use crate::node::config::Secret;
 use crate::types::{bare, text_of};
-
-use super::config::Secret;
 
 /// The shortest time between two checks of a token that is about to expire.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);

@@ -15,8 +15,7 @@ use crate::admin::{TrafficReport, TrafficSample};
 use crate::env::metrics::LATENCY_BUCKETS;
 use crate::env::{Next, Step, UnixMillis, Worker};
 use crate::membership::{Liveness, PeerState};
-
-use super::start::Node;
+use crate::node::start::Node;
 
 const STEP: Duration = Duration::from_secs(10);
 /// An hour of steps.
@@ -126,14 +125,14 @@ impl Counts {
 }
 
 /// Whether a node tells that it served no client in its last step. One that tells nothing may have.
-pub(super) fn is_idle(peer: &PeerState) -> bool {
+pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
     let counts = peer.facts.get(FACT).and_then(|fact| Counts::of_fact(fact));
     counts.is_some_and(|counts| counts == Counts::default())
 }
 
 /// The samples of the last hour. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
+pub(in crate::node) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
 
 struct Sampler {
     node: Weak<Node>,
@@ -143,7 +142,7 @@ struct Sampler {
 
 impl Traffic {
     /// Takes samples from now on, for as long as there is that node.
-    pub(super) fn of(node: &Arc<Node>) -> Self {
+    pub(in crate::node) fn of(node: &Arc<Node>) -> Self {
         let traffic = Self::default();
         let sampler =
             Sampler { node: Arc::downgrade(node), traffic: traffic.clone(), before: Counts::now() };

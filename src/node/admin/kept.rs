@@ -8,9 +8,8 @@ use futures_util::future::join_all;
 use crate::admin::{HintsReport, KeptHints};
 use crate::env::{deadline_in, timeout_at};
 use crate::membership::Liveness;
+use crate::node::start::Node;
 use crate::types::{ByteCount, NodeId};
-
-use super::start::Node;
 
 /// How long a node may take to say what it keeps.
 const ANSWER_MAX: Duration = Duration::from_secs(1);

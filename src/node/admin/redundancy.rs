@@ -3,80 +3,22 @@
 use std::time::Duration;
 
 use crate::admin::{
-    AdminError, ErrorKind, Finding, HealthLevel, Redundancy, RepairAction, RepairNode,
-    RepairReport, RepairRequest, RepairRun, Unproven,
+    AdminError, ErrorKind, Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest,
+    RepairRun, Unproven,
 };
 use crate::causality::HybridTime;
-use crate::object_health::ClusterObjects;
+use crate::node::start::Node;
 use crate::replication::{Command, Inventory, PartitionRedundancy, ReplicationError};
 use crate::ring::Partition;
 use crate::types::NodeId;
 
 use super::founding::first_step;
-use super::start::Node;
 
 /// Partitions that a report names one by one.
 const UNPROVEN_MAX: usize = 100;
 
-/// What health says of redundancy.
-pub(super) struct Proof {
-    pub(super) redundancy: Redundancy,
-    paused: usize,
-}
-
-impl Proof {
-    /// The part of the health line.
-    pub(super) fn summary(&self) -> String {
-        let Redundancy { proven, partitions, oldest_proof_seconds, .. } = &self.redundancy;
-        let oldest = oldest_proof_seconds.map(|seconds| format!(" (oldest {seconds} s ago)"));
-        format!("{proven}/{partitions} partitions fully proven{}", oldest.unwrap_or_default())
-    }
-
-    /// What is not as it should be.
-    pub(super) fn findings(&self) -> Vec<Finding> {
-        let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
-            &self.redundancy;
-        let mut findings = Vec::new();
-        let mut warn = |code: &str, summary: String, next: &str| {
-            findings.push(Finding {
-                code: code.to_owned(),
-                level: HealthLevel::Warn,
-                summary,
-                next: next.to_owned(),
-            });
-        };
-        if proven < partitions {
-            let summary = format!(
-                "{} of {partitions} partitions have no proof of the last {fresh_seconds} s, made \
-                 since their owners were started, that all their copies agree; {never_proven} of \
-                 them never had one",
-                partitions - proven
-            );
-            warn("NOT_PROVEN", summary, "quorate repair start --wait");
-        }
-        if *rows_missing > 0 {
-            let summary =
-                format!("{rows_missing} rows wait for bytes that are not on all their owners");
-            warn("BYTES_MISSING", summary, "quorate repair status");
-        }
-        if self.paused > 0 {
-            let summary = format!("repair is paused on {} nodes", self.paused);
-            warn("REPAIR_PAUSED", summary, "quorate repair resume");
-        }
-        findings
-    }
-}
-
 impl Node {
-    /// What is proven, as all nodes together know it; `None` before the first layout.
-    pub(super) async fn proof(&self) -> Option<(Proof, ClusterObjects)> {
-        let mut inventory = self.repair.inventory(Command::Tell).await.ok()?;
-        let objects = self.check_objects(&mut inventory).await;
-        let paused = inventory.nodes.values().filter(|node| node.paused).count();
-        Some((Proof { redundancy: self.redundancy(&inventory), paused }, objects))
-    }
-
-    fn redundancy(&self, inventory: &Inventory) -> Redundancy {
+    pub(super) fn redundancy(&self, inventory: &Inventory) -> Redundancy {
         let fresh = self.repair.settings().fresh();
         let summary = inventory.summary(self.seams.clock.wall().0, fresh);
         Redundancy {

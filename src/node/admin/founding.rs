@@ -8,18 +8,15 @@
 //!   succeeds; members that missed the layout are brought it, or fetch it. So it does if members were changed since.
 //! - *A member was started without its disk while no peer answered.* It is nobody, and says why
 //!   instead of proposing another founding.
-//! - *Zone or capacity are changed later.* The layout counts, and the node says so when it starts.
 
 use std::time::Duration;
 
 use crate::admin::{AdminError, ErrorKind, Finding, HealthLevel, InitReport, InitRequest};
 use crate::membership::{BootstrapError, Liveness, PeerState, facts};
-use crate::ring::{Layout, LayoutVersion, Member};
-use crate::types::{ByteCount, NodeId};
+use crate::ring::{Layout, LayoutVersion};
+use crate::types::NodeId;
 
-use super::config::Node as Configured;
 use super::control::Control;
-use super::start::Foundation;
 
 /// The code of the finding that the node that answers is no member.
 const NOT_A_MEMBER: &str = "NOT_A_MEMBER";
@@ -131,7 +128,7 @@ pub(super) fn first_step(peers: &[PeerState]) -> String {
 }
 
 /// Whether there is a cluster that this node, which has no layout, is no member of.
-pub(super) fn is_left_out(peers: &[PeerState]) -> bool {
+pub(in crate::node) fn is_left_out(peers: &[PeerState]) -> bool {
     peers.iter().any(|peer| peer.facts.get(facts::LAYOUT).is_some_and(|version| version != "0"))
 }
 
@@ -166,46 +163,15 @@ pub(super) fn removed(layout: &Layout, own: NodeId) -> Option<Finding> {
     })
 }
 
-/// Says which settings of this node the layout has otherwise, and how to change that.
-pub(super) fn warn_of_changes(configured: &Configured, foundation: &Foundation) {
-    let layout = foundation.holder.current();
-    let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
-    for change in member.map(|member| overruled(configured, member)).unwrap_or_default() {
-        tracing::warn!("{change}");
-    }
-}
-
-fn overruled(configured: &Configured, member: &Member) -> Vec<String> {
-    let mut changes = Vec::new();
-    let change = format!("to change that: quorate layout stage set {}", configured.name);
-    if configured.zone != member.zone.as_str() {
-        let (zone, in_force) = (&configured.zone, &member.zone);
-        changes.push(format!(
-            "node.zone is '{zone}', in force is '{in_force}'; {change} --zone {zone}"
-        ));
-    }
-    // The layout counts whole GiB.
-    let gib = configured.capacity.0.div_ceil(1 << 30);
-    if gib != u64::from(member.capacity.0) {
-        let in_force = ByteCount::gib(u64::from(member.capacity.0));
-        changes.push(format!(
-            "node.capacity is {}, in force is {in_force}; {change} --capacity {gib}GiB",
-            configured.capacity
-        ));
-    }
-    changes
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{agree, first_step, no_layout, overruled, refuse_to_be_alone, removed};
+    use super::{agree, first_step, no_layout, refuse_to_be_alone, removed};
     use crate::admin::ErrorKind;
     use crate::membership::{Liveness, PeerState};
-    use crate::node::config::Node;
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ByteCount, ClusterId, NodeId, Zone};
+    use crate::types::{ClusterId, NodeId, Zone};
 
     fn member(number: u8) -> Member {
         Member {
@@ -281,28 +247,5 @@ mod tests {
 
         assert_eq!(left_out.code, "NOT_A_MEMBER");
         assert!(left_out.next.contains("quorate node add n4") && left_out.next.contains("mounted"));
-    }
-
-    #[test]
-    fn what_the_layout_fixed_is_not_changed_by_the_configuration() {
-        let configured = |zone: &str, capacity| Node {
-            name: "n1".to_owned(),
-            zone: zone.to_owned(),
-            capacity,
-            ..Node::default()
-        };
-
-        assert!(overruled(&configured("a", ByteCount::gib(100)), &member(1)).is_empty());
-        assert!(overruled(&configured("a", ByteCount((99 << 30) + 1)), &member(1)).is_empty());
-        let changes = overruled(&configured("b", ByteCount::gib(200)), &member(1));
-
-        assert_eq!(
-            changes,
-            [
-                "node.zone is 'b', in force is 'a'; to change that: quorate layout stage set n1 --zone b",
-                "node.capacity is 200 GiB, in force is 100 GiB; to change that: quorate layout stage set n1 \
-                 --capacity 200GiB",
-            ]
-        );
     }
 }

@@ -8,18 +8,19 @@ use crate::admin::{
     RingReport,
 };
 use crate::membership::{Liveness, PeerState, facts};
+use crate::node::disk;
+use crate::node::start::{COPIES, Node};
 use crate::replication::{Keepers, Level};
 use crate::ring::{Capacity, Layout, Member};
 use crate::topology::is_removed;
 use crate::types::{ByteCount, NodeId, Zone};
 
-use super::advice::{Situation, stalled_plan};
-use super::disk;
-use super::findings;
 use super::founding::{is_left_out, no_layout, removed};
-use super::reach::Reach;
-use super::redundancy::Proof;
-use super::start::{COPIES, Node};
+use super::health::advice::{Situation, stalled_plan};
+use super::health::disks::NEARFULL;
+use super::health::findings;
+use super::health::reach::Reach;
+use super::health::repair::Proof;
 
 fn fact<'a>(peer: &'a PeerState, name: &str) -> Option<&'a str> {
     peer.facts.get(name).map(String::as_str)
@@ -88,7 +89,7 @@ fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
 
 impl Node {
     /// All nodes that gossip lists; those that do not serve yet are down.
-    pub(super) fn peers(&self) -> Vec<PeerState> {
+    pub(in crate::node) fn peers(&self) -> Vec<PeerState> {
         as_serving(self.membership.gossip().peers(), self.coordinator.site().node)
     }
 
@@ -287,7 +288,7 @@ impl Node {
     }
 }
 
-pub(super) fn name_of(peer: &PeerState) -> String {
+pub(in crate::node) fn name_of(peer: &PeerState) -> String {
     fact(peer, facts::NAME).map_or_else(|| peer.node.short(), str::to_owned)
 }
 
@@ -346,7 +347,7 @@ fn health(
 
 /// Sorts the worst findings first. Of those that are equally bad, the one that has time comes last.
 pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
-    (Reverse(finding.level), finding.code == disk::NEARFULL)
+    (Reverse(finding.level), finding.code == NEARFULL)
 }
 
 #[cfg(test)]

@@ -12,19 +12,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::{Finding, HealthLevel, Lacking, READ_ONLY, WithoutQuorum};
 use crate::directory::settings::KvMode;
+use crate::node::start::{COPIES, Node};
 use crate::replication::{Keepers, Level};
 use crate::ring::{Layout, Partition};
 use crate::topology::Uncounted;
 use crate::types::NodeId;
-
-use super::start::{COPIES, Node};
 
 /// Partitions that a finding names one by one; `status -o json` has all of them.
 const NAMED_MAX: usize = 8;
 
 /// What a node can do for its partitions; each can do what those before it can.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Ability {
+pub(in crate::node) enum Ability {
     Down,
     /// It is up, and its disk takes no writes.
     ReadOnly,
@@ -35,7 +34,7 @@ pub(super) enum Ability {
 
 /// Partitions that too few owners can do something for, and the owners that cannot.
 #[derive(Default)]
-pub(super) struct Short {
+pub(in crate::node) struct Short {
     partitions: Vec<Partition>,
     waits_for: BTreeSet<NodeId>,
 }
@@ -59,7 +58,7 @@ impl Short {
         }
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(in crate::node) fn count(&self) -> usize {
         self.partitions.len()
     }
 
@@ -73,27 +72,27 @@ impl Short {
 
 /// Partitions that are short of owners that are up.
 #[derive(Default)]
-pub(super) struct Reach {
-    pub(super) unreadable: Short,
+pub(in crate::node) struct Reach {
+    pub(in crate::node) unreadable: Short,
     /// Those of which too few owners take writes, the unreadable ones among them.
-    pub(super) unwritable: Short,
+    pub(in crate::node) unwritable: Short,
     /// Those whose strong keys cannot be decided: some owners that are up have no vote, or cannot
     /// store one.
-    pub(super) undecided: Short,
+    pub(in crate::node) undecided: Short,
     /// How many have an owner down, whatever that means for their keys.
     under_replicated: usize,
 }
 
 /// The quorums that the buckets need.
-pub(super) struct Demands {
+pub(in crate::node) struct Demands {
     /// Replication factors that need a majority of their owners.
-    pub(super) majorities: BTreeSet<usize>,
+    pub(in crate::node) majorities: BTreeSet<usize>,
     /// The replication factor and the level of each bucket.
-    pub(super) levels: BTreeSet<(usize, Level)>,
+    pub(in crate::node) levels: BTreeSet<(usize, Level)>,
 }
 
 /// What the members can do for each partition.
-pub(super) fn reach(
+pub(in crate::node) fn reach(
     layout: &Layout,
     demands: &Demands,
     of: &dyn Fn(NodeId) -> Ability,
@@ -163,7 +162,7 @@ fn deciding(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usiz
 
 impl Node {
     /// The quorums that [`reach`] is to judge.
-    pub(super) fn quorum_demands(&self) -> Demands {
+    pub(in crate::node) fn quorum_demands(&self) -> Demands {
         let buckets = self.directory.buckets();
         Demands {
             majorities: deciding(buckets.iter().map(|it| (it.n, it.level, it.settings.kv))),
@@ -174,7 +173,7 @@ impl Node {
 
 impl Reach {
     /// The partitions by number, and the nodes by name.
-    pub(super) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
+    pub(in crate::node) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
         WithoutQuorum {
             all: self.unreadable.named(name),
             writes: self.unwritable.named(name),
@@ -183,7 +182,7 @@ impl Reach {
     }
 
     /// What an operator is told, with the names that [`Reach::named`] gave.
-    pub(super) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
+    pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
         let mut find = |code: &str, level: HealthLevel, summary: String, next: &str| {
             let (code, next) = (code.to_owned(), next.to_owned());

@@ -1,0 +1,79 @@
+//! The backend of `quorate disk`: lists, retires and replaces the disks of this node.
+
+use std::path::Path;
+
+use crate::admin::{AdminError, DiskChange, DiskInfo, DisksReport, ErrorKind};
+use crate::node::disks::folder_name;
+use crate::node::start::Node;
+use crate::store::{DiskFacts, DiskRefusal};
+use crate::types::ByteCount;
+
+use super::health::disks::trouble;
+
+fn refusal(refusal: &DiskRefusal) -> AdminError {
+    let (kind, next) = match refusal {
+        DiskRefusal::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
+        DiskRefusal::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
+        DiskRefusal::NotNamed(_) => {
+            (ErrorKind::NotFound, "add it to node.disks, and start the node again".to_owned())
+        }
+        DiskRefusal::NoRoom { .. } => (
+            ErrorKind::Conflict,
+            "add a disk to node.disks and start the node again, or delete objects".to_owned(),
+        ),
+        DiskRefusal::InUse(folder) => {
+            (ErrorKind::Conflict, format!("first: quorate disk retire {folder} --wait"))
+        }
+        DiskRefusal::StillThere(_) => (
+            ErrorKind::Conflict,
+            "mount a new disk there; to try the old one once more, start the node again".to_owned(),
+        ),
+        DiskRefusal::Unusable { .. } => (
+            ErrorKind::Conflict,
+            "mount the right disk there, and give it to the node's user; it must be empty"
+                .to_owned(),
+        ),
+        DiskRefusal::Store(_) => (ErrorKind::Unavailable, "look at the node's log".to_owned()),
+    };
+    AdminError::new(kind, refusal.to_string()).next(next)
+}
+
+fn info(disk: DiskFacts) -> DiskInfo {
+    DiskInfo {
+        next: trouble(disk.condition, &disk.folder).map(|trouble| trouble.next),
+        folder: disk.folder,
+        id: disk.id,
+        state: disk.condition,
+        reason: disk.reason,
+        total: disk.space.map(|space| ByteCount(space.total)),
+        free: disk.space.map(|space| ByteCount(space.free)),
+        held: disk.figures.map(|figures| ByteCount(figures.live_bytes)),
+        extents_left: disk.extents_left,
+    }
+}
+
+impl Node {
+    /// This node's disks; before that, has a change made.
+    pub(super) async fn change_disks(
+        &self,
+        change: Option<DiskChange>,
+    ) -> Result<DisksReport, AdminError> {
+        let (disks, name) = (self.blobs.segments(), |name: &str| folder_name(Path::new(name)));
+        let changed = match change {
+            None => Ok(()),
+            Some(DiskChange::Retire(disk)) => disks.retire(&name(&disk)).await,
+            Some(DiskChange::Keep(disk)) => disks.keep(&name(&disk)).await,
+            Some(DiskChange::Replace(folder)) => disks.replace(&name(&folder)).await,
+        };
+        changed.map_err(|error| refusal(&error))?;
+        // Who has just seen how the disks stand is to find the same in `status`.
+        self.look_at_disks();
+        Ok(DisksReport {
+            node: self.settings.name.clone(),
+            capacity: self.capacity(),
+            capacity_is_limit: self.settings.capacity_is_limit,
+            total: ByteCount(disks.space().map_or(0, |space| space.total)),
+            disks: disks.facts().into_iter().map(info).collect(),
+        })
+    }
+}

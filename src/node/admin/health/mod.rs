@@ -1,0 +1,13 @@
+//! The health checks behind `quorate status` and `/health/cluster`.
+//!
+//! Each check turns gossip, the layout or local state into findings. A finding has a stable code, a
+//! severity, a summary and a suggested next step. `advice` then adapts the next steps to the state
+//! of the cluster.
+
+pub(super) mod advice;
+pub(in crate::node) mod disks;
+pub(super) mod findings;
+mod objects;
+pub(in crate::node) mod reach;
+pub(super) mod repair;
+mod secrets;

@@ -1,0 +1,23 @@
+//! The backend of the admin API.
+//!
+//! `crate::admin` defines the routes, the JSON types and the `ClusterControl` trait. This module
+//! implements that trait for a running node: `control` receives every call, and most commands have
+//! a file of their own. The health checks behind `quorate status` are in `health`.
+
+pub(super) mod control;
+mod disks;
+mod encryption;
+pub(super) mod founding;
+pub(super) mod health;
+mod history;
+mod kept;
+mod levels;
+mod members;
+mod object_health;
+mod partitions;
+mod rebuild_approval;
+mod redundancy;
+mod secret_rotation;
+pub(super) mod status;
+pub(super) mod traffic;
+mod workers;

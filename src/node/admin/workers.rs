@@ -1,0 +1,49 @@
+//! The report of this node's background workers, for `quorate workers`.
+
+use std::time::Duration;
+
+use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
+use crate::env::{Doing, Monotonic, WorkerState};
+use crate::node::start::Node;
+
+/// Whole milliseconds.
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// A worker at that moment of its clock, as operators see it.
+fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
+    let (activity, since, until, is_called) = match state.doing {
+        Doing::Working(since) => (WorkerActivity::Working, Some(since), None, false),
+        Doing::Waiting { until, is_callable } => {
+            (WorkerActivity::Waiting, None, until, is_callable)
+        }
+        Doing::Ended => (WorkerActivity::Done, None, None, false),
+    };
+    WorkerInfo {
+        name: state.name.to_owned(),
+        activity,
+        working_ms: since.map(|since| millis(now.since(since))),
+        next_in_ms: until.map(|until| millis(until.since(now))),
+        is_called,
+        steps: state.steps,
+        errors: state.errors,
+        error: state.error,
+        last: state.last.map(|last| LastStepInfo {
+            ago_ms: millis(now.since(last.begun)),
+            took_ms: millis(last.took),
+            count: last.done,
+        }),
+        counts: (!state.counts.is_empty()).then(|| state.counts.to_owned()),
+        total: state.total,
+    }
+}
+
+impl Node {
+    /// What this node does beside requests.
+    pub(super) fn workers_report(&self) -> WorkersReport {
+        let now = self.seams.clock.monotonic();
+        let workers = self.workers.states().into_iter().map(|state| info(state, now));
+        WorkersReport { node: self.settings.name.clone(), workers: workers.collect() }
+    }
+}

@@ -1,0 +1,80 @@
+//! Startup warnings for settings that the layout overrides.
+//!
+//! `node.zone` and `node.capacity` are copied into the layout when a node becomes a member. If the
+//! configuration changes later, the layout takes precedence, and the node logs the difference.
+
+use crate::ring::Member;
+use crate::types::ByteCount;
+
+use super::config::Node as Configured;
+use super::start::Foundation;
+
+/// Says which settings of this node the layout has otherwise, and how to change that.
+pub(super) fn warn_of_changes(configured: &Configured, foundation: &Foundation) {
+    let layout = foundation.holder.current();
+    let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
+    for change in member.map(|member| overruled(configured, member)).unwrap_or_default() {
+        tracing::warn!("{change}");
+    }
+}
+
+fn overruled(configured: &Configured, member: &Member) -> Vec<String> {
+    let mut changes = Vec::new();
+    let change = format!("to change that: quorate layout stage set {}", configured.name);
+    if configured.zone != member.zone.as_str() {
+        let (zone, in_force) = (&configured.zone, &member.zone);
+        changes.push(format!(
+            "node.zone is '{zone}', in force is '{in_force}'; {change} --zone {zone}"
+        ));
+    }
+    // The layout counts whole GiB.
+    let gib = configured.capacity.0.div_ceil(1 << 30);
+    if gib != u64::from(member.capacity.0) {
+        let in_force = ByteCount::gib(u64::from(member.capacity.0));
+        changes.push(format!(
+            "node.capacity is {}, in force is {in_force}; {change} --capacity {gib}GiB",
+            configured.capacity
+        ));
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::overruled;
+    use crate::node::config::Node;
+    use crate::ring::{Capacity, Member};
+    use crate::types::{ByteCount, NodeId, Zone};
+
+    fn member(number: u8) -> Member {
+        Member {
+            node: NodeId::from_bytes([number; 16]),
+            zone: Zone::new("a"),
+            capacity: Capacity(100),
+            tags: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn what_the_layout_fixed_is_not_changed_by_the_configuration() {
+        let configured = |zone: &str, capacity| Node {
+            name: "n1".to_owned(),
+            zone: zone.to_owned(),
+            capacity,
+            ..Node::default()
+        };
+
+        assert!(overruled(&configured("a", ByteCount::gib(100)), &member(1)).is_empty());
+        assert!(overruled(&configured("a", ByteCount((99 << 30) + 1)), &member(1)).is_empty());
+        let changes = overruled(&configured("b", ByteCount::gib(200)), &member(1));
+
+        assert_eq!(
+            changes,
+            [
+                "node.zone is 'b', in force is 'a'; to change that: quorate layout stage set n1 --zone b",
+                "node.capacity is 200 GiB, in force is 100 GiB; to change that: quorate layout stage set n1 \
+                 --capacity 200GiB",
+            ]
+        );
+    }
+}

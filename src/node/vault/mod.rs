@@ -1,0 +1,8 @@
+//! The client for HashiCorp Vault and OpenBao, which can serve as the cluster's external KMS.
+
+mod client;
+mod health;
+mod token;
+
+pub(super) use client::VaultKeeper;
+pub(super) use health::findings;
