@@ -11,15 +11,13 @@
 
 use std::time::Duration;
 
-use crate::admin::{AdminError, ErrorKind, Finding, HealthLevel, InitReport, InitRequest};
+use crate::admin::{AdminError, ErrorKind, Finding, InitReport, InitRequest};
 use crate::membership::{BootstrapError, Liveness, PeerState, facts};
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::NodeId;
 
 use super::control::Control;
-
-/// The code of the finding that the node that answers is no member.
-const NOT_A_MEMBER: &str = "NOT_A_MEMBER";
+use super::health::codes::HealthCode;
 
 impl Control {
     /// Writes the first layout. If there is one of as many nodes, brings it to all of them again.
@@ -135,31 +133,21 @@ pub(in crate::node) fn is_left_out(peers: &[PeerState]) -> bool {
 /// What is to be done about the node of that name, which has no layout.
 pub(super) fn no_layout(name: &str, peers: &[PeerState]) -> Finding {
     match is_left_out(peers) {
-        true => Finding {
-            code: NOT_A_MEMBER.to_owned(),
-            level: HealthLevel::Warn,
-            summary: "this node is no member of the cluster yet, and serves nothing".to_owned(),
-            next: format!(
+        true => HealthCode::NotAMember.finding("this node is no member of the cluster yet, and serves nothing", format!(
                 "quorate node add {name}, on a member; but if it was one: see that its disk is mounted, and \
                  start it again"
-            ),
-        },
-        false => Finding {
-            code: "NO_LAYOUT".to_owned(),
-            level: HealthLevel::Critical,
-            summary: "this cluster has no layout yet and serves nothing".to_owned(),
-            next: first_step(peers),
-        },
+            )),
+        false => HealthCode::NoLayout.finding("this cluster has no layout yet and serves nothing", first_step(peers)),
     }
 }
 
 /// What is to be done about the node that answers, if the layout does not name it any more.
 pub(super) fn removed(layout: &Layout, own: NodeId) -> Option<Finding> {
-    layout.member(own).is_none().then(|| Finding {
-        code: NOT_A_MEMBER.to_owned(),
-        level: HealthLevel::Warn,
-        summary: "this node was removed from the cluster, and serves nothing".to_owned(),
-        next: "switch it off, and erase its disk".to_owned(),
+    layout.member(own).is_none().then(|| {
+        HealthCode::NotAMember.finding(
+            "this node was removed from the cluster, and serves nothing",
+            "switch it off, and erase its disk",
+        )
     })
 }
 

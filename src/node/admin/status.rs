@@ -17,7 +17,7 @@ use crate::types::{ByteCount, NodeId, Zone};
 
 use super::founding::{is_left_out, no_layout, removed};
 use super::health::advice::{Situation, stalled_plan};
-use super::health::disks::NEARFULL;
+use super::health::codes::HealthCode;
 use super::health::findings;
 use super::health::reach::Reach;
 use super::health::repair::Proof;
@@ -347,15 +347,14 @@ fn health(
 
 /// Sorts the worst findings first. Of those that are equally bad, the one that has time comes last.
 pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
-    (Reverse(finding.level), finding.code == NEARFULL)
+    (Reverse(finding.level), finding.code == HealthCode::DiskNearlyFull.name())
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{as_serving, is_meant, urgency};
-    use crate::admin::{Finding, HealthLevel};
+    use super::{HealthCode, as_serving, is_meant, urgency};
     use crate::membership::{Liveness, PeerState, facts};
     use crate::ring::{Capacity, Member};
     use crate::types::{NodeId, Zone};
@@ -402,21 +401,13 @@ mod tests {
 
     #[test]
     fn a_disk_that_fills_up_is_named_after_what_does_not_work_now() {
-        let finding = |code: &str, level| Finding {
-            code: code.to_owned(),
-            level,
-            summary: String::new(),
-            next: String::new(),
-        };
-        let mut findings = [
-            finding("DISK_NEARFULL", HealthLevel::Warn),
-            finding("NODE_DOWN", HealthLevel::Warn),
-            finding("READ_ONLY", HealthLevel::Critical),
-        ];
+        let mut findings =
+            [HealthCode::DiskNearlyFull, HealthCode::NodeDown, HealthCode::PartitionReadOnly]
+                .map(|code| code.finding("", ""));
 
         findings.sort_by_key(urgency);
 
         let codes: Vec<&str> = findings.iter().map(|finding| &*finding.code).collect();
-        assert_eq!(codes, ["READ_ONLY", "NODE_DOWN", "DISK_NEARFULL"]);
+        assert_eq!(codes, ["PARTITION_READ_ONLY", "NODE_DOWN", "DISK_NEARFULL"]);
     }
 }

@@ -13,11 +13,12 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use tokio::sync::Notify;
 
-use crate::admin::{Finding, HealthLevel};
+use crate::admin::Finding;
 use crate::catalog::{KeeperError, vault_key_version};
 use crate::directory::KeyName;
 use crate::env::{Clock, Monotonic, metrics};
 use crate::membership::{Gossip, Liveness, PeerState};
+use crate::node::admin::health::codes::HealthCode;
 use crate::node::admin::status::name_of;
 
 /// The gossip fact: `LEVEL KIND MESSAGE` of the node's worst fault, or empty.
@@ -35,30 +36,33 @@ const FAULT_LIFETIME: Duration = Duration::from_secs(600);
 struct Kind {
     /// The metric label and the name in gossip.
     label: &'static str,
-    code: &'static str,
+    code: HealthCode,
     remedy: &'static str,
 }
 
 const UNREACHABLE: Kind = Kind {
     label: "unreachable",
-    code: "VAULT_UNREACHABLE",
+    code: HealthCode::VaultUnreachable,
     remedy: "start Vault, or correct vault.url and vault.ca_file",
 };
-const SEALED: Kind =
-    Kind { label: "sealed", code: "VAULT_SEALED", remedy: "unseal Vault: vault operator unseal" };
+const SEALED: Kind = Kind {
+    label: "sealed",
+    code: HealthCode::VaultSealed,
+    remedy: "unseal Vault: vault operator unseal",
+};
 const TOKEN_REJECTED: Kind = Kind {
     label: "token_rejected",
-    code: "VAULT_TOKEN_REJECTED",
+    code: HealthCode::VaultTokenRejected,
     remedy: "write a valid token to vault.token_file, which needs no restart; or change vault.token and restart",
 };
 const PERMISSION_DENIED: Kind = Kind {
     label: "permission_denied",
-    code: "VAULT_PERMISSION_DENIED",
+    code: HealthCode::VaultPermissionDenied,
     remedy: "give the token the policy from docs/encryption.md (vault policy write), and check vault.mount",
 };
 const KEY_UNUSABLE: Kind = Kind {
     label: "key_unusable",
-    code: "VAULT_KEY_UNUSABLE",
+    code: HealthCode::VaultKeyUnusable,
     remedy: "check vault.mount; restore the key in Vault, or lower its min_decryption_version and run: quorate \
              encryption rewrap",
 };
@@ -214,7 +218,7 @@ impl State {
 
 fn log(operation: &str, error: &KeeperError) {
     let Kind { code, remedy, .. } = kind_of(error);
-    tracing::error!(code, operation, %error, remedy, "a Vault request failed");
+    tracing::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
 }
 
 /// Tracks this node's Vault faults and publishes them.
@@ -275,20 +279,15 @@ pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
         let report_of = |peer: &PeerState| {
             let (level, rest) = peer.facts.get(FACT)?.split_once(' ')?;
             let message = rest.strip_prefix(kind.label)?.trim_start().to_owned();
-            let level = if level == "critical" { HealthLevel::Critical } else { HealthLevel::Warn };
-            Some((level, message, name_of(peer)))
+            Some((level == "critical", message, name_of(peer)))
         };
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
         let reports: Vec<_> = up.filter_map(report_of).collect();
-        let (level, message, _) = reports.iter().max()?;
+        let (is_critical, message, _) = reports.iter().max()?;
         let mut nodes: Vec<&str> = reports.iter().map(|(_, _, node)| node.as_str()).collect();
         nodes.sort_unstable();
-        Some(Finding {
-            code: kind.code.to_owned(),
-            level: *level,
-            summary: format!("{message} (reported by {})", nodes.join(", ")),
-            next: kind.remedy.to_owned(),
-        })
+        let summary = format!("{message} (reported by {})", nodes.join(", "));
+        Some(kind.code.conditional_finding(*is_critical, summary, kind.remedy))
     };
     KINDS.into_iter().filter_map(finding).collect()
 }

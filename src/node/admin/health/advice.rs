@@ -7,12 +7,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::admin::{DiskState, Finding, HealthLevel, MemberState, NodeStatus, READ_ONLY};
+use crate::admin::{DiskState, Finding, MemberState, NodeStatus};
 use crate::consensus::majority;
 use crate::membership::Liveness;
 use crate::ring::Layout;
 use crate::topology::PlanProgress;
 use crate::types::NodeId;
+
+use super::codes::HealthCode;
 
 /// The recovery that needs no majority, and works for any number of lost nodes.
 const REBUILD: &str = "start it with an empty data directory and the same node.name, either after \
@@ -39,10 +41,6 @@ pub(in crate::node) struct Situation<'a> {
 
 fn names(nodes: &[&NodeStatus]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
-}
-
-fn warning(code: &str, summary: String, next: String) -> Finding {
-    Finding { code: code.to_owned(), level: HealthLevel::Warn, summary, next }
 }
 
 impl<'a> Situation<'a> {
@@ -104,7 +102,7 @@ impl<'a> Situation<'a> {
                 node.name,
                 self.recovery_of(node, loses_data)
             );
-            warning("NODE_DOWN", summary, next)
+            HealthCode::NodeDown.finding(summary, next)
         });
         let voters = self.restore_majority().map(|next| {
             let summary = format!(
@@ -112,7 +110,7 @@ impl<'a> Situation<'a> {
                  credentials cannot be changed",
                 names(&self.missing_voters)
             );
-            warning("NO_METADATA_QUORUM", summary, next)
+            HealthCode::NoMetadataQuorum.finding(summary, next)
         });
         down.chain(voters).collect()
     }
@@ -139,9 +137,10 @@ impl<'a> Situation<'a> {
 
     /// Replaces the general advice of findings with the step that applies now.
     pub(in crate::node) fn adapt(&self, findings: &mut [Finding]) {
-        let is_paused = findings.iter().any(|finding| finding.code == "REPAIR_PAUSED");
+        let is_reported = |code| findings.iter().any(|it| HealthCode::of(it) == Some(code));
+        let is_paused = is_reported(HealthCode::RepairPaused);
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
-        let is_stalled = findings.iter().any(|finding| finding.code == "PLAN_STALLED");
+        let is_stalled = is_reported(HealthCode::PlanStalled);
         let watch_plan = || {
             let name = &self.given_up.first()?.name;
             Some(match is_stalled {
@@ -154,15 +153,17 @@ impl<'a> Situation<'a> {
         };
         let blocker = || self.start_members().or_else(resume);
         for finding in findings {
-            let next = match finding.code.as_str() {
-                "PARTITION_UNAVAILABLE"
-                | "UNDER_REPLICATED"
-                | "NO_STRONG_QUORUM"
-                | "NO_VOTE"
-                | "NOT_PROVEN"
-                | "PLAN_STALLED" => blocker().or_else(watch_plan),
-                "REBUILDING" => blocker(),
-                READ_ONLY => {
+            let next = match HealthCode::of(finding) {
+                Some(
+                    HealthCode::PartitionUnavailable
+                    | HealthCode::UnderReplicated
+                    | HealthCode::NoStrongQuorum
+                    | HealthCode::NoVote
+                    | HealthCode::NotVerified
+                    | HealthCode::PlanStalled,
+                ) => blocker().or_else(watch_plan),
+                Some(HealthCode::Rebuilding) => blocker(),
+                Some(HealthCode::PartitionReadOnly) => {
                     self.start_members().map(|start| format!("{}; or {start}", finding.next))
                 }
                 _ if MEMBERSHIP_COMMANDS.iter().any(|command| finding.next.contains(command)) => {
@@ -186,14 +187,14 @@ pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
         plan.partitions,
         plan.stalled.as_ref()?
     );
-    Some(warning("PLAN_STALLED", summary, "quorate transfers".to_owned()))
+    Some(HealthCode::PlanStalled.finding(summary, "quorate transfers"))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Situation, warning};
+    use super::{HealthCode, Situation};
     use crate::admin::NodeStatus;
     use crate::types::NodeId;
 
@@ -217,11 +218,11 @@ mod tests {
     }
 
     /// The advice of all findings, after one with this code and advice is added. Every node is a voter.
-    fn advice(nodes: &[NodeStatus], lost: &[u8], code: &str, next: &str) -> Vec<String> {
+    fn advice(nodes: &[NodeStatus], lost: &[u8], code: HealthCode, next: &str) -> Vec<String> {
         let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
         let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();
         let situation = Situation::among(nodes, &voters, &lost);
-        let mut findings = vec![warning(code, String::new(), next.to_owned())];
+        let mut findings = vec![code.finding("", next)];
         findings.extend(situation.findings(&|_| false));
         situation.adapt(&mut findings);
         findings.into_iter().map(|finding| finding.next).collect()
@@ -230,7 +231,7 @@ mod tests {
     #[test]
     fn a_replacement_is_advised_only_if_it_can_be_decided_and_can_finish() {
         let advises_replacement = |nodes: &[NodeStatus]| {
-            advice(nodes, &[], "UNDER_REPLICATED", "").concat().contains("node replace")
+            advice(nodes, &[], HealthCode::UnderReplicated, "").concat().contains("node replace")
         };
         let mut one_voteless = nodes(3, &[3]);
         one_voteless[1].votes = false;
@@ -243,8 +244,8 @@ mod tests {
 
     #[test]
     fn a_node_that_was_given_up_is_asked_for_only_if_the_majority_needs_it() {
-        let waiting = advice(&nodes(3, &[3]), &[3], "UNDER_REPLICATED", "");
-        let stuck = advice(&nodes(3, &[2, 3]), &[3], "UNDER_REPLICATED", "");
+        let waiting = advice(&nodes(3, &[3]), &[3], HealthCode::UnderReplicated, "");
+        let stuck = advice(&nodes(3, &[2, 3]), &[3], HealthCode::UnderReplicated, "");
 
         assert!(
             matches!(&waiting[..], [only] if only.contains("quorate transfers")),
@@ -257,8 +258,8 @@ mod tests {
     fn a_membership_command_comes_after_the_step_that_restores_the_majority() {
         let command = "quorate layout stage set n1";
 
-        assert_eq!(advice(&nodes(3, &[3]), &[], "CAPACITY_REACHED", command)[0], command);
-        let blocked = advice(&nodes(3, &[2, 3]), &[], "CAPACITY_REACHED", command);
+        assert_eq!(advice(&nodes(3, &[3]), &[], HealthCode::CapacityReached, command)[0], command);
+        let blocked = advice(&nodes(3, &[2, 3]), &[], HealthCode::CapacityReached, command);
         assert!(blocked[0].starts_with("first start n2, n3;") && blocked[0].ends_with(command));
     }
 }

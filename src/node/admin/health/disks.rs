@@ -1,21 +1,20 @@
 //! Health findings about disks and capacities, derived from the facts that nodes publish through gossip.
 
-use crate::admin::{DiskState, Finding, HealthLevel, NodeStatus};
+use crate::admin::{DiskState, Finding, NodeStatus};
 use crate::membership::{Liveness, PeerState};
 use crate::node::admin::status::name_of;
 use crate::node::disk::FULL_DIRECTORY;
 use crate::node::disks::{EXCEEDS, REACHED, ROOM, WORST_DISK};
 use crate::store::{DiskCondition, DiskFacts};
 
-/// The code of the finding that a disk is nearly full.
-pub(in crate::node) const NEARFULL: &str = "DISK_NEARFULL";
+use super::codes::HealthCode;
 
 /// Bytes of a folder that fit into a fact.
 const FOLDER_BYTES_MAX: usize = 200;
 
 /// The code of the finding about a disk, what has happened to it, and what to do.
 pub(in crate::node) struct Trouble {
-    code: &'static str,
+    code: HealthCode,
     what: &'static str,
     pub(in crate::node) next: String,
 }
@@ -27,16 +26,18 @@ pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option
          {folder}"
     );
     let (code, what, next) = match condition {
-        DiskCondition::Failed => {
-            ("DISK_FAILED", "has failed; its bytes are fetched to the other disks", or_lost)
-        }
+        DiskCondition::Failed => (
+            HealthCode::DiskFailed,
+            "has failed; its bytes are fetched to the other disks",
+            or_lost,
+        ),
         DiskCondition::Missing => (
-            "DISK_MISSING",
+            HealthCode::DiskMissing,
             "was not found; its bytes are fetched to the other disks",
             format!("mount it and start the node again; if it is lost, {or_lost}"),
         ),
         DiskCondition::Unused => (
-            "DISK_UNUSED",
+            HealthCode::DiskUnused,
             "is named in node.disks and not used",
             format!(
                 "quorate disk list says why; once the right disk is mounted there and empty: quorate disk replace \
@@ -44,7 +45,7 @@ pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option
             ),
         ),
         DiskCondition::Retiring => (
-            "DISK_RETIRING",
+            HealthCode::DiskRetiring,
             "retires, and not all its bytes are on other disks yet",
             "leave the node running, and keep the others up; quorate disk list shows what is left"
                 .into(),
@@ -87,12 +88,10 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
         "1" => String::new(),
         count => format!(" ({count} of its disks need a look)"),
     };
-    Some(Finding {
-        code: code.to_owned(),
-        level: HealthLevel::Warn,
-        summary: format!("disk {folder} of node {name} {what}{more}"),
-        next: format!("on node {name}: {next}"),
-    })
+    Some(code.finding(
+        format!("disk {folder} of node {name} {what}{more}"),
+        format!("on node {name}: {next}"),
+    ))
 }
 
 fn capacity_finding(peer: &PeerState) -> Option<Finding> {
@@ -100,12 +99,12 @@ fn capacity_finding(peer: &PeerState) -> Option<Finding> {
     let set = format!("quorate layout stage set {name} --capacity SIZE && quorate layout commit");
     let (code, summary, next) = match peer.facts.get(ROOM)?.as_str() {
         REACHED => (
-            "CAPACITY_REACHED",
+            HealthCode::CapacityReached,
             format!("node {name} holds as much as its capacity allows, and refuses more"),
             format!("delete objects, add nodes, or raise it: {set}"),
         ),
         EXCEEDS => (
-            "CAPACITY_EXCEEDS_DISKS",
+            HealthCode::CapacityExceedsDisks,
             format!(
                 "the capacity of node {name} is more than its disks have: they are full before it has its share"
             ),
@@ -113,7 +112,7 @@ fn capacity_finding(peer: &PeerState) -> Option<Finding> {
         ),
         _ => return None,
     };
-    Some(Finding { code: code.to_owned(), level: HealthLevel::Warn, summary, next })
+    Some(code.finding(summary, next))
 }
 
 /// What is wrong with the disk of a node that is up.
@@ -126,12 +125,12 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
     let (code, summary, next) = match (node.liveness, node.disk) {
         (Liveness::Down, _) | (_, DiskState::Ok) => return None,
         (_, DiskState::NearFull) => (
-            NEARFULL,
+            HealthCode::DiskNearlyFull,
             format!("less than a tenth of the disk of node {name} is free"),
             format!("make room on the disk of node {name}, or delete objects"),
         ),
         (_, DiskState::Full) => (
-            "DISK_FULL",
+            HealthCode::DiskFull,
             format!("the disk of node {name}{directory} is full and rejects new objects"),
             format!(
                 "free space on that disk, add a disk to node.disks of node {name}, or delete objects and their \
@@ -139,7 +138,7 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
             ),
         ),
         (_, DiskState::Stopped) => (
-            "DISK_STOPPED",
+            HealthCode::DiskStopped,
             format!("a write or sync failed on node {name}: it takes no writes any more"),
             format!(
                 "look at the log and the disk of node {name}, then restart it; if the log reports damaged \
@@ -147,7 +146,7 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
             ),
         ),
     };
-    Some(Finding { code: code.to_owned(), level: HealthLevel::Warn, summary, next })
+    Some(code.finding(summary, next))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! What `status` finds wrong about clocks, disks, identities and data folders.
 
-use crate::admin::{DiskState, Finding, HealthLevel, NodeStatus, Rebuilt};
+use crate::admin::{DiskState, Finding, NodeStatus, Rebuilt};
 use crate::catalog::ClassFault;
 use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, alike, facts};
 use crate::node::admin::status::name_of;
@@ -8,6 +8,7 @@ use crate::node::start::Node;
 use crate::node::vault;
 use crate::types::counted;
 
+use super::codes::HealthCode;
 use super::disks;
 
 /// How far a peer says that it has been rebuilt.
@@ -46,26 +47,19 @@ impl Node {
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
         for peer in self.membership.strangers_among(peers) {
-            findings.push(Finding {
-                code: "CLUSTER_MISMATCH".to_owned(),
-                level: HealthLevel::Warn,
-                summary: format!(
+            findings.push(HealthCode::ClusterMismatch.finding(
+                format!(
                     "node {} ({}) has this cluster's secret and belongs to cluster {}",
                     name_of(peer),
                     peer.peer_address,
                     peer.facts.get(facts::CLUSTER).map_or("?", String::as_str)
                 ),
-                next: "give each cluster a secret of its own".to_owned(),
-            });
+                "give each cluster a secret of its own",
+            ));
         }
         if let Some(reason) = self.membership.verdict().borrow().clone() {
-            findings.push(Finding {
-                code: "FOLDER_ROLLED_BACK".to_owned(),
-                level: HealthLevel::Critical,
-                summary: reason,
-                next: "stop this node, empty its data directory and those of node.disks, and start it once with --rebuild"
-                    .to_owned(),
-            });
+            let next = "stop this node, empty its data directory and those of node.disks, and start it once with --rebuild";
+            findings.push(HealthCode::DataDirectoryRolledBack.finding(reason, next));
         }
         findings
     }
@@ -73,13 +67,10 @@ impl Node {
     /// The certificate that this node shows, if clients refuse it for its time.
     fn certificate_finding(&self) -> Option<Finding> {
         let fault = self.certificate.get()?.fault_of_time(self.seams.clock.wall())?;
-        Some(Finding {
-            code: "CERTIFICATE_EXPIRED".to_owned(),
-            level: HealthLevel::Warn,
-            summary: format!("the certificate that node {} shows {fault}", self.settings.name),
-            next: "renew the files of s3.tls_cert and s3.tls_key, and send the node a SIGHUP"
-                .to_owned(),
-        })
+        Some(HealthCode::CertificateExpired.finding(
+            format!("the certificate that node {} shows {fault}", self.settings.name),
+            "renew the files of s3.tls_cert and s3.tls_key, and send the node a SIGHUP",
+        ))
     }
 
     fn clock_findings(&self, nodes: &[NodeStatus]) -> Vec<Finding> {
@@ -90,20 +81,17 @@ impl Node {
             let lead = node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median));
             u128::from(lead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()
         };
-        let skewed = |node: &NodeStatus| Finding {
-            code: "CLOCK_SKEW".to_owned(),
-            level: HealthLevel::Warn,
-            summary: format!(
+        let skewed = |node: &NodeStatus| {
+            let summary = format!(
                 "the clock of node {} is {:+} ms from the median of the others: beyond {} ms it \
                  leaves sloppy writes to other nodes",
                 node.name,
                 node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median)),
                 CLOCK_OFFSET_MAX.as_millis()
-            ),
-            next: format!(
-                "set the clock of node {} (chronyc tracking; chronyc makestep)",
-                node.name
-            ),
+            );
+            let next =
+                format!("set the clock of node {} (chronyc tracking; chronyc makestep)", node.name);
+            HealthCode::ClockSkew.finding(summary, next)
         };
         nodes.iter().filter(wrong).map(skewed).collect()
     }
@@ -112,12 +100,11 @@ impl Node {
 /// A storage class that is not kept as the operators say.
 fn class_finding(fault: &ClassFault) -> Finding {
     let code = match fault {
-        ClassFault::Disputed(_) => "CLASSES_DIFFER",
-        ClassFault::TooWide { .. } => "CLASS_TOO_WIDE",
-        ClassFault::ZoneUnsafe { .. } => "CLASS_ZONE_UNSAFE",
+        ClassFault::Disputed(_) => HealthCode::ClassesDiffer,
+        ClassFault::TooWide { .. } => HealthCode::ClassTooWide,
+        ClassFault::ZoneUnsafe { .. } => HealthCode::ClassZoneUnsafe,
     };
-    let (code, next) = (code.to_owned(), fault.remedy());
-    Finding { code, level: HealthLevel::Warn, summary: fault.to_string(), next }
+    code.finding(fault.to_string(), fault.remedy())
 }
 
 /// The first few of a list, and how many more there are.
@@ -133,42 +120,37 @@ pub(super) fn some_of(names: &[String]) -> String {
 /// Two nodes that are up and cannot be told apart.
 fn alike_finding(peers: &[PeerState]) -> Option<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).cloned().collect::<Vec<_>>();
-    alike(&up).map(|alike| Finding {
-        code: "NODES_ALIKE".to_owned(),
-        level: HealthLevel::Warn,
-        summary: format!(
-            "{alike}: if one of them loses its disk, nobody knows whose place that was"
-        ),
-        next: alike.advice().to_owned(),
+    alike(&up).map(|alike| {
+        HealthCode::DuplicateNodes.finding(
+            format!("{alike}: if one of them loses its disk, nobody knows whose place that was"),
+            alike.advice(),
+        )
     })
 }
 
 /// A node that is rebuilt and waits for its vote; until then the other finding says it all.
 fn voteless(node: &NodeStatus) -> Option<Finding> {
-    (!node.votes && node.rebuilding.is_none()).then(|| Finding {
-        code: "NO_VOTE".to_owned(),
-        level: HealthLevel::Warn,
-        summary: format!(
+    (!node.votes && node.rebuilding.is_none()).then(|| {
+        let summary = format!(
             "node {} lost its data folder and has no vote yet on what is strong: a majority of all \
              owners is needed without it",
             node.name
-        ),
-        next: "keep all nodes up: its vote comes back once they have agreed on it".to_owned(),
+        );
+        let next = "keep all nodes up: its vote comes back once they have agreed on it";
+        HealthCode::NoVote.finding(summary, next)
     })
 }
 
 fn rebuilding(node: &NodeStatus) -> Option<Finding> {
     let Rebuilt { done, total } = node.rebuilding?;
-    Some(Finding {
-        code: "REBUILDING".to_owned(),
-        level: HealthLevel::Warn,
-        summary: format!(
+    Some(HealthCode::Rebuilding.finding(
+        format!(
             "node {} lost its data folder and has {done} of {total} partitions back; it counts for \
              no quorum of the others yet",
             node.name
         ),
-        next: "leave it running, and keep the other nodes up; quorate repair status".to_owned(),
-    })
+        "leave it running, and keep the other nodes up; quorate repair status",
+    ))
 }
 
 impl Node {
@@ -190,14 +172,10 @@ impl Node {
             None => "keep all nodes up while the objects are re-encoded in the background: quorate transfers"
                 .to_owned(),
         };
-        Some(Finding {
-            code: "OBJECTS_ZONE_UNSAFE".to_owned(),
-            level: HealthLevel::Warn,
-            summary: format!(
-                "{} would not survive the loss of a zone, because one zone holds too many fragments",
-                counted(objects, "erasure-coded object")
-            ),
-            next,
-        })
+        let summary = format!(
+            "{} would not survive the loss of a zone, because one zone holds too many fragments",
+            counted(objects, "erasure-coded object")
+        );
+        Some(HealthCode::ObjectsZoneUnsafe.finding(summary, next))
     }
 }

@@ -1,13 +1,17 @@
 //! The health checks behind `quorate status` and `/health/cluster`.
 //!
-//! Each check turns gossip, the layout or local state into findings. A finding has a stable code, a
-//! severity, a summary and a suggested next step. `advice` then adapts the next steps to the state
-//! of the cluster.
+//! Each check turns gossip, the layout or local state into findings. A finding has a stable code
+//! from the table in `codes`, a severity, a summary and a suggested next step. `advice` then adapts
+//! the next steps to the state of the cluster.
 
 pub(super) mod advice;
+pub(in crate::node) mod codes;
 pub(in crate::node) mod disks;
 pub(super) mod findings;
 mod objects;
 pub(in crate::node) mod reach;
 pub(super) mod repair;
 mod secrets;
+
+#[cfg(test)]
+mod codes_tests;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join;
 
-use crate::admin::{BucketLoss, ClusterStatus, Finding, HealthLevel, LossReport, ObjectCounts};
+use crate::admin::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
 use crate::directory::{BucketRecord, ShardId};
 use crate::node::admin::status::urgency;
 use crate::node::start::Node;
@@ -12,6 +12,7 @@ use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use crate::replication::{Inventory, Level};
 use crate::types::counted;
 
+use super::codes::HealthCode;
 use super::findings::some_of;
 
 impl Node {
@@ -76,15 +77,12 @@ impl Node {
             some_of(&names.into_iter().collect::<Vec<_>>())
         };
         let mut findings = Vec::new();
-        let mut add = |code: &str, level, summary: String, next: &str| {
-            findings.push(Finding { code: code.to_owned(), level, summary, next: next.to_owned() });
-        };
         if counts.lost > 0 {
             let (objects, names) = (objects_text(counts.lost, counts), buckets(|it| it.lost > 0));
             let summary =
                 format!("too few replicas or fragments remain to read {objects} in {names}");
             let next = "run quorate object list --lost, then upload each object again or delete it";
-            add("OBJECTS_LOST", HealthLevel::Critical, summary, next);
+            findings.push(HealthCode::ObjectsLost.finding(summary, next));
         }
         let offline = tally.shards.values().filter(|shard| shard.is_offline).count() as u64;
         if counts.unreadable > 0 || offline > 0 {
@@ -100,14 +98,14 @@ impl Node {
             );
             let next = "bring back the nodes and disks that are down; quorate object list --unreadable \
                         names the objects";
-            add("OBJECTS_UNREADABLE", HealthLevel::Critical, summary, next);
+            findings.push(HealthCode::ObjectsUnreadable.finding(summary, next));
         }
         if counts.degraded > 0 {
             let objects = objects_text(counts.degraded, counts);
             let summary = format!("{objects} can be read but with reduced redundancy");
             let next = "bring back any node or disk that is down, and let repair finish; quorate object \
                         list --degraded names the objects";
-            add("OBJECTS_DEGRADED", HealthLevel::Warn, summary, next);
+            findings.push(HealthCode::ObjectsDegraded.finding(summary, next));
         }
         findings
     }
@@ -182,12 +180,9 @@ fn data_lost(report: &LossReport) -> Option<Finding> {
         causes.push(format!("the bytes of {} are lost", counted(objects, "object")));
     }
     let names: Vec<String> = pending.iter().map(|loss| loss.bucket.clone()).collect();
-    Some(Finding {
-        code: "DATA_LOST".to_owned(),
-        level: HealthLevel::Critical,
-        summary: format!("{}; affected buckets: {}", causes.join(", and "), some_of(&names)),
-        next: "run quorate loss list, restore those buckets from a backup, then run quorate loss \
-               acknowledge"
-            .to_owned(),
-    })
+    Some(HealthCode::DataLost.finding(
+        format!("{}; affected buckets: {}", causes.join(", and "), some_of(&names)),
+        "run quorate loss list, restore those buckets from a backup, then run quorate loss \
+               acknowledge",
+    ))
 }

@@ -10,13 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::admin::{Finding, HealthLevel, Lacking, READ_ONLY, WithoutQuorum};
+use crate::admin::{Finding, Lacking, WithoutQuorum};
 use crate::directory::settings::KvMode;
 use crate::node::start::{COPIES, Node};
 use crate::replication::{Keepers, Level};
 use crate::ring::{Layout, Partition};
 use crate::topology::Uncounted;
 use crate::types::NodeId;
+
+use super::codes::HealthCode;
 
 /// Partitions that a finding names one by one; `status -o json` has all of them.
 const NAMED_MAX: usize = 8;
@@ -184,10 +186,6 @@ impl Reach {
     /// What an operator is told, with the names that [`Reach::named`] gave.
     pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
-        let mut find = |code: &str, level: HealthLevel, summary: String, next: &str| {
-            let (code, next) = (code.to_owned(), next.to_owned());
-            findings.push(Finding { code, level, summary, next });
-        };
         let WithoutQuorum { all, writes, strong } = named;
         if self.unreadable.count() > 0 {
             let summary = format!(
@@ -198,7 +196,7 @@ impl Reach {
             );
             let next = "keep all nodes up until their replicas have caught up; 'quorate transfers' and \
                         'quorate repair status' show the progress";
-            find("PARTITION_UNAVAILABLE", HealthLevel::Critical, summary, next);
+            findings.push(HealthCode::PartitionUnavailable.finding(summary, next));
         }
         if self.unwritable.count() > self.unreadable.count() {
             let summary = format!(
@@ -208,7 +206,7 @@ impl Reach {
                 which(writes)
             );
             let next = "free space on the disks that are full, and repair those that are stopped";
-            find(READ_ONLY, HealthLevel::Critical, summary, next);
+            findings.push(HealthCode::PartitionReadOnly.finding(summary, next));
         }
         if self.undecided.count() > self.unwritable.count() {
             let summary = format!(
@@ -219,7 +217,7 @@ impl Reach {
             );
             let next =
                 "keep all nodes up: rebuilt and restarted nodes get their votes back by themselves";
-            find("NO_STRONG_QUORUM", HealthLevel::Critical, summary, next);
+            findings.push(HealthCode::NoStrongQuorum.finding(summary, next));
         }
         if self.under_replicated > 0 {
             let summary = format!(
@@ -227,7 +225,7 @@ impl Reach {
                 self.under_replicated
             );
             let next = "start the nodes that are down";
-            find("UNDER_REPLICATED", HealthLevel::Warn, summary, next);
+            findings.push(HealthCode::UnderReplicated.finding(summary, next));
         }
         findings
     }

@@ -1,9 +1,11 @@
 //! Health findings about anti-entropy repair: unverified partitions, missing bytes and paused repair.
 
-use crate::admin::{Finding, HealthLevel, Redundancy};
+use crate::admin::{Finding, Redundancy};
 use crate::node::start::Node;
 use crate::object_health::ClusterObjects;
 use crate::replication::Command;
+
+use super::codes::HealthCode;
 
 /// What health says of redundancy.
 pub(in crate::node) struct Proof {
@@ -24,14 +26,6 @@ impl Proof {
         let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
             &self.redundancy;
         let mut findings = Vec::new();
-        let mut warn = |code: &str, summary: String, next: &str| {
-            findings.push(Finding {
-                code: code.to_owned(),
-                level: HealthLevel::Warn,
-                summary,
-                next: next.to_owned(),
-            });
-        };
         if proven < partitions {
             let summary = format!(
                 "{} of {partitions} partitions have no proof of the last {fresh_seconds} s, made \
@@ -39,16 +33,16 @@ impl Proof {
                  them never had one",
                 partitions - proven
             );
-            warn("NOT_PROVEN", summary, "quorate repair start --wait");
+            findings.push(HealthCode::NotVerified.finding(summary, "quorate repair start --wait"));
         }
         if *rows_missing > 0 {
             let summary =
                 format!("{rows_missing} rows wait for bytes that are not on all their owners");
-            warn("BYTES_MISSING", summary, "quorate repair status");
+            findings.push(HealthCode::BytesMissing.finding(summary, "quorate repair status"));
         }
         if self.paused > 0 {
             let summary = format!("repair is paused on {} nodes", self.paused);
-            warn("REPAIR_PAUSED", summary, "quorate repair resume");
+            findings.push(HealthCode::RepairPaused.finding(summary, "quorate repair resume"));
         }
         findings
     }

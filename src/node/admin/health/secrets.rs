@@ -5,11 +5,12 @@
 
 use std::net::SocketAddr;
 
-use crate::admin::{AdminError, CREDENTIALS_SEALED, ErrorKind, Finding, HealthLevel};
+use crate::admin::{AdminError, ErrorKind, Finding};
 use crate::directory::is_named_key;
 use crate::membership::Liveness;
 use crate::node::start::Node;
 
+use super::codes::HealthCode;
 use super::findings::some_of;
 
 impl Node {
@@ -43,21 +44,19 @@ impl Node {
             true => format!("node {name} has the wrong cluster.secret"),
             false => format!("node {name} lacks an earlier cluster.secret"),
         };
-        (!sealed.is_empty()).then(|| Finding {
-            code: CREDENTIALS_SEALED.to_owned(),
-            // Objects under a key that cannot be opened are unreadable.
-            level: if is_locked || keys > 0 { HealthLevel::Critical } else { HealthLevel::Warn },
-            summary: format!(
-                "{cause}: it cannot open {} credentials and {keys} encryption keys, which were sealed under another \
+        // Objects under a key that cannot be opened are unreadable.
+        let is_critical = is_locked || keys > 0;
+        let summary = format!(
+            "{cause}: it cannot open {} credentials and {keys} encryption keys, which were sealed under another \
                  cluster.secret: {}",
-                sealed.len() - keys,
-                some_of(&sealed)
-            ),
-            next: "start the nodes with the cluster.secret that they had, or set that one as \
+            sealed.len() - keys,
+            some_of(&sealed)
+        );
+        let next = "start the nodes with the cluster.secret that they had, or set that one as \
                    cluster.previous_secret to rotate it; if it is lost, create new credentials (quorate key create) \
-                   and delete the ones that 'quorate secret status' lists"
-                .to_owned(),
-        })
+                   and delete the ones that 'quorate secret status' lists";
+        (!sealed.is_empty())
+            .then(|| HealthCode::CredentialsSealed.conditional_finding(is_critical, summary, next))
     }
 
     fn mismatch_finding(&self) -> Option<Finding> {
@@ -72,14 +71,13 @@ impl Node {
             return None;
         }
         let (own, peers) = (&self.settings.name, some_of(&peers));
-        let (level, summary, culprit) = match self.has_wrong_secret() {
+        let is_misconfigured = self.has_wrong_secret();
+        let (summary, culprit) = match is_misconfigured {
             true => (
-                HealthLevel::Critical,
                 format!("node {own} has the wrong cluster.secret, so its peers reject it: {peers}"),
                 format!("node {own}"),
             ),
             false => (
-                HealthLevel::Warn,
                 format!("node {own} rejects peers that have a different cluster.secret: {peers}"),
                 "these peers".to_owned(),
             ),
@@ -88,6 +86,6 @@ impl Node {
             "restart {culprit} with the cluster.secret of the other members; during a rotation also set the old one \
              as cluster.previous_secret"
         );
-        Some(Finding { code: "SECRET_MISMATCH".to_owned(), level, summary, next })
+        Some(HealthCode::SecretMismatch.conditional_finding(is_misconfigured, summary, next))
     }
 }

@@ -1,0 +1,277 @@
+//! The table of health codes, and the only constructors of findings.
+//!
+//! Every entry has a severity, a meaning and an action for the operator, so a check cannot raise an
+//! undocumented code. `make reference` generates `docs/reference/health-codes.md` from this table.
+//! Scripts and alerts match on the names, so a name must never change.
+
+use crate::admin::{CREDENTIALS_SEALED, Finding, HealthLevel, READ_ONLY};
+
+/// The health level at which a code is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Severity {
+    Warning,
+    Critical,
+    /// A warning that becomes critical under a condition which the code's meaning states.
+    Conditional,
+}
+
+macro_rules! health_codes {
+    ($($variant:ident = $name:expr, $severity:ident,
+        meaning: $meaning:literal, action: $action:literal;)*) => {
+        /// The stable identifier of one kind of finding.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(in crate::node) enum HealthCode {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl HealthCode {
+            pub(super) const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// Returns the code as it appears in `quorate status` and the admin API.
+            pub(in crate::node) const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            pub(super) const fn severity(self) -> Severity {
+                match self { $(Self::$variant => Severity::$severity,)* }
+            }
+
+            /// Returns the meaning of the code and the operator's action, in Markdown.
+            #[cfg(test)]
+            pub(super) const fn documentation(self) -> (&'static str, &'static str) {
+                match self { $(Self::$variant => ($meaning, $action),)* }
+            }
+        }
+    };
+}
+
+health_codes! {
+    BytesMissing = "BYTES_MISSING", Warning,
+        meaning: "Some rows refer to object data that is not yet stored on all of their replicas.",
+        action: "Start any node that is down. Repair then fetches the data; `quorate repair status` \
+            shows the progress.";
+    CapacityExceedsDisks = "CAPACITY_EXCEEDS_DISKS", Warning,
+        meaning: "A node's capacity in the layout is larger than its disks, so the disks will fill \
+            up before the node holds its share. Only nodes that set `node.disks` or \
+            `node.capacity_is_limit` report this code.",
+        action: "Add a disk to the node, or lower its capacity with \
+            `quorate layout stage set NAME --capacity SIZE` and `quorate layout commit`.";
+    CapacityReached = "CAPACITY_REACHED", Warning,
+        meaning: "A node that sets `node.capacity_is_limit` has reached its capacity and rejects \
+            new data.",
+        action: "Delete objects, add nodes, or raise the capacity with \
+            `quorate layout stage set NAME --capacity SIZE` and `quorate layout commit`.";
+    CertificateExpired = "CERTIFICATE_EXPIRED", Warning,
+        meaning: "The TLS certificate of the queried node has expired, expires within a week, or is \
+            not valid yet.",
+        action: "Renew the files in `s3.tls_cert` and `s3.tls_key`, then send `SIGHUP` to the node.";
+    ClassesDiffer = "CLASSES_DIFFER", Warning,
+        meaning: "The nodes have different settings for a storage class. The class uses its default \
+            until they agree.",
+        action: "Configure the same `[classes]` section on all nodes and restart them.";
+    ClassTooWide = "CLASS_TOO_WIDE", Warning,
+        meaning: "The erasure code of a storage class has more fragments than the cluster has \
+            storage nodes.",
+        action: "Add nodes, or configure a narrower code in `[classes]` on all nodes and restart \
+            them.";
+    ClassZoneUnsafe = "CLASS_ZONE_UNSAFE", Warning,
+        meaning: "The erasure code of a storage class would not survive the loss of a zone, because \
+            one zone would hold more fragments than the code can lose.",
+        action: "Configure the code that the finding suggests on all nodes, and restart them one at \
+            a time. Stored objects are then re-encoded in the background.";
+    ClockSkew = "CLOCK_SKEW", Warning,
+        meaning: "A node's clock differs from the cluster's median by more than 5 seconds. The node \
+            forwards sloppy-quorum writes to other nodes.",
+        action: "Synchronize the node's clock, for example with `chronyc makestep`.";
+    ClusterMismatch = "CLUSTER_MISMATCH", Warning,
+        meaning: "A node that belongs to a different cluster uses this cluster's secret.",
+        action: "Give each cluster its own `cluster.secret`.";
+    CredentialsSealed = CREDENTIALS_SEALED, Conditional,
+        meaning: "The queried node cannot decrypt some stored credentials or encryption keys, \
+            because they were encrypted under a different `cluster.secret`. The finding is critical \
+            if all credentials or any encryption key are affected.",
+        action: "Restart the nodes with their original `cluster.secret`, or set the original as \
+            `cluster.previous_secret`. If that secret is lost, create new credentials and delete the \
+            ones that `quorate secret status` lists.";
+    DataLost = "DATA_LOST", Critical,
+        meaning: "A partition lost all of its replicas, or the data of some objects is lost. Keys in \
+            a lost partition return 404. The finding survives restarts until you acknowledge it.",
+        action: "Run `quorate loss list`, restore the listed buckets from a backup, then run \
+            `quorate loss acknowledge`.";
+    DiskFailed = "DISK_FAILED", Warning,
+        meaning: "One of a node's data disks has failed. The node restores that disk's data from \
+            other replicas onto its remaining disks.",
+        action: "Mount an empty disk at the same path and run `quorate disk replace PATH`, or stop \
+            using the disk with `quorate disk retire PATH`.";
+    DiskFull = "DISK_FULL", Warning,
+        meaning: "A node's disk is full, and the node rejects new objects. It still serves reads and \
+            deletions.",
+        action: "Free space on the disk, add a disk to `node.disks`, or delete objects and their old \
+            versions. By default, space is reclaimed 60 to 90 seconds after a deletion.";
+    DiskMissing = "DISK_MISSING", Warning,
+        meaning: "A node did not find one of its data disks at startup. The node restores that \
+            disk's data from other replicas onto its remaining disks.",
+        action: "Mount the disk and restart the node. If the disk is lost, proceed as for \
+            `DISK_FAILED`.";
+    DiskNearlyFull = "DISK_NEARFULL", Warning,
+        meaning: "Less than 10% of a node's disk space is free.",
+        action: "Free space on the disk, or delete objects.";
+    DiskRetiring = "DISK_RETIRING", Warning,
+        meaning: "A disk is being retired, and some of its data has not moved to other disks yet.",
+        action: "Keep all nodes running. `quorate disk list` shows how much data remains.";
+    DiskStopped = "DISK_STOPPED", Warning,
+        meaning: "A write or fsync failed on a node. The node serves reads, but rejects writes until \
+            it is restarted.",
+        action: "Check the node's log and disk, then restart the node. If the log reports corrupt \
+            tables, stop the node, empty its data directory, run `quorate node rebuild NAME` on \
+            another member, and start the node.";
+    DiskUnused = "DISK_UNUSED", Warning,
+        meaning: "A directory is listed in `node.disks`, but the node does not use it.",
+        action: "Run `quorate disk list` to see the reason. Mount the correct, empty disk there and \
+            run `quorate disk replace PATH`.";
+    DataDirectoryRolledBack = "FOLDER_ROLLED_BACK", Critical,
+        meaning: "The queried node's data directory is older than its peers remember, because a \
+            snapshot was restored or the disk lost fsynced writes. The node stops, because it may \
+            have lost writes that it acknowledged.",
+        action: "Empty the node's data directory and every directory in `node.disks`, then start the \
+            node once with `--rebuild`.";
+    DuplicateNodes = "NODES_ALIKE", Warning,
+        meaning: "Two running nodes have the same name or address. If one of them loses its disk, \
+            the cluster cannot tell which member to rebuild.",
+        action: "Give each node its own `node.name` and `peer.advertise`, and restart the nodes that \
+            you changed.";
+    NodeDown = "NODE_DOWN", Warning,
+        meaning: "A member has not been heard from for about 2 seconds, or is still starting.",
+        action: "Start the node and check its log. If its data is lost, run \
+            `quorate node rebuild NAME` and start the node with an empty data directory and the same \
+            `node.name`.";
+    NotAMember = "NOT_A_MEMBER", Warning,
+        meaning: "The queried node is not a member of the cluster and serves no requests. It has not \
+            been added yet, was removed, or was started without its disk.",
+        action: "For a new node, run `quorate node add NAME` on a member. For a former member whose \
+            disk is not mounted, mount the disk and restart the node. Shut down a removed node.";
+    NotVerified = "NOT_PROVEN", Warning,
+        meaning: "Some partitions have not been verified in sync within three times \
+            `repair.interval`, or since one of their replicas restarted.",
+        action: "Start any node that is down, then run `quorate repair start --wait`.";
+    NoLayout = "NO_LAYOUT", Critical,
+        meaning: "The cluster has not been initialized and serves no requests.",
+        action: "Run `quorate cluster init --expect N`, where N is the number of initial nodes.";
+    NoMetadataQuorum = "NO_METADATA_QUORUM", Warning,
+        meaning: "No majority of the metadata voters is available, so members, buckets and \
+            credentials cannot be changed.",
+        action: "Start the nodes that the finding names. Rebuild any node whose data is lost with \
+            `quorate node rebuild NAME`, which needs no quorum.";
+    NoStrongQuorum = "NO_STRONG_QUORUM", Critical,
+        meaning: "In some partitions, fewer than a majority of the replicas can vote in Paxos rounds. \
+            Requests for `strong` keys in those partitions return 503.",
+        action: "Start all nodes and keep them running. A restarted node votes again once it has \
+            reached a majority of the members, and a rebuilt node once all members are up together.";
+    NoVote = "NO_VOTE", Warning,
+        meaning: "A rebuilt node cannot vote in Paxos rounds yet, so `strong` requests need a \
+            majority of all replicas without it.",
+        action: "Keep all nodes running. The node regains its vote automatically.";
+    ObjectsDegraded = "OBJECTS_DEGRADED", Warning,
+        meaning: "Some objects are readable, but a replica or fragment is missing or unreachable.",
+        action: "Bring back any node or disk that is down, and let repair finish. \
+            `quorate object list --degraded` lists the objects.";
+    ObjectsLost = "OBJECTS_LOST", Critical,
+        meaning: "Too few replicas or fragments remain to read some objects, even if every node \
+            returns. GET requests for them return 503.",
+        action: "Run `quorate object list --lost`, then upload each object again or delete it.";
+    ObjectsUnreadable = "OBJECTS_UNREADABLE", Critical,
+        meaning: "Some objects cannot be read because nodes or disks are down.",
+        action: "Bring back those nodes and disks. `quorate object list --unreadable` lists the \
+            objects.";
+    ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,
+        meaning: "Some stored objects use an erasure code that would not survive the loss of a zone.",
+        action: "Resolve `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if they are \
+            reported. The objects are then re-encoded automatically; `quorate transfers` shows the \
+            progress.";
+    PartitionReadOnly = READ_ONLY, Critical,
+        meaning: "In some partitions, too few replicas have a writable disk to form a write quorum. \
+            Writes to those partitions are rejected. This is the only critical code that does not \
+            make `/health/cluster` fail.",
+        action: "Free space on full disks, and resolve every `DISK_STOPPED` finding.";
+    PartitionUnavailable = "PARTITION_UNAVAILABLE", Critical,
+        meaning: "Some partitions have too few replicas for a quorum, and requests for their keys \
+            return 503. Joining and rebuilding replicas do not count. One node failure is enough for \
+            a bucket with `--n 1`, at level `all`, or at level `strong` with `--n 2`.",
+        action: "Start the nodes that the finding names, and keep all nodes running until their \
+            replicas have caught up.";
+    PlanStalled = "PLAN_STALLED", Warning,
+        meaning: "A membership change is waiting for a node that is down, is paused, or has stopped \
+            moving partitions.",
+        action: "Run `quorate transfers` to see the cause. Start any node that is down, and resume \
+            repair if it is paused.";
+    Rebuilding = "REBUILDING", Warning,
+        meaning: "A node lost its data directory and is copying its partitions from other replicas. \
+            It does not count toward the quorum of a partition until that partition is restored.",
+        action: "Keep all nodes running. `quorate repair status` shows the progress.";
+    RepairPaused = "REPAIR_PAUSED", Warning,
+        meaning: "An operator paused repair on one or more nodes.",
+        action: "Run `quorate repair resume`.";
+    SecretMismatch = "SECRET_MISMATCH", Conditional,
+        meaning: "The queried node and some peers reject each other because their `cluster.secret` \
+            differs. The finding is critical on the node whose secret is wrong.",
+        action: "Restart the misconfigured nodes with the secret of the other members. During a \
+            rotation, also set the old secret as `cluster.previous_secret`.";
+    UnderReplicated = "UNDER_REPLICATED", Warning,
+        meaning: "Some partitions have a replica that is down. That replica receives the writes it \
+            missed when it returns.",
+        action: "Start the nodes that are down.";
+    VaultKeyUnusable = "VAULT_KEY_UNUSABLE", Conditional,
+        meaning: "A Vault key is missing, cannot encrypt, or has a needed version disabled. The \
+            finding is critical if stored objects cannot be read.",
+        action: "Check `vault.mount`. Restore the key in Vault, or lower its \
+            `min_decryption_version` and run `quorate encryption rewrap`.";
+    VaultPermissionDenied = "VAULT_PERMISSION_DENIED", Conditional,
+        meaning: "The policy of the Vault token does not allow a path that a node needs. The finding \
+            is critical if stored objects cannot be read.",
+        action: "Add the path that the finding names to the token's policy, and check `vault.mount`.";
+    VaultSealed = "VAULT_SEALED", Conditional,
+        meaning: "Vault is sealed. The finding is critical if the reporting node has read or written \
+            an object under a Vault key since it started.",
+        action: "Run `vault operator unseal`.";
+    VaultTokenRejected = "VAULT_TOKEN_REJECTED", Conditional,
+        meaning: "The Vault token is expired, revoked or invalid. The finding is critical if the \
+            reporting node has read or written an object under a Vault key since it started.",
+        action: "Write a valid token to `vault.token_file`, which needs no restart, or change \
+            `vault.token` and restart the node.";
+    VaultUnreachable = "VAULT_UNREACHABLE", Conditional,
+        meaning: "Requests to Vault fail with a connection error, a timeout or a server error. The \
+            finding is critical if the reporting node has read or written an object under a Vault \
+            key since it started.",
+        action: "Start Vault, or correct `vault.url` and `vault.ca_file`.";
+}
+
+impl HealthCode {
+    /// Returns the code of `finding`, or `None` if its name is not in the table.
+    pub(in crate::node) fn of(finding: &Finding) -> Option<Self> {
+        Self::ALL.iter().copied().find(|code| code.name() == finding.code)
+    }
+
+    /// Creates a finding with this code. `next` is the step that the operator should take.
+    pub(in crate::node) fn finding(
+        self,
+        summary: impl Into<String>,
+        next: impl Into<String>,
+    ) -> Finding {
+        self.conditional_finding(false, summary, next)
+    }
+
+    /// Creates a finding with this code. `is_critical` selects the level if the severity is
+    /// [`Severity::Conditional`]; other codes always have the level that the table gives them.
+    pub(in crate::node) fn conditional_finding(
+        self,
+        is_critical: bool,
+        summary: impl Into<String>,
+        next: impl Into<String>,
+    ) -> Finding {
+        let level = match (self.severity(), is_critical) {
+            (Severity::Critical, _) | (Severity::Conditional, true) => HealthLevel::Critical,
+            (Severity::Warning, _) | (Severity::Conditional, false) => HealthLevel::Warn,
+        };
+        Finding { code: self.name().to_owned(), level, summary: summary.into(), next: next.into() }
+    }
+}
