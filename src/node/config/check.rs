@@ -1,4 +1,4 @@
-//! What a configuration must say before a node starts with it.
+//! Validation of a configuration before a node starts.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,17 +11,17 @@ use super::load::ConfigError;
 use super::sections::Config;
 use super::values::{Secret, log_filter};
 
-/// Shorter secrets can be guessed.
+/// Minimum length of a secret in bytes. Shorter secrets could be guessed.
 const SECRET_BYTES_MIN: usize = 16;
 const PARTITIONS_MAX: u32 = 65_536;
 const AUTH_STALE_MIN: Duration = Duration::from_secs(60);
 
-/// A value that cannot be used.
+/// An invalid configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// `section.key`.
+    /// The key, in the form `section.key`.
     pub key: &'static str,
-    /// What is wrong and what to do.
+    /// The problem and its remedy.
     pub reason: String,
 }
 
@@ -40,10 +40,10 @@ impl Faults {
 }
 
 impl Config {
-    /// Looks at every value that can be judged without starting.
+    /// Validates every value that can be checked without starting the node.
     ///
     /// # Errors
-    /// [`ConfigError::Unusable`] with all faults, not the first alone.
+    /// Returns [`ConfigError::Unusable`] with all faults that were found.
     pub fn check(&self) -> Result<(), ConfigError> {
         let mut faults = Faults(Vec::new());
         self.check_names(&mut faults);
@@ -59,7 +59,7 @@ impl Config {
     fn check_names(&self, faults: &mut Faults) {
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         let named = |name: &str| (1..=64).contains(&name.len()) && name.chars().all(plain);
-        let form = "1 to 64 letters, digits, '-', '_' or '.' are needed";
+        let form = "must consist of 1 to 64 letters, digits, '-', '_' or '.'";
         if !named(&self.node.name) {
             faults.add("node.name", form);
         }
@@ -67,11 +67,11 @@ impl Config {
             faults.add("node.zone", form);
         }
         if self.node.data_dir.as_os_str().is_empty() {
-            faults.add("node.data_dir", "is empty");
+            faults.add("node.data_dir", "must not be empty");
         }
         if self.node.data_dir.starts_with("~") {
-            let reason =
-                "only shells know '~': write the whole path (./~ for a folder of that name)";
+            let reason = "'~' is expanded only by shells: specify the full path (or ./~ for a directory \
+                 named '~')";
             faults.add("node.data_dir", reason);
         }
         for reason in super::disks::faults(&self.node) {
@@ -81,8 +81,8 @@ impl Config {
             (None, nodes @ 2..) => faults.add(
                 "cluster.secret",
                 format!(
-                    "is missing: all {nodes} nodes need the same one, here or in \
-                     QUORATE_CLUSTER__SECRET; make it with: openssl rand -hex 32"
+                    "is missing: all {nodes} nodes need the same secret, in this key or in \
+                     QUORATE_CLUSTER__SECRET; generate one with: openssl rand -hex 32"
                 ),
             ),
             (secret, _) => check_secret(faults, "cluster.secret", secret.as_ref()),
@@ -90,8 +90,7 @@ impl Config {
         check_previous_secret(faults, &self.cluster);
         check_secret(faults, "admin.token", self.admin.token.as_ref());
         if self.admin.token.as_ref().is_some_and(|it| it.reveal().contains(char::is_control)) {
-            faults
-                .add("admin.token", "has several lines, or other characters that nobody can send");
+            faults.add("admin.token", "must not contain line breaks or other control characters");
         }
         if !self.s3.region.as_deref().is_none_or(named) {
             faults.add("s3.region", form);
@@ -111,11 +110,11 @@ impl Config {
     fn check_addresses(&self, faults: &mut Faults) {
         let reachable = match &self.peer.advertise {
             Some(advertised) => !advertised.is_unspecified(),
-            // The node looks for the address itself, but a port that it draws is known to nobody.
+            // The node can detect its IP address, but peers cannot know an ephemeral port.
             None => self.peer.listen.port() != 0,
         };
-        let reason = "give the host:port under which other nodes reach this one: \
-            peer.listen does not say it";
+        let reason = "must be the host:port at which other nodes reach this node; it cannot be a wildcard \
+             address, and it is required if the port of peer.listen is 0";
         if !reachable {
             faults.add("peer.advertise", reason);
         }
@@ -123,12 +122,12 @@ impl Config {
         for (position, (key, address)) in listeners.iter().enumerate() {
             let earlier = listeners[..position].iter().find(|(_, other)| collide(*other, *address));
             if let Some((other, _)) = earlier {
-                faults.add(key, format!("is {other} already"));
+                faults.add(key, format!("uses the same port as {other}"));
             }
         }
     }
 
-    /// Where HTTP is served, by key.
+    /// Returns the configuration key and the address of each HTTP and HTTPS listener.
     #[must_use]
     pub fn http_ports(&self) -> Vec<(&'static str, SocketAddr)> {
         let listeners = [
@@ -142,13 +141,14 @@ impl Config {
         listeners.into_iter().filter_map(|(key, address)| Some((key, address?))).collect()
     }
 
-    /// Whether bulk may go by TCP: not if HTTP is served at the number of the peers' port.
+    /// Returns whether bulk transfers may use TCP. They may not if `peer.tcp` is off, or if an HTTP
+    /// listener uses the peer port number.
     #[must_use]
     pub fn has_pipes(&self) -> bool {
         self.peer.tcp && !self.http_ports().iter().any(|(_, it)| collide(*it, self.peer.listen))
     }
 
-    /// Whether some port needs a certificate.
+    /// Returns whether any listener needs a TLS certificate.
     #[must_use]
     pub const fn serves_https(&self) -> bool {
         self.s3.tls_listen.is_some()
@@ -159,43 +159,52 @@ impl Config {
     fn check_tls(&self, faults: &mut Faults) {
         let s3 = &self.s3;
         if s3.tls_cert.is_some() != s3.tls_key.is_some() {
-            faults.add("s3.tls_cert", "s3.tls_cert and s3.tls_key need each other");
+            faults.add("s3.tls_cert", "s3.tls_cert and s3.tls_key must be set together");
         }
         if s3.tls_cert.is_some() && !self.serves_https() {
-            faults.add("s3.tls_cert", "s3.tls_listen is not set: nothing would use it");
+            faults.add(
+                "s3.tls_cert",
+                "is unused, because no HTTPS listener is configured: set s3.tls_listen",
+            );
         }
     }
 
     fn check_amounts(&self, faults: &mut Faults) {
         let (partitions, store) = (self.cluster.partitions, &self.store);
         let legal = partitions.is_power_of_two() && partitions <= PARTITIONS_MAX;
-        let reason = format!("{partitions} is no power of two up to {PARTITIONS_MAX}");
+        let reason = format!("{partitions} is not a power of two between 1 and {PARTITIONS_MAX}");
         if !legal {
             faults.add("cluster.partitions", reason);
         }
         let (expect, peers) = (self.cluster.expect, &self.cluster.peers);
-        // A single entry may be this node itself, which only the DNS can tell.
+        // A single entry is allowed, because it may resolve to this node itself.
         if expect == 1 && peers.len() > 1 {
-            let reason = "is 1, but cluster.peers names others: say how many nodes begin together, or 0 if \
-                          there is a cluster already";
+            let reason = "is 1, but cluster.peers lists other nodes: set it to the number of initial \
+                 nodes, or to 0 if the cluster already exists";
             faults.add("cluster.expect", reason);
         }
         if usize::try_from(expect).is_ok_and(|expect| expect > MEMBERS_MAX) {
-            faults.add("cluster.expect", format!("a cluster has {MEMBERS_MAX} nodes at most"));
+            faults.add(
+                "cluster.expect",
+                format!("must be at most {MEMBERS_MAX}, the maximum cluster size"),
+            );
         }
         let stale_enough = self.cluster.auth_stale_max >= AUTH_STALE_MIN;
         if !stale_enough {
-            faults
-                .add("cluster.auth_stale_max", "must be 1m at least: members are compared in turn");
+            faults.add(
+                "cluster.auth_stale_max",
+                "must be at least 1m, because a node synchronizes with the members one at a \
+                     time",
+            );
         }
         let least = |faults: &mut Faults, key, value: ByteCount, least: ByteCount| {
             if value < least {
-                faults.add(key, format!("{value} is less than {least}"));
+                faults.add(key, format!("{value} is below the minimum of {least}"));
             }
         };
         let most = |faults: &mut Faults, key, value: ByteCount, most: ByteCount| {
             if value > most {
-                faults.add(key, format!("{value} is more than {most}"));
+                faults.add(key, format!("{value} is above the maximum of {most}"));
             }
         };
         if let Some(block_cache) = store.block_cache {
@@ -210,32 +219,33 @@ impl Config {
         let limits = &self.limits;
         least(faults, "limits.body_bytes", limits.body_bytes, ByteCount::mib(8));
         if limits.requests < 1 {
-            faults.add("limits.requests", "must be 1 at least");
+            faults.add("limits.requests", "must be at least 1");
         }
         if limits.connections < 1 {
-            faults.add("limits.connections", "must be 1 at least");
+            faults.add("limits.connections", "must be at least 1");
         }
         let grace_min = limits.request_deadline * 2;
         if store.read_grace < grace_min {
-            let reason = "must be twice limits.request_deadline at least: readers need that long";
+            let reason = "must be at least twice limits.request_deadline, so that reads in progress can \
+                 finish";
             faults.add("store.read_grace", reason);
         }
         let enough = limits.request_deadline >= Duration::from_secs(1);
         if !enough {
-            faults.add("limits.request_deadline", "must be 1s at least");
+            faults.add("limits.request_deadline", "must be at least 1s");
         }
         if self.s3.lifecycle_day < Duration::from_secs(1) {
-            faults.add("s3.lifecycle_day", "must be 1s at least");
+            faults.add("s3.lifecycle_day", "must be at least 1s");
         }
         if self.repair.interval < Duration::from_secs(1) {
-            faults.add("repair.interval", "must be 1s at least");
+            faults.add("repair.interval", "must be at least 1s");
         }
         if self.repair.fetch_rate.is_some_and(|rate| rate < ByteCount::mib(1)) {
-            let reason = "must be 1MiB at least; 'quorate repair pause' stops repair";
+            let reason = "must be at least 1MiB; to stop repair, run 'quorate repair pause'";
             faults.add("repair.fetch_rate", reason);
         }
         if self.repair.purge_lag < limits.request_deadline.saturating_mul(2) {
-            let reason = "must be twice limits.request_deadline at least";
+            let reason = "must be at least twice limits.request_deadline";
             faults.add("repair.purge_lag", reason);
         }
     }
@@ -258,15 +268,19 @@ fn check_previous_secret(faults: &mut Faults, cluster: &super::sections::Cluster
 fn check_secret(faults: &mut Faults, key: &'static str, secret: Option<&Secret>) {
     let length = secret.map_or(0, |secret| secret.reveal().len());
     let reason = match length {
-        0 => "is missing: set it or its _file; make one with: openssl rand -hex 32".to_owned(),
-        _ => format!("has {length} bytes; {SECRET_BYTES_MIN} are needed at least"),
+        0 => "is missing: set this key or its _file variant; generate a value with: openssl rand \
+             -hex 32"
+            .to_owned(),
+        _ => format!(
+            "is too short: the length in bytes is {length}, and the minimum is {SECRET_BYTES_MIN}"
+        ),
     };
     if length < SECRET_BYTES_MIN {
         faults.add(key, reason);
     }
 }
 
-/// Whether two listeners would fight for a port.
+/// Returns whether two listeners would conflict over a port.
 fn collide(one: SocketAddr, other: SocketAddr) -> bool {
     let same_host =
         one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();

@@ -1,4 +1,5 @@
-//! The section `[classes]`: how objects of S3's storage classes are kept.
+//! Parsing of the `[classes]` section, which assigns replication or an erasure code to each S3
+//! storage class.
 
 use std::fmt;
 
@@ -7,9 +8,10 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use crate::catalog::{ClassSettings, Keeping};
 use crate::directory::settings::StorageClass;
 
-/// How objects of S3's storage classes are kept: `[classes]`.
+/// The `[classes]` section: replication or an erasure code for each S3 storage class.
 ///
-/// `STANDARD_IA = "4+2"`, or a section of its own: `[classes.STANDARD_IA]` with `code = "4+2"`.
+/// A class is set either as `STANDARD_IA = "4+2"`, or in its own table, `[classes.STANDARD_IA]`,
+/// with `code = "4+2"`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Classes(pub ClassSettings);
 
@@ -63,11 +65,13 @@ impl<'de> Visitor<'de> for OneSetting {
     type Value = Keeping;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an erasure code, for instance \"4+2\", or \"copies\"")
+        f.write_str("an erasure code such as \"4+2\", or \"copies\"")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Keeping, E> {
-        text.trim().parse().map_err(|error| E::custom(format!("{error}; or write copies")))
+        text.trim()
+            .parse()
+            .map_err(|error| E::custom(format!("{error}; for replication, specify \"copies\"")))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Keeping, A::Error> {

@@ -1,11 +1,11 @@
-//! What `node.disks` must not say.
+//! Validation of `node.disks`.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::sections::Node;
 
-/// What tells a folder from all others, by whichever link or mount it is reached.
+/// The identity of a directory, independent of the symlink or mount through which it is reached.
 #[derive(PartialEq)]
 struct Inode {
     device: u64,
@@ -20,19 +20,26 @@ fn is_same(one: &Path, other: &Path) -> bool {
     one == other || inode(one).is_some_and(|one| Some(one) == inode(other))
 }
 
-/// Why these disks cannot be used together. A folder that is not there is no fault: the node goes on without it.
+/// Returns the reasons why the configured disks cannot be used together. A missing directory is not
+/// a fault, because the node runs without it.
 pub(super) fn faults(node: &Node) -> Vec<String> {
     let own = ["segments", "meta", "tls"].map(|name| node.data_dir.join(name));
     let fault = |(place, disk): (usize, &std::path::PathBuf)| {
         let shown = disk.display();
         if !disk.is_absolute() {
-            return Some(format!("'{shown}' must be a whole path, from /"));
+            return Some(format!("'{shown}' must be an absolute path"));
         }
         if own.iter().any(|own| is_same(own, disk)) {
-            return Some(format!("'{shown}' is a part of node.data_dir: name that folder itself"));
+            return Some(format!(
+                "'{shown}' is an internal subdirectory of node.data_dir: list node.data_dir \
+                 itself instead"
+            ));
         }
         let earlier = node.disks[..place].iter().find(|earlier| is_same(earlier, disk))?;
-        Some(format!("'{shown}' is the same folder as '{}': name it once", earlier.display()))
+        Some(format!(
+            "'{shown}' is the same directory as '{}': list it only once",
+            earlier.display()
+        ))
     };
     node.disks.iter().enumerate().filter_map(fault).collect()
 }
@@ -54,14 +61,14 @@ mod tests {
         std::fs::create_dir(&folder).unwrap();
         std::os::unix::fs::symlink(&folder, &link).unwrap();
 
-        assert!(of(&[folder, link])[0].contains("is the same folder as"));
-        assert!(of(&["/not/there".into(), "/not//there/".into()])[0].contains("name it once"));
+        assert!(of(&[folder, link])[0].contains("is the same directory as"));
+        assert!(of(&["/not/there".into(), "/not//there/".into()])[0].contains("list it only once"));
     }
 
     #[test]
     fn the_data_folder_may_be_named_and_its_parts_may_not() {
         assert!(of(&["/srv/q".into(), "/not/there".into(), "/nor/here".into()]).is_empty());
-        assert!(of(&["/srv/q/segments".into()])[0].contains("name that folder itself"));
-        assert!(of(&["disk".into()])[0].contains("whole path"));
+        assert!(of(&["/srv/q/segments".into()])[0].contains("list node.data_dir itself"));
+        assert!(of(&["disk".into()])[0].contains("absolute path"));
     }
 }

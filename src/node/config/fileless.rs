@@ -1,5 +1,7 @@
-//! What a node begins with that has no configuration file: other defaults, nothing else. They stand for
-//! variables, so those that are set win over them, as they win over a file.
+//! Defaults for a node that starts without a configuration file.
+//!
+//! The defaults are applied as if they were environment variables, so real variables override them
+//! just as they override a file.
 
 use std::path::Path;
 
@@ -8,29 +10,30 @@ use super::sections::Config;
 
 const PEERS: &str = "QUORATE_CLUSTER__PEERS";
 
-/// How a node is started without a file.
+/// The mode of a node that starts without a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fileless {
-    /// To serve others.
+    /// A production server.
     Server,
-    /// For trying things out: for this machine alone, with HTTPS, and quiet.
+    /// A development server: it listens only on loopback, enables HTTPS, and logs only warnings and
+    /// errors.
     Dev,
 }
 
-/// Whoever starts a node, as far as it decides where data lies.
+/// The user who starts the node, which determines the default data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Starter<'a> {
-    /// Whether it may write everywhere.
+    /// Whether the user is root.
     pub is_root: bool,
-    /// Its home folder.
+    /// The user's home directory.
     pub home: Option<&'a Path>,
 }
 
 impl Config {
-    /// The configuration of a node without a file, whose variables are `environment`.
+    /// Builds the configuration from the defaults of `fileless` and the variables in `environment`.
     ///
     /// # Errors
-    /// [`ConfigError`] naming the variable.
+    /// Returns a [`ConfigError`] that names the invalid variable.
     pub fn without_file(
         fileless: Fileless,
         starter: Starter<'_>,
@@ -49,7 +52,7 @@ impl Config {
 }
 
 impl Fileless {
-    /// The defaults that differ from those of a file.
+    /// Returns the defaults that differ from those of a configuration file.
     fn defaults(self, starter: Starter<'_>) -> Vec<(&'static str, String)> {
         let mut defaults: Vec<(&'static str, String)> = Vec::new();
         let mut say = |variable, value: &str| defaults.push((variable, value.to_owned()));

@@ -1,11 +1,14 @@
-//! What nobody said, and what a node draws for itself and keeps in its data folder.
+//! Generated settings. If the node name or the cluster secret is not configured, the node chooses a
+//! value at its first start and saves it in `node.toml` in the data directory.
 //!
-//! # What can go wrong, and what answers it
-//! - *A folder is opened under another secret than before.* Its credentials could not be read, so a node
-//!   with a secret of its own refuses another, and none is drawn for a folder that is a node's already.
-//! - *The name of the machine changes*, as a container's does whenever it is made anew. The first one stays.
-//! - *A disk is not mounted.* Nothing is written here: whoever starts the node calls [`Kept::keep`] once the
-//!   folder is known to be its own.
+//! # Failure handling
+//! - *A data directory is opened with a different secret.* The stored credentials would be
+//!   unreadable. A node with a generated secret therefore rejects any other secret, and no secret
+//!   is generated for a directory that already belongs to a node.
+//! - *The host name changes*, as it does whenever a container is recreated. The node keeps its
+//!   first name.
+//! - *A disk is not mounted.* Completing a configuration writes nothing. The caller invokes
+//!   [`Kept::keep`] only after it has established that the directory belongs to this node.
 
 use std::fs;
 use std::io::{self, Write};
@@ -24,57 +27,61 @@ use super::values::Secret;
 
 const FILE: &str = "node.toml";
 const TEMPORARY_FILE: &str = "node.toml.new";
-/// What earlier releases wrote for `quorate server --dev`.
+/// The file that earlier releases wrote for `quorate server --dev`.
 const EARLIER_FILE: &str = "dev.toml";
 const NAME_MAX: usize = 64;
 
-/// Why what a node keeps cannot be used.
+/// An error in reading, writing or applying the generated settings.
 #[derive(Debug, thiserror::Error)]
 pub enum KeptError {
     /// The file cannot be read or written.
     #[error("cannot {action} '{}': {source}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed: `read` or `write`.
         action: &'static str,
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The file was changed by hand.
-    #[error("'{}' is damaged: {reason}; put the former one back", path.display())]
+    /// The file cannot be parsed, probably because it was edited by hand.
+    #[error("'{}' is corrupt: {reason}; restore the original file", path.display())]
     Damaged {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the parser said.
+        /// The parser's error message.
         reason: String,
     },
-    /// The folder belongs to a node whose secret is not known here.
+    /// The data directory belongs to a node whose secret was configured, but no secret is
+    /// configured now.
     #[error(
-        "the data folder '{}' belongs to a node that was given its secret: say cluster.secret as \
-         before, or --config FILE; or take another folder, with --data DIR",
+        "the data directory '{}' belongs to a node with a configured secret: set cluster.secret \
+         to the same value as before, pass --config FILE, or choose a different directory with \
+         --data DIR",
         .0.display()
     )]
     Foreign(PathBuf),
-    /// Another secret is given than the folder was made with.
+    /// The configured secret differs from the generated secret in the data directory.
     #[error(
-        "the data folder '{}' was made with a secret of its own, which opens its credentials: \
-         leave cluster.secret (QUORATE_CLUSTER__SECRET) out; to replace that secret, also set \
-         cluster.previous_secret to the cluster_secret in its node.toml",
+        "the data directory '{}' has a generated secret that encrypts its credentials: do not \
+         set cluster.secret (QUORATE_CLUSTER__SECRET); to replace the generated secret, also set \
+         cluster.previous_secret to the cluster_secret in the directory's node.toml",
         .0.display()
     )]
     OtherSecret(PathBuf),
-    /// A new secret was requested, and the node runs with one that is not stored as its own.
+    /// A new secret was requested, but the node is not running with the generated secret in its
+    /// data directory.
     #[error(
-        "cannot generate a secret: the node does not run with the cluster_secret in '{}'. If a new one was just \
-         generated, restart the node. If cluster.secret is configured, change it there and set the old one as \
-         cluster.previous_secret",
+        "cannot generate a secret: the node is not using the cluster_secret in '{}'. If a new \
+         secret was just generated, restart the node. If cluster.secret is configured, change it \
+         in the configuration and set the old secret as cluster.previous_secret",
         .0.display()
     )]
     NotGenerated(PathBuf),
 }
 
-/// What a node drew for itself. Shows no secret.
+/// The settings that a node generated for itself. The type does not implement `Debug`, because it
+/// holds secrets.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Kept {
@@ -85,7 +92,7 @@ pub struct Kept {
     /// Set between `quorate secret generate` and `quorate secret drop`.
     #[serde(skip_serializing_if = "Option::is_none")]
     previous_cluster_secret: Option<String>,
-    // These were drawn by earlier releases; now they follow from the cluster's secret.
+    // Earlier releases generated these values. They are now derived from the cluster secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     admin_token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,21 +101,22 @@ pub struct Kept {
     secret_access_key: Option<String>,
 }
 
-/// A configuration in which nothing is left to be said.
+/// A configuration with all generated and derived values filled in.
 pub struct Completed {
-    /// The configuration.
+    /// The completed configuration.
     pub config: Config,
-    /// What was drawn for it just now, and is to be kept.
+    /// The generated settings, if they have changed and must be saved.
     pub drawn: Option<Kept>,
-    /// The root credential of a cluster to which nobody gives one: the same on all its nodes.
+    /// The root credential to use if none is configured. It is the same on all nodes of a cluster.
     pub root: Option<RootCredential>,
 }
 
 impl Config {
-    /// Says what nobody said and a node can find out by itself. `machine` is the machine's name.
+    /// Fills in the unset values that a node can generate or derive. `machine` is the host name.
     ///
     /// # Errors
-    /// [`KeptError`] if the data folder tells something else than the configuration, or cannot be read.
+    /// Returns a [`KeptError`] if the data directory conflicts with the configuration or cannot be
+    /// read.
     pub fn complete(
         mut self,
         machine: &str,
@@ -161,7 +169,7 @@ impl Kept {
             let path = folder.join(name);
             let text = match fs::read_to_string(&path) {
                 Ok(text) => text,
-                // A folder that is a file is for the start to complain of.
+                // If the data directory is a regular file, the preflight check reports that later.
                 Err(error) if is_absent(&error) => continue,
                 Err(source) => return Err(KeptError::File { action: "read", path, source }),
             };
@@ -172,13 +180,13 @@ impl Kept {
         Ok(Self::default())
     }
 
-    /// Whether there is a secret in it.
+    /// Returns whether the settings include a cluster secret.
     #[must_use]
     pub fn has_secret(&self) -> bool {
         self.cluster_secret.is_some()
     }
 
-    /// Whether `folder` stores `secret`.
+    /// Returns whether `folder` stores `secret` as its current or previous secret.
     pub(in crate::node) fn stores(
         folder: &Path,
         secret: &ClusterSecret,
@@ -220,10 +228,10 @@ impl Kept {
         kept.keep(folder).map(|()| true)
     }
 
-    /// Keeps it in `folder`, which is this process's own.
+    /// Saves the settings atomically in `folder`. The caller must hold the lock on that directory.
     ///
     /// # Errors
-    /// [`KeptError::File`], also if another process has kept something there meanwhile.
+    /// Returns [`KeptError::File`] if the file cannot be written.
     pub fn keep(&self, folder: &Path) -> Result<(), KeptError> {
         let path = folder.join(FILE);
         let failed = |source| KeptError::File { action: "write", path: path.clone(), source };
@@ -246,7 +254,7 @@ fn generate_secret(entropy: &dyn Entropy) -> String {
     hex::encode(entropy.next_id()) + &hex::encode(entropy.next_id())
 }
 
-/// The admin token of a node that has no `admin.token`.
+/// Derives the admin token for a node that has no `admin.token`.
 pub(in crate::node) fn derived_admin_token(secret: &ClusterSecret) -> String {
     hex::encode(secret.derive("admin token"))
 }
@@ -260,7 +268,7 @@ fn is_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// The machine's name as a node may have it.
+/// Converts a host name into a valid node name.
 fn valid_name(machine: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
     let name: String = machine.chars().map(plain).take(NAME_MAX).collect();

@@ -1,4 +1,5 @@
-//! Which sections and keys there are, asked of the structs themselves.
+//! Introspection of the configuration's section and key names through their `Deserialize`
+//! implementations.
 
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
@@ -8,12 +9,12 @@ use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
 };
 
-/// The names of the sections.
+/// Returns the names of all sections.
 pub(super) fn sections() -> &'static [&'static str] {
     fields_of::<Config>()
 }
 
-/// The keys of a section; `None` if there is no such section.
+/// Returns the keys of `section`, or `None` if the section does not exist.
 pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
     Some(match section {
         "node" => fields_of::<Node>(),
@@ -34,7 +35,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
     })
 }
 
-/// The known name that `unknown` was probably meant to be; `None` if none is near.
+/// Returns the name in `known` that is most similar to `unknown`, or `None` if no name is similar.
 pub(super) fn nearest(unknown: &str, known: &[&'static str]) -> Option<&'static str> {
     known
         .iter()
@@ -44,7 +45,7 @@ pub(super) fn nearest(unknown: &str, known: &[&'static str]) -> Option<&'static 
         .map(|(_, name)| name)
 }
 
-/// A deserializer that gives nothing and notes which fields a struct asked for.
+/// A deserializer that records the field names that a struct requests, and then fails.
 struct FieldNames<'a>(&'a mut &'static [&'static str]);
 
 impl<'de> Deserializer<'de> for FieldNames<'_> {
@@ -61,7 +62,7 @@ impl<'de> Deserializer<'de> for FieldNames<'_> {
         _visitor: V,
     ) -> Result<V::Value, Self::Error> {
         *self.0 = fields;
-        Err(de::Error::custom("only the names were wanted"))
+        Err(de::Error::custom("only the field names are needed"))
     }
 
     forward_to_deserialize_any! {
@@ -72,7 +73,7 @@ impl<'de> Deserializer<'de> for FieldNames<'_> {
 
 fn fields_of<T: for<'de> Deserialize<'de>>() -> &'static [&'static str] {
     let mut fields: &'static [&'static str] = &[];
-    // The error is how the deserializer ends; the names are there by then.
+    // The deserializer always fails, but only after it has recorded the names.
     drop(T::deserialize(FieldNames(&mut fields)));
     fields
 }

@@ -1,4 +1,4 @@
-//! Reading the file and the environment.
+//! Loading of the configuration from its file and from environment variables.
 
 use std::fmt;
 use std::io;
@@ -16,63 +16,63 @@ use super::sections::Config;
 use super::values::Secret;
 use super::variables;
 
-/// Why a configuration cannot be used.
+/// An error in loading or validating a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A file cannot be read.
     #[error("cannot read '{}': {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A file holds no text.
+    /// A file is not in a supported text encoding.
     #[error("'{}': {source}", path.display())]
     NoText {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// How to save it.
+        /// The encoding error, which includes the remedy.
         source: NotText,
     },
-    /// The file is not TOML, or a value has the wrong form.
+    /// The file is not valid TOML, or a value has the wrong format.
     #[error("{origin}: {reason}")]
     Malformed {
-        /// The file and line, or the variable.
+        /// The file and line, or the variable, that contains the error.
         origin: String,
-        /// What is wrong.
+        /// The description of the error.
         reason: String,
     },
-    /// Nothing reads this key.
+    /// A section or key is unknown.
     #[error("{origin}: unknown {kind} '{name}'{}", meant(.nearest))]
     Unknown {
-        /// The file and line, or the variable.
+        /// The file and line, or the variable, that contains the name.
         origin: String,
         /// `section` or `key`.
         kind: &'static str,
-        /// What was written.
+        /// The unknown name.
         name: String,
-        /// What was probably meant.
+        /// The most similar known name, if there is one.
         nearest: Option<&'static str>,
     },
-    /// A variable that nothing reads is nearly one that sets something.
-    #[error("{variable} is read by nothing; did you mean {meant}?")]
+    /// An unknown environment variable closely resembles a known one.
+    #[error("unknown variable {variable}; did you mean {meant}?")]
     Misspelt {
-        /// What was written.
+        /// The unknown variable.
         variable: String,
-        /// What was probably meant.
+        /// The variable that was probably intended.
         meant: String,
     },
-    /// A secret is given twice.
-    #[error("[{section}] has both '{key}' and '{key}_file': give one of them")]
+    /// A secret is set both directly and through a file.
+    #[error("[{section}] sets both '{key}' and '{key}_file': remove one of them")]
     Twice {
-        /// The section.
+        /// The name of the section.
         section: &'static str,
         /// The key without `_file`.
         key: &'static str,
     },
-    /// Values that cannot be used, all of them.
-    #[error("the configuration cannot be used:{}", list(.0))]
+    /// One or more values are invalid.
+    #[error("invalid configuration:{}", list(.0))]
     Unusable(Vec<Fault>),
 }
 
@@ -85,11 +85,12 @@ fn list(faults: &[Fault]) -> String {
 }
 
 impl Config {
-    /// Reads the file, if one is given, and then the variables `QUORATE_SECTION__KEY` of
-    /// `environment`, which win; reads secrets from their files; does not [`check`](Self::check).
+    /// Loads the file at `path`, if there is one, and overrides it with the `QUORATE_SECTION__KEY`
+    /// variables in `environment`. Secrets are then read from their files. This method does not
+    /// call [`check`](Self::check).
     ///
     /// # Errors
-    /// [`ConfigError`] naming the file and line, or the variable.
+    /// Returns a [`ConfigError`] that names the file and line, or the variable.
     pub fn load(
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
@@ -101,10 +102,10 @@ impl Config {
         Self::with_variables(table, environment)
     }
 
-    /// As [`load`](Self::load), with `table` in place of a file: sections of keys as a file has them.
+    /// Works like [`load`](Self::load), but takes an already parsed `table` instead of a file.
     ///
     /// # Errors
-    /// [`ConfigError`] naming the variable.
+    /// Returns a [`ConfigError`] that names the invalid variable.
     pub(super) fn with_variables(
         mut table: Table,
         environment: impl Iterator<Item = (String, String)>,
@@ -141,7 +142,7 @@ fn read_secret(
     }
     let text = read(path)?;
     if bare(&text).is_empty() {
-        let reason = format!("is empty: it is to hold {section}.{key}");
+        let reason = format!("the file is empty, but it must contain {section}.{key}");
         return Err(ConfigError::Malformed { origin: path.display().to_string(), reason });
     }
     *secret = Some(Secret::new(bare(&text)));
@@ -154,7 +155,8 @@ fn read(path: &Path) -> Result<String, ConfigError> {
     text_of(bytes).map_err(|source| ConfigError::NoText { path: path.to_owned(), source })
 }
 
-/// The file as a table whose names are known and whose values have the right form.
+/// Parses the file into a table, and checks that all names are known and all values are well
+/// formed.
 fn read_file(path: &Path) -> Result<Table, ConfigError> {
     let text = read(path)?;
     let at = |span: Option<std::ops::Range<usize>>| Origin { path, line: line_of(&text, span) };
@@ -175,7 +177,8 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
             known_key(key.get_ref(), keys, at(Some(key.span())).to_string())?;
         }
     }
-    // Once as the struct, for errors with a line; once as a table, to be overridden.
+    // Parse twice: into the struct to get errors with line numbers, and into a table that variables
+    // can override.
     toml::from_str::<Config>(&text).map_err(malformed)?;
     text.parse().map_err(malformed)
 }
@@ -204,15 +207,17 @@ pub(super) fn known_key(
     Err(ConfigError::Unknown { origin, kind: "key", name: key.to_owned(), nearest })
 }
 
-/// What to say of a line that was copied with what surrounds it in a page, or with the quotes and blanks of one.
+/// Returns a hint for a line that was pasted from a web page with a code fence, typographic quotes
+/// or non-breaking spaces. Returns an empty string for any other line.
 fn copied(line: &str) -> String {
     if line.trim_start().starts_with("```") {
-        return "; the line marks code in Markdown: delete it".to_owned();
+        return "; this line is a Markdown code fence: delete it".to_owned();
     }
     let set = line.chars().find(|c| "“”„‘’«»\u{a0}\u{202f}".contains(*c));
     set.map_or_else(String::new, |c| {
         format!(
-            "; the line holds U+{:04X}, a typographic quote or blank: type plain ones",
+            "; this line contains U+{:04X}, a typographic quote or space: replace it with the \
+             ASCII character",
             u32::from(c)
         )
     })

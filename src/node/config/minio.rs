@@ -1,12 +1,13 @@
-//! MinIO's environment variables, as a compose file has them after its image was replaced.
+//! Compatibility with MinIO's environment variables, for deployments that replace the MinIO image
+//! in an existing compose file.
 //!
 //! # Invariants
-//! 1. A variable that decides where or how data is stored is either followed or rejected. A warning is not enough,
-//!    because the node would store data in the wrong place, or unencrypted.
-//! 2. Values are interpreted as MinIO interprets them: surrounding white space is removed, an empty value counts as
-//!    not set, and the file in `MINIO_CONFIG_ENV_FILE` overrides the environment.
+//! 1. A variable that determines where or how data is stored is either applied or rejected. A
+//!    warning is not enough, because the node would store data in the wrong place or unencrypted.
+//! 2. Values are interpreted as MinIO interprets them: surrounding white space is removed, an empty
+//!    value counts as unset, and the file in `MINIO_CONFIG_ENV_FILE` overrides the environment.
 //!
-//! The root credential and the first buckets are read in `root.rs`.
+//! The root credential and the initial buckets are read in `root.rs`.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,7 +18,7 @@ use crate::types::{bare, text_of};
 
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
-/// Where messages send people who come from MinIO.
+/// The path of the migration guide, which error messages refer MinIO users to.
 pub const MIGRATION_GUIDE: &str = "docs/from-minio.md";
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
@@ -26,16 +27,16 @@ const KEY_FILE: &str = "MINIO_KMS_SECRET_KEY_FILE";
 const DOMAIN: &str = "MINIO_DOMAIN";
 /// The variables that name the drives, in order of precedence.
 const VOLUMES: [&str; 3] = ["MINIO_ARGS", "MINIO_VOLUMES", "MINIO_ENDPOINTS"];
-/// Variables that are followed, apart from [`VOLUMES`] and the credentials.
+/// Variables that Quorate applies, in addition to [`VOLUMES`] and the credential variables.
 const FOLLOWED: [&str; 4] = [ENV_FILE, AUTO_ENCRYPTION, KEY_FILE, DOMAIN];
 
-/// Variables that decide where or how data is stored and have no equivalent here, each with a remedy. A name that ends
-/// in `_` is a prefix.
+/// Variables that determine where or how data is stored but have no equivalent in Quorate, each
+/// with a remedy. A name that ends in `_` is a prefix.
 const UNSUPPORTED: [(&[&str], &str); 7] = [
     (
         &["MINIO_KMS_", "MINIO_SSE_"],
-        "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in Vault \
-         (QUORATE_VAULT__URL)",
+        "Quorate protects its encryption keys with QUORATE_CLUSTER__SECRET, or stores them in \
+         Vault (QUORATE_VAULT__URL)",
     ),
     (
         &["MINIO_STORAGE_CLASS_", "MINIO_ERASURE_SET_DRIVE_COUNT"],
@@ -55,9 +56,9 @@ const UNSUPPORTED: [(&[&str], &str); 7] = [
     ),
 ];
 
-/// Why a MinIO variable cannot be followed.
+/// The error for a MinIO variable that Quorate cannot apply.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot follow {variable}: {reason} (see {MIGRATION_GUIDE})")]
+#[error("cannot apply {variable}: {reason} (see {MIGRATION_GUIDE})")]
 pub struct MinioError {
     variable: String,
     reason: String,
@@ -67,12 +68,12 @@ fn rejected(variable: &str, reason: impl Into<String>) -> MinioError {
     MinioError { variable: variable.to_owned(), reason: reason.into() }
 }
 
-/// How the data directory was chosen before MinIO's variables were considered.
+/// The source of the data directory setting, before MinIO's variables are considered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryChoice {
-    /// By one of Quorate's own settings, which MinIO's variables must not contradict.
+    /// One of Quorate's own settings, which MinIO's variables must not contradict.
     Explicit,
-    /// By default, or by the positional argument, which MinIO's variables override.
+    /// The default or the positional argument, which MinIO's variables override.
     Overridable,
 }
 
@@ -86,10 +87,10 @@ impl MinioVariables {
         Self(trimmed.filter(|(name, it)| name.starts_with("MINIO_") && !it.is_empty()).collect())
     }
 
-    /// Checks that no variable asks for a kind of storage that Quorate does not provide.
+    /// Checks that no variable requests a storage feature that Quorate does not provide.
     ///
     /// # Errors
-    /// [`MinioError`] naming all such variables of the first kind found.
+    /// Returns a [`MinioError`] that names all variables of the first unsupported feature.
     pub fn check(&self) -> Result<(), MinioError> {
         for (patterns, remedy) in UNSUPPORTED {
             let is_listed = |name: &str| patterns.iter().any(|pattern| is_match(pattern, name));
@@ -102,28 +103,31 @@ impl MinioVariables {
         Ok(())
     }
 
-    /// Whether every new object must be encrypted.
+    /// Returns whether every new object must be encrypted.
     ///
     /// # Errors
-    /// [`MinioError`] if the value is not a Boolean.
+    /// Returns a [`MinioError`] if the value is not a Boolean.
     pub fn encrypts_all(&self) -> Result<bool, MinioError> {
         let Some(value) = self.0.get(AUTO_ENCRYPTION) else { return Ok(false) };
-        switch(value)
-            .ok_or_else(|| rejected(AUTO_ENCRYPTION, format!("'{value}' is neither on nor off")))
+        switch(value).ok_or_else(|| {
+            rejected(AUTO_ENCRYPTION, format!("expected on or off, but found '{value}'"))
+        })
     }
 
-    /// Quorate's equivalents of MinIO's variables. Quorate's own variables take precedence.
+    /// Returns the Quorate variables that are equivalent to MinIO's variables. Variables that are
+    /// set explicitly take precedence over them.
     #[must_use]
     pub fn defaults(&self) -> Vec<(String, String)> {
         let domains = self.0.get(DOMAIN).cloned();
         domains.map(|it| ("QUORATE_S3__ROOT_DOMAINS".to_owned(), it)).into_iter().collect()
     }
 
-    /// The data directory of a node that would use `chosen` without these variables.
+    /// Returns the data directory to use. `chosen` is the directory that the node would use without
+    /// MinIO's variables.
     ///
     /// # Errors
-    /// [`MinioError`] if the variables name several drives, contradict an explicit choice, or would make an existing
-    /// node abandon its data.
+    /// Returns a [`MinioError`] if the variables name several drives, contradict an explicit
+    /// setting, or would make an existing node abandon its data.
     pub fn data_dir(&self, chosen: &Path, choice: DirectoryChoice) -> Result<PathBuf, MinioError> {
         let Some((name, value)) = VOLUMES.iter().find_map(|name| self.0.get_key_value(*name))
         else {
@@ -155,7 +159,8 @@ fn is_match(pattern: &str, name: &str) -> bool {
     name == pattern || (pattern.ends_with('_') && name.starts_with(pattern))
 }
 
-/// Whether a variable of the [`UNSUPPORTED`] list asks for anything. `EC:0` asks for no redundancy.
+/// Returns whether a variable in [`UNSUPPORTED`] enables its feature. `EC:0` requests no
+/// redundancy, so it does not.
 fn is_demand(name: &str, value: &str) -> bool {
     match name {
         AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
@@ -173,10 +178,11 @@ fn switch(value: &str) -> Option<bool> {
     }
 }
 
-/// Adds the `MINIO_*` variables of the file that `MINIO_CONFIG_ENV_FILE` names, if that file exists.
+/// Adds the `MINIO_*` variables from the file that `MINIO_CONFIG_ENV_FILE` names, if that file
+/// exists.
 ///
 /// # Errors
-/// [`MinioError`] if the file cannot be read or has a line that is not an assignment.
+/// Returns a [`MinioError`] if the file cannot be read or has a line that is not an assignment.
 pub fn with_minio_env_file(
     mut environment: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, MinioError> {
@@ -193,8 +199,8 @@ pub fn with_minio_env_file(
             continue;
         }
         let assignment = line.strip_prefix("export ").unwrap_or(line).split_once('=');
-        let (name, value) =
-            assignment.ok_or_else(|| unusable(format!("line {number} is not NAME=value")))?;
+        let (name, value) = assignment
+            .ok_or_else(|| unusable(format!("line {number} does not have the form NAME=value")))?;
         let name = name.trim();
         if name.starts_with("MINIO_") {
             // The line also overrides a secret file that the environment names.
@@ -205,7 +211,7 @@ pub fn with_minio_env_file(
     Ok(environment)
 }
 
-/// The variables of MinIO among `names` that have no effect here.
+/// Returns the MinIO variables among `names` that Quorate ignores.
 pub fn unread_of_minio(names: impl Iterator<Item = String>) -> Vec<String> {
     let is_read = |name: &str| {
         CREDENTIAL_VARIABLES.contains(&name.strip_suffix("_FILE").unwrap_or(name))

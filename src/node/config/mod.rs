@@ -1,12 +1,13 @@
-//! What an operator says: a TOML file, overridden by the environment.
+//! Node configuration: a TOML file, overridden by environment variables.
 //!
 //! # Invariants
-//! 1. A key that nothing knows is refused, with the nearest known name: it is never ignored.
-//! 2. `config/quorate.toml` documents every key with its default (a test compares).
-//! 3. A configuration that passed [`Config::check`] does not fail later for what it says.
-//! 4. Secrets never show in `Debug` output or errors.
+//! 1. An unknown key is never ignored. It is rejected with a suggestion of the most similar known
+//!    key.
+//! 2. `config/quorate.toml` documents every key with its default, and a test checks this.
+//! 3. A configuration that passes [`Config::check`] contains no value that is rejected later.
+//! 4. Secrets never appear in `Debug` output or in errors.
 //!
-//! Each section is handed to the folder that it is for; none sees the whole.
+//! Each component receives only the section that it needs.
 
 mod check;
 mod classes;

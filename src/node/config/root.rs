@@ -1,4 +1,5 @@
-//! The root credential and the first buckets, as variables name them: ours, and those of MinIO.
+//! The root credential and the initial buckets, read from Quorate's or MinIO's environment
+//! variables.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,66 +27,67 @@ pub(super) const CREDENTIAL_VARIABLES: [&str; 5] =
     [ID.of_minio, SECRET.of_minio, BUCKETS.of_minio, "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"];
 /// The file names that MinIO's image puts into its `_FILE` variables, whether or not the files exist.
 const IMAGE_DEFAULT_FILES: [&str; 2] = ["access_key", "secret_key"];
-/// Where containers find their secrets: MinIO looks for files without a folder here.
+/// The directory for container secrets, in which MinIO looks up relative file names.
 const CONTAINER_SECRETS: &str = "/run/secrets";
 
-/// The credential that is there from the start.
+/// The credential that is created automatically when the cluster starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RootCredential {
-    /// The public half.
+    /// The access key id.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: Secret,
-    /// Whether somebody named it, who then need not be told.
+    /// Whether the operator configured the credential, in which case it does not need to be
+    /// displayed.
     pub is_given: bool,
 }
 
-/// What there is to be once a cluster serves.
+/// The resources and settings to provision once the cluster is serving.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Beginning {
-    /// The root credential.
+    /// The root credential, if there is one.
     pub root: Option<RootCredential>,
-    /// Its first buckets.
+    /// The buckets to create, which the root credential owns.
     pub buckets: Vec<BucketName>,
     /// Whether to turn on encryption of all new objects, as `quorate encryption on` does.
     pub encrypts_all: bool,
 }
 
-/// Why variables name no credential, or no buckets.
+/// An error in the variables that specify the root credential or the initial buckets.
 #[derive(Debug, thiserror::Error)]
 pub enum BeginningError {
-    /// Two variables say different things.
-    #[error("{one} and {other} say different things: give one of them")]
+    /// Two variables for the same setting have different values.
+    #[error("{one} and {other} have different values: set only one of them")]
     Twice {
-        /// The one.
+        /// The name of the first variable.
         one: String,
-        /// The other.
+        /// The name of the second variable.
         other: String,
     },
-    /// An id without a secret, or the other way round.
+    /// Only one of the access key id and the secret access key is set.
     #[error("{given} is set and {missing} is not: a credential needs both")]
     Half {
-        /// What was given.
+        /// The variable that is set.
         given: String,
-        /// What was not.
+        /// The variable that is missing.
         missing: &'static str,
     },
     /// A file cannot be read.
     #[error("{variable}: cannot read '{}': {source}", path.display())]
     Unreadable {
-        /// The variable that names it.
+        /// The variable that names the file.
         variable: String,
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// What was given cannot be used.
+    /// A value is invalid.
     #[error("{variable}: {reason}")]
     Refused {
-        /// The variable.
+        /// The variable that has the invalid value.
         variable: String,
-        /// Why not.
+        /// The reason why the value is invalid.
         reason: String,
     },
 }
@@ -93,24 +95,25 @@ pub enum BeginningError {
 struct Names {
     ours: &'static str,
     of_minio: &'static str,
-    /// MinIO's former name, which counts only if no current name gives a credential.
+    /// MinIO's deprecated name, which is used only if no current variable specifies a credential.
     deprecated: Option<&'static str>,
 }
 
-/// What a variable says, or the file that it names.
+/// A value and the variable that supplied it, either directly or through a file.
 struct Said {
     variable: String,
     value: String,
 }
 
 impl RootCredential {
-    /// One that a node drew.
+    /// Creates a credential from values that a node generated or derived.
     pub(super) fn own(access_key_id: &str, secret: &str) -> Self {
         let (access_key_id, secret) = (access_key_id.to_owned(), Secret::new(secret));
         Self { access_key_id, secret_access_key: secret, is_given: false }
     }
 
-    /// The one that follows from a cluster's secret: 20 and 40 characters, as S3 clients expect them.
+    /// Derives the credential from the cluster secret. The id has 20 characters and the secret has
+    /// 40, as S3 clients expect.
     pub(in crate::node) fn derive(keys: &ClusterSecret) -> Self {
         let id = hex::encode_upper(&keys.derive("root access key id")[..9]);
         let secret = hex::encode(&keys.derive("root secret access key")[..20]);
@@ -119,10 +122,11 @@ impl RootCredential {
 }
 
 impl Beginning {
-    /// Reads the variables that are ours from `environment`. Those without a value count as not set.
+    /// Reads the root credential and the initial buckets from `environment`. An empty variable
+    /// counts as unset.
     ///
     /// # Errors
-    /// [`BeginningError`] naming the variable.
+    /// Returns a [`BeginningError`] that names the invalid variable.
     pub fn read(
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, BeginningError> {
@@ -149,7 +153,7 @@ impl Beginning {
 }
 
 impl Names {
-    /// The name that belongs to what was given.
+    /// Returns this setting's variable name in the same naming scheme as `given`.
     fn like(&self, given: &Said) -> &'static str {
         match (given.variable.as_str(), self.deprecated) {
             ("MINIO_ACCESS_KEY" | "MINIO_SECRET_KEY", Some(deprecated)) => deprecated,
@@ -170,8 +174,9 @@ impl Names {
         }
     }
 
-    /// Follows MinIO: a file overrides the plain variable, and a missing or empty file is skipped. Unlike MinIO, this
-    /// reports a missing file that the user named if no other source has a value.
+    /// Reads MinIO's variables with MinIO's precedence: a file overrides the plain variable, and a
+    /// missing or empty file is skipped. Unlike MinIO, this method reports a missing file that the
+    /// user specified if no other source has a value.
     fn read_minio(
         &self,
         environment: &BTreeMap<String, String>,
@@ -202,8 +207,11 @@ impl Names {
     }
 }
 
-/// MinIO removes all surrounding white space from a value. Quorate's own variables lose only a line ending, which
-/// `echo` and editors add to Kubernetes secrets, so that an existing secret with a space at its end stays valid.
+/// Returns the value of `variable`, or `None` if it is unset or blank.
+///
+/// MinIO's variables are trimmed completely, as MinIO does. From Quorate's variables, only a
+/// trailing line ending is removed, which `echo` and editors add to Kubernetes secrets. An existing
+/// secret that ends with a space therefore stays valid.
 fn said(environment: &BTreeMap<String, String>, variable: &str) -> Option<Said> {
     let value = environment.get(variable).filter(|value| !value.trim().is_empty())?;
     let value = match variable.starts_with("MINIO_") {
@@ -213,7 +221,8 @@ fn said(environment: &BTreeMap<String, String>, variable: &str) -> Option<Said> 
     Some(Said { variable: variable.to_owned(), value: value.to_owned() })
 }
 
-/// The file that a `_FILE` variable names: the container secret of that name if there is one.
+/// Resolves the value of a `_FILE` variable to a path. A container secret with that name takes
+/// precedence.
 pub(super) fn secret_path(name: &str) -> PathBuf {
     let secret = Path::new(CONTAINER_SECRETS).join(name);
     if secret.is_file() { secret } else { PathBuf::from(name) }
@@ -240,7 +249,8 @@ fn credential(id: Said, secret: Said) -> Result<RootCredential, BeginningError> 
     Ok(RootCredential { access_key_id: id.value, secret_access_key, is_given: true })
 }
 
-/// Names with commas, semicolons or blanks between them; behind a colon may stand who else may use a bucket.
+/// Parses bucket names separated by commas, semicolons or white space. A name may be followed by a
+/// colon and a MinIO access policy, which must be `none` or `private`.
 fn buckets(said: &Said) -> Result<Vec<BucketName>, BeginningError> {
     let refused =
         |reason: String| BeginningError::Refused { variable: said.variable.clone(), reason };
@@ -250,8 +260,8 @@ fn buckets(said: &Said) -> Result<Vec<BucketName>, BeginningError> {
         let (name, policy) = item.split_once(':').unwrap_or((item, "none"));
         if !matches!(policy, "none" | "private") {
             return Err(refused(format!(
-                "'{item}': buckets that are made here are private; write '{name}', and open it with \
-                 a bucket policy"
+                "'{item}': initial buckets are always private; specify '{name}', and grant \
+                 access with a bucket policy"
             )));
         }
         let name: BucketName = name
@@ -319,7 +329,7 @@ mod tests {
             (&[(id, "ada")][..], "QUORATE_ROOT_ACCESS_KEY_ID is set and QUORATE_ROOT_SECRET"),
             (&[("MINIO_ROOT_PASSWORD", "12345678")], "MINIO_ROOT_USER is not"),
             (&[(id, "ada"), (secret, "short")], "at least 8 characters"),
-            (&[(id, "ada"), ("MINIO_ROOT_USER", "bob")], "say different things"),
+            (&[(id, "ada"), ("MINIO_ROOT_USER", "bob")], "have different values"),
             (&[("QUORATE_BUCKETS", "ok,No_Good")], "QUORATE_BUCKETS: "),
             (&[("MINIO_DEFAULT_BUCKETS", "site:public")], "'site:public'"),
         ] {

@@ -14,19 +14,19 @@ use crate::types::{ByteCount, Network};
 use super::classes::Classes;
 use super::values::{HostPort, Secret, count, duration, flag, list, listener, log_filter, written};
 
-/// The whole configuration of one node. `config/quorate.toml` explains every key.
+/// The complete configuration of one node. `config/quorate.toml` documents every key.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Who this node is.
+    /// The node's identity and storage locations.
     pub node: Node,
-    /// What all nodes of a cluster share.
+    /// Settings that all nodes of a cluster share.
     pub cluster: Cluster,
-    /// How peers reach this node.
+    /// The network settings for traffic between nodes.
     pub peer: Peer,
-    /// The S3 front.
+    /// The S3 API.
     pub s3: S3,
-    /// How objects of S3's storage classes are kept.
+    /// Replication or an erasure code for each S3 storage class.
     pub classes: Classes,
     /// The key-value API.
     pub kv: Kv,
@@ -34,36 +34,38 @@ pub struct Config {
     pub admin: Admin,
     /// The web console.
     pub console: Console,
-    /// A keeper of keys outside the cluster.
+    /// The external KMS.
     pub vault: Vault,
-    /// What is kept on disk, and how.
+    /// The local storage engine.
     pub store: Store,
-    /// What is kept for owners that are away.
+    /// Hinted handoff.
     pub hints: Hints,
-    /// How copies are compared.
+    /// Anti-entropy repair.
     pub repair: Repair,
-    /// Bounds on what clients may ask at once.
+    /// Limits on concurrent client requests.
     pub limits: Limits,
-    /// What is logged.
+    /// Logging.
     pub log: Log,
 }
 
-/// Who this node is: `[node]`.
+/// The `[node]` section: the node's identity and storage locations.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// The operator's name for it.
+    /// The node's name, as shown in tables and logs.
     pub name: String,
-    /// Its failure domain.
+    /// The node's failure domain, such as a rack or a data center.
     pub zone: String,
-    /// What it may hold, which decides its share of the ring; 0 makes it a gateway.
+    /// The capacity, which determines the node's share of the partitions. A capacity of 0 makes the
+    /// node a gateway.
     pub capacity: ByteCount,
-    /// Its folder: the identity file, `meta/`, `segments/`.
+    /// The data directory, which holds the identity file, `meta/` and `segments/`.
     pub data_dir: PathBuf,
-    /// Folders on disks of their own that take the bodies; without any `data_dir` takes them.
+    /// Directories for object data, each on a separate disk. If the list is empty, object data is
+    /// stored in `data_dir`.
     #[serde(deserialize_with = "list")]
     pub disks: Vec<PathBuf>,
-    /// Whether it refuses to hold more than its capacity.
+    /// Whether the node rejects new data once it reaches its capacity.
     #[serde(deserialize_with = "flag")]
     pub capacity_is_limit: bool,
 }
@@ -81,29 +83,33 @@ impl Default for Node {
     }
 }
 
-/// What all nodes of a cluster share: `[cluster]`.
+/// The `[cluster]` section: settings that all nodes of a cluster share.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
-    /// Proves that a peer belongs here; from `secret_file` once loaded.
+    /// The shared secret that authenticates peers. After loading, it also holds the contents of
+    /// `secret_file`.
     pub secret: Option<Secret>,
     /// A file that holds the secret.
     pub secret_file: Option<PathBuf>,
-    /// The secret that a rotation replaces. It is still accepted; from `previous_secret_file` once loaded.
+    /// The old secret, which is still accepted during a rotation. After loading, it also holds the
+    /// contents of `previous_secret_file`.
     pub previous_secret: Option<Secret>,
     /// A file that holds the previous secret.
     pub previous_secret_file: Option<PathBuf>,
-    /// Peers to be found at first; gossip finds the rest.
+    /// Seed peers to contact at startup. Gossip discovers the other nodes.
     #[serde(deserialize_with = "list")]
     pub peers: Vec<HostPort>,
-    /// A node without a layout founds the cluster by itself once so many nodes are up; 0: never.
+    /// Number of running nodes at which a node without a layout initializes the cluster
+    /// automatically. 0 disables automatic initialization.
     #[serde(deserialize_with = "count")]
     pub expect: u32,
-    /// Partitions of the ring, a power of two; read by `cluster init` alone.
+    /// Number of partitions, which must be a power of two. It is read only when the cluster is
+    /// initialized.
     #[serde(deserialize_with = "count")]
     pub partitions: u32,
-    /// How long a node that is cut off from most members serves from its own copies of buckets
-    /// and credentials.
+    /// Maximum time for which a node serves requests from its local copy of buckets and credentials
+    /// while it cannot reach a majority of the members.
     #[serde(deserialize_with = "duration::deserialize")]
     pub auth_stale_max: Duration,
 }
@@ -123,16 +129,16 @@ impl Default for Cluster {
     }
 }
 
-/// How peers reach this node: `[peer]`.
+/// The `[peer]` section: network settings for traffic between nodes.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Peer {
-    /// Where QUIC listens (UDP), and TCP for bulk.
+    /// The listen address for QUIC (UDP) and for bulk TCP connections.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach this node.
     pub advertise: Option<HostPort>,
-    /// Whether bulk may go by TCP, at the same address.
+    /// Whether bulk transfers may use TCP on the same address.
     #[serde(deserialize_with = "flag")]
     pub tcp: bool,
 }
@@ -143,29 +149,32 @@ impl Default for Peer {
     }
 }
 
-/// The S3 front: `[s3]`.
+/// The `[s3]` section: the S3 API.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct S3 {
-    /// Where HTTP is served.
+    /// The HTTP listen address.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
-    /// Where HTTPS is served, if anywhere.
+    /// The HTTPS listen address. HTTPS is disabled if it is not set.
     #[serde(deserialize_with = "listener::optional")]
     pub tls_listen: Option<SocketAddr>,
-    /// The certificate chain in PEM; self-signed if absent.
+    /// The certificate chain in PEM format. If it is not set, the node generates a self-signed
+    /// certificate.
     pub tls_cert: Option<PathBuf>,
-    /// The certificate's private key in PEM.
+    /// The certificate's private key in PEM format.
     pub tls_key: Option<PathBuf>,
-    /// The region that clients must sign for; any, if it is not set.
+    /// The region that clients must sign their requests for. If it is not set, any region is
+    /// accepted.
     pub region: Option<String>,
-    /// Domains under which `bucket.domain` names a bucket.
+    /// Domains for virtual-hosted-style requests, in which `bucket.domain` addresses a bucket.
     #[serde(deserialize_with = "list")]
     pub root_domains: Vec<String>,
-    /// Proxies that are believed who their clients are; for the key-value API, too.
+    /// Proxies whose `X-Forwarded-*` headers are trusted. The setting also applies to the key-value
+    /// API.
     #[serde(deserialize_with = "list")]
     pub trusted_proxies: Vec<Network>,
-    /// The level of buckets that are created without one.
+    /// The consistency level of buckets that are created without one.
     pub default_level: Level,
     /// The length of a day in lifecycle rules.
     #[serde(deserialize_with = "duration::deserialize")]
@@ -188,14 +197,15 @@ impl Default for S3 {
     }
 }
 
-/// The key-value API: `[kv]`.
+/// The `[kv]` section: the key-value API.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Kv {
-    /// Where HTTP is served.
+    /// The HTTP listen address.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
-    /// Where HTTPS is served, if anywhere, with the certificate of `[s3]`.
+    /// The HTTPS listen address, which uses the certificate of `[s3]`. HTTPS is disabled if it is
+    /// not set.
     #[serde(deserialize_with = "listener::optional")]
     pub tls_listen: Option<SocketAddr>,
 }
@@ -206,14 +216,14 @@ impl Default for Kv {
     }
 }
 
-/// The admin API: `[admin]`.
+/// The `[admin]` section: the admin API.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Admin {
-    /// Where it is served.
+    /// The HTTP listen address.
     #[serde(deserialize_with = "listener::deserialize")]
     pub listen: SocketAddr,
-    /// The bearer token; from `token_file` once loaded.
+    /// The bearer token. After loading, it also holds the contents of `token_file`.
     pub token: Option<Secret>,
     /// A file that holds the token.
     pub token_file: Option<PathBuf>,
@@ -226,28 +236,29 @@ impl Default for Admin {
     }
 }
 
-/// The web console, which the admin port always serves: `[console]`.
+/// The `[console]` section: the web console, which the admin port always serves.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Console {
-    /// Where it is served over HTTPS, if anywhere, with the certificate of `[s3]`.
+    /// An additional HTTPS listen address, which uses the certificate of `[s3]`. It is disabled if
+    /// it is not set.
     #[serde(deserialize_with = "listener::optional")]
     pub tls_listen: Option<SocketAddr>,
 }
 
-/// HashiCorp Vault or OpenBao, which keeps keys for encryption at rest: `[vault]`.
+/// The `[vault]` section: HashiCorp Vault or OpenBao as the external KMS for encryption at rest.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Vault {
-    /// Where it is; nobody is asked for keys if it is not set.
+    /// The server's URL. Vault is not used if it is not set.
     pub url: Option<String>,
-    /// The token; from `token_file` once loaded.
+    /// The Vault token. After loading, it also holds the contents of `token_file`.
     pub token: Option<Secret>,
     /// A file that holds the token.
     pub token_file: Option<PathBuf>,
-    /// Where its transit engine is mounted.
+    /// The mount path of the transit engine.
     pub mount: String,
-    /// The certificates to trust, if not the system's.
+    /// A file with the CA certificates to trust instead of the system's certificates.
     pub ca_file: Option<PathBuf>,
 }
 
@@ -258,24 +269,24 @@ impl Default for Vault {
     }
 }
 
-/// What is kept on disk, and how: `[store]`.
+/// The `[store]` section: the local storage engine.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
-    /// RocksDB's block cache; a part of the machine's memory if it is not set.
+    /// Size of the RocksDB block cache. If it is not set, the size depends on the available memory.
     pub block_cache: Option<ByteCount>,
-    /// RocksDB's write buffers, all tables together; less on a small disk.
+    /// Total size of the RocksDB write buffers of all tables. Small disks use a smaller size.
     pub write_buffers: ByteCount,
-    /// A segment file is closed at this size; earlier on a small disk.
+    /// Size at which a segment file is closed. Small disks use a smaller size.
     pub segment_size: ByteCount,
-    /// Bodies up to this size are kept beside their heads.
+    /// Maximum size of an object that is stored inline with its object record.
     pub inline_max: ByteCount,
-    /// Bodies up to this size go to the object's owners in one message.
+    /// Maximum size of an object that is sent in one message to the replicas of its object record.
     pub attached_max: ByteCount,
-    /// How long bytes are kept that nothing names any more.
+    /// Time for which unreferenced object data is retained for reads in progress.
     #[serde(deserialize_with = "duration::deserialize")]
     pub read_grace: Duration,
-    /// The time in which everything held is read and checked once; zero: never.
+    /// Time in which the scrubber reads and verifies all stored data once. Zero disables scrubbing.
     #[serde(deserialize_with = "duration::deserialize")]
     pub scrub_interval: Duration,
 }
@@ -294,13 +305,13 @@ impl Default for Store {
     }
 }
 
-/// What is kept for owners that are away: `[hints]`.
+/// The `[hints]` section: hinted handoff for unreachable replicas.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Hints {
-    /// Bytes of rows kept; more are refused.
+    /// Maximum total size of hinted rows. Further hints are rejected.
     pub bytes_max: ByteCount,
-    /// The age of an owner's oldest hint from which no new ones are kept for it.
+    /// Age of a replica's oldest hint at which new hints for that replica are rejected.
     #[serde(deserialize_with = "duration::deserialize")]
     pub age_max: Duration,
 }
@@ -311,18 +322,18 @@ impl Default for Hints {
     }
 }
 
-/// How copies are compared: `[repair]`.
+/// The `[repair]` section: anti-entropy repair.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Repair {
-    /// How often each partition's copies are proven to agree.
+    /// Interval at which the replicas of each partition are compared and verified in sync.
     #[serde(deserialize_with = "duration::deserialize")]
     pub interval: Duration,
-    /// How old a tombstone must be before it is purged.
+    /// Minimum age of a tombstone before it is purged.
     #[serde(deserialize_with = "duration::deserialize")]
     pub purge_lag: Duration,
-    /// How many bytes of bodies this node fetches in a second at most, when it is repaired or gets seats.
-    /// If it is not set, there is a limit only while the cluster has clients.
+    /// Maximum rate, in bytes per second, at which this node fetches object data for repair or
+    /// rebalancing. If it is not set, a limit applies only while the cluster has client traffic.
     pub fetch_rate: Option<ByteCount>,
 }
 
@@ -336,19 +347,19 @@ impl Default for Repair {
     }
 }
 
-/// Bounds on what clients may ask at once: `[limits]`.
+/// The `[limits]` section: limits on concurrent client requests.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// Requests under way at each listener.
+    /// Maximum number of in-flight requests per listener.
     #[serde(deserialize_with = "count")]
     pub requests: u32,
-    /// Bytes of bodies in memory, all requests together.
+    /// Total memory for request bodies.
     pub body_bytes: ByteCount,
-    /// Connections of each listener.
+    /// Maximum number of connections per listener.
     #[serde(deserialize_with = "count")]
     pub connections: u32,
-    /// How long a request may go without progress.
+    /// Maximum time that a request may go without progress.
     #[serde(deserialize_with = "duration::deserialize")]
     pub request_deadline: Duration,
 }
@@ -364,14 +375,14 @@ impl Default for Limits {
     }
 }
 
-/// What is logged: `[log]`.
+/// The `[log]` section: logging.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// The form of log lines.
+    /// The format of log lines.
     #[serde(deserialize_with = "written")]
     pub format: LogFormat,
-    /// Which lines: tracing's directives, for instance `info,quorate::net=debug`.
+    /// The log filter as `tracing` directives, for example `info,quorate::net=debug`.
     #[serde(deserialize_with = "log_filter::deserialize")]
     pub filter: String,
 }
@@ -382,10 +393,10 @@ impl Default for Log {
     }
 }
 
-/// The form of log lines.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
@@ -398,7 +409,7 @@ impl FromStr for LogFormat {
         match text.to_ascii_lowercase().as_str() {
             "text" => Ok(Self::Text),
             "json" => Ok(Self::Json),
-            _ => Err(format!("'{text}' is no form of log lines: write text or json")),
+            _ => Err(format!("'{text}' is not a valid log format: expected text or json")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a configuration accepts and how it refuses.
+//! Tests of configuration loading and validation, including the error messages.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -102,7 +102,7 @@ fn an_unknown_section_is_refused() {
 fn a_wrong_value_names_its_line() {
     let text = load("[limits]\n\nrequest_deadline = \"soon\"\n", &[]).unwrap_err().to_string();
 
-    assert!(text.contains("quorate.toml:3: 'soon' is no duration"), "{text}");
+    assert!(text.contains("quorate.toml:3: 'soon' is not a valid duration"), "{text}");
 }
 
 #[test]
@@ -159,15 +159,15 @@ fn variables_are_read_as_files_of_variables_give_them() {
     assert_eq!(config.node.name, "n1");
     assert_eq!(config.cluster.peers.len(), 2);
     assert_eq!(config.cluster.partitions, 512);
-    assert_eq!(config.s3.region.as_deref(), Some("eu"), "a variable without a value is not set");
-    assert!(config.s3.root_domains.is_empty(), "but a list may be empty");
+    assert_eq!(config.s3.region.as_deref(), Some("eu"), "an empty variable counts as unset");
+    assert!(config.s3.root_domains.is_empty(), "an empty list variable clears the list");
 }
 
 #[test]
 fn a_variable_with_one_underscore_is_refused_with_the_right_name() {
     let error = load("", &[("QUORATE_S3_LISTEN", ":9000")]).unwrap_err().to_string();
 
-    assert_eq!(error, "QUORATE_S3_LISTEN is read by nothing; did you mean QUORATE_S3__LISTEN?");
+    assert_eq!(error, "unknown variable QUORATE_S3_LISTEN; did you mean QUORATE_S3__LISTEN?");
 }
 
 #[test]
@@ -261,19 +261,25 @@ fn values_that_contradict_each_other_are_refused() {
         config.check().unwrap_err().to_string()
     };
 
-    assert!(refused(|c| c.cluster.partitions = 300).contains("300 is no power of two"));
-    assert!(refused(|c| c.admin.listen = c.s3.listen).contains("admin.listen: is s3.listen"));
-    assert!(refused(|c| c.kv.listen = c.s3.listen).contains("kv.listen: is s3.listen"));
-    assert!(refused(|c| c.s3.tls_key = Some("k.pem".into())).contains("need each other"));
+    assert!(refused(|c| c.cluster.partitions = 300).contains("300 is not a power of two"));
+    assert!(
+        refused(|c| c.admin.listen = c.s3.listen)
+            .contains("admin.listen: uses the same port as s3.listen")
+    );
+    assert!(
+        refused(|c| c.kv.listen = c.s3.listen)
+            .contains("kv.listen: uses the same port as s3.listen")
+    );
+    assert!(refused(|c| c.s3.tls_key = Some("k.pem".into())).contains("must be set together"));
     assert!(refused(|c| c.store.inline_max = ByteCount::mib(2)).contains("store.attached_max"));
     assert!(refused(|c| c.log.filter = "quorate=loud".into()).contains("log.filter"));
-    assert!(refused(|c| c.log.filter = "loud".into()).contains("would silence everything"));
+    assert!(refused(|c| c.log.filter = "loud".into()).contains("would disable all logging"));
     assert!(refused(|c| c.limits.requests = 0).contains("limits.requests"));
     assert!(refused(|c| c.node.name = "a b".into()).contains("node.name"));
-    assert!(refused(|c| c.cluster.secret = Some(Secret::new("short"))).contains("has 5 bytes"));
-    assert!(refused(|c| c.node.data_dir = "~/data".into()).contains("write the whole path"));
+    assert!(refused(|c| c.cluster.secret = Some(Secret::new("short"))).contains("is too short"));
+    assert!(refused(|c| c.node.data_dir = "~/data".into()).contains("specify the full path"));
     let lines = |c: &mut Config| c.admin.token = Some(Secret::new("0123456789\nabcdef"));
-    assert!(refused(lines).contains("several lines"));
+    assert!(refused(lines).contains("line breaks"));
     let advertised = |c: &mut Config| c.peer.advertise = "0.0.0.0:9002".parse().ok();
     assert!(refused(advertised).contains("peer.advertise"));
 }

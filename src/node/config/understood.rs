@@ -1,4 +1,4 @@
-//! How the configuration was understood, in one form whatever people wrote.
+//! The effective configuration in a normalized format, as `quorate config check` prints it.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -9,11 +9,12 @@ use crate::types::ByteCount;
 use super::sections::{Config, LogFormat};
 use super::values::duration::shown;
 
-/// A setting as `section.key`, and its value.
+/// A key in the form `section.key`, and its formatted value.
 type Setting = (&'static str, String);
 
 impl Config {
-    /// The settings that are not the defaults, as they were understood. Secrets are left out.
+    /// Returns the settings that differ from the defaults, with normalized values. Secrets are
+    /// omitted.
     #[must_use]
     pub fn understood(&self) -> Vec<(&'static str, String)> {
         let defaults = Self::default().settings();
@@ -83,7 +84,8 @@ impl Config {
     }
 }
 
-/// A count with all its digits: `1.8 TiB` alone does not show that 2 TB were meant.
+/// Formats a size together with its exact byte count, because `1.8 TiB` alone does not show that
+/// the input was 2 TB.
 fn bytes(count: ByteCount) -> String {
     match count.0 {
         0..1024 => count.to_string(),
@@ -122,7 +124,7 @@ mod tests {
                 let is_secret =
                     ["cluster.secret", "cluster.previous_secret", "admin.token", "vault.token"]
                         .contains(&&*setting);
-                // What is said of all classes is one line.
+                // All storage classes are shown in a single line.
                 let is_shown = shown.contains(&&*setting) || shown.contains(section);
                 assert_eq!(is_shown, !is_secret, "{setting}");
             }

@@ -1,4 +1,5 @@
-//! Values of configuration keys that have a form of their own.
+//! Parsers for configuration values with special formats: secrets, addresses, lists, durations and
+//! log filters.
 
 use std::fmt::{self, Display};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -9,18 +10,18 @@ use serde::{Deserialize, Deserializer};
 
 use crate::types::Written;
 
-/// Text that must not be seen: not in logs, not in errors.
+/// A secret string that must never appear in logs or errors.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Takes `text` as a secret.
+    /// Wraps `text` as a secret.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text. Keep it out of logs and errors.
+    /// Returns the secret text. The caller must keep it out of logs and errors.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
@@ -39,26 +40,30 @@ impl<'de> Deserialize<'de> for Secret {
     }
 }
 
-/// Where a peer is reached: a host name or IP address, and a port.
+/// The address of a peer: a host name or IP address, and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct HostPort {
-    /// A name to be resolved, or an IP address (IPv6 without brackets).
+    /// A host name, or an IP address (IPv6 without brackets).
     pub host: String,
     /// The port, never 0.
     pub port: u16,
 }
 
-/// Text that is no host and port.
+/// The error for text that is not a valid `host:port` address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no address: write host:port, for instance n2.example.org:9002 or [::1]:9002")]
+#[error(
+    "'{text}' is not a valid address: expected host:port, for example n2.example.org:9002 or \
+     [::1]:9002"
+)]
 pub struct InvalidHostPort {
-    /// What was given.
+    /// The invalid text.
     pub text: String,
 }
 
 impl HostPort {
-    /// Whether the host is `0.0.0.0` or `::`, where nobody can be reached.
+    /// Returns whether the host is the wildcard address `0.0.0.0` or `::`, which peers cannot
+    /// connect to.
     #[must_use]
     pub fn is_unspecified(&self) -> bool {
         self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
@@ -78,7 +83,8 @@ impl FromStr for HostPort {
             };
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(fault)?;
-        // Templates write `[$(POD_IP)]:9002` without knowing the IP version.
+        // Accept brackets around an IPv4 address, because templates use `[$(POD_IP)]:9002` without
+        // knowing the IP version.
         let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = bracketed.filter(|inner| inner.parse::<Ipv4Addr>().is_ok()).unwrap_or(host);
         let legal = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.' || c == '_';
@@ -108,7 +114,7 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// A value that its own type reads from text, from text or a number.
+/// Deserializes a string or a number through the type's `FromStr` implementation.
 pub(super) fn written<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
@@ -117,21 +123,22 @@ where
     Written::deserialize(deserializer)?.0.trim().parse().map_err(de::Error::custom)
 }
 
-/// `true` or `false`, with or without quotes.
+/// Deserializes `true` or `false`, with or without quotes.
 pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     let written = toml::Value::deserialize(deserializer)?;
     let flag = written.as_bool().or_else(|| written.as_str()?.trim().parse().ok());
-    flag.ok_or_else(|| de::Error::custom("it is neither true nor false"))
+    flag.ok_or_else(|| de::Error::custom("expected true or false"))
 }
 
-/// A whole number, with or without quotes.
+/// Deserializes a non-negative integer, with or without quotes.
 pub(super) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let Written(text) = Written::deserialize(deserializer)?;
-    let fault = || format!("'{text}' is no whole number up to {}", u32::MAX);
+    let fault = || format!("'{text}' is not an integer between 0 and {}", u32::MAX);
     text.trim().parse().map_err(|_| de::Error::custom(fault()))
 }
 
-/// A list; or text that holds one, with commas or blanks between its items, as variables do.
+/// Deserializes a list, or a string whose items are separated by commas, semicolons or white space,
+/// as in an environment variable.
 pub(super) fn list<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -143,7 +150,7 @@ where
         type Value = Vec<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("a list, for instance [\"a\", \"b\"]")
+            f.write_str("a list such as [\"a\", \"b\"]")
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<Vec<T>, E> {
@@ -170,26 +177,26 @@ where
     deserializer.deserialize_any(Items(std::marker::PhantomData))
 }
 
-/// Addresses that this node listens on: `127.0.0.1:9000`, `localhost:9000`, and `:9000` or `9000` for all
-/// addresses of the machine.
+/// Listen addresses: `127.0.0.1:9000`, `localhost:9000`, or `:9000` or `9000` for all addresses of
+/// the machine.
 pub(super) mod listener {
     use std::net::{Ipv6Addr, UdpSocket};
     use std::sync::LazyLock;
 
     use super::{Deserialize, Deserializer, IpAddr, Ipv4Addr, SocketAddr, Written, de};
 
-    /// The wildcard address for both IP versions: `::`, which the listeners also open for IPv4, or `0.0.0.0` on a
-    /// kernel without IPv6.
+    /// Returns the wildcard address for both IP versions. This is `::`, which the listeners also
+    /// open for IPv4, or `0.0.0.0` on a kernel without IPv6.
     pub(in crate::node::config) fn all_addresses() -> IpAddr {
         static HAS_IPV6: LazyLock<bool> =
             LazyLock::new(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok());
         if *HAS_IPV6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
     }
 
-    /// The address that `text` names.
+    /// Parses a listen address.
     ///
     /// # Errors
-    /// A sentence that says what to write.
+    /// Returns a message that describes the accepted formats.
     pub(in crate::node::config) fn parse(text: &str) -> Result<SocketAddr, String> {
         let text = text.trim();
         if let Ok(address) = text.parse() {
@@ -203,8 +210,8 @@ pub(super) mod listener {
         };
         host.zip(port.parse().ok()).map(SocketAddr::from).ok_or_else(|| {
             format!(
-                "'{text}' is nothing to listen on: write an IP address of this machine and a port, \
-                 for instance 127.0.0.1:9000, or :9000 for all its addresses"
+                "'{text}' is not a valid listen address: expected a local IP address and a port, \
+                 for example 127.0.0.1:9000, or :9000 for all addresses"
             )
         })
     }
@@ -222,7 +229,8 @@ pub(super) mod listener {
     }
 }
 
-/// Durations as people write them: `250ms`, `5s`, `1h30m`, `7 days`; a number alone is seconds.
+/// Human-readable durations such as `250ms`, `5s`, `1h30m` and `7 days`. A number without a unit
+/// means seconds.
 pub(super) mod duration {
     use std::time::Duration;
 
@@ -230,13 +238,16 @@ pub(super) mod duration {
 
     use super::{Deserialize, Deserializer, Written, de};
 
-    /// The duration that `text` names.
+    /// Parses a duration.
     ///
     /// # Errors
-    /// A sentence that says what to write.
+    /// Returns a message that describes the accepted formats.
     pub fn parse(text: &str) -> Result<Duration, String> {
         let fault = || {
-            format!("'{text}' is no duration: write for instance 250ms, 5s, 5min, 1h30m or 7 days")
+            format!(
+                "'{text}' is not a valid duration: expected a value such as 250ms, 5s, 5min, \
+                 1h30m or 7 days"
+            )
         };
         let mut rest = text.trim();
         if let Some(millis) = times(rest, 1_000) {
@@ -259,7 +270,8 @@ pub(super) mod duration {
         }
     }
 
-    /// How many milliseconds a unit has. `M` is none: systemd means a month by it.
+    /// Returns the length of `unit` in milliseconds. `M` is rejected because it means a month in
+    /// systemd.
     fn unit_of(unit: &str) -> Option<u64> {
         if unit == "M" {
             return None;
@@ -275,7 +287,7 @@ pub(super) mod duration {
         })
     }
 
-    /// `duration` in the same form, exactly.
+    /// Formats `duration` with millisecond precision, in a form that [`parse`] accepts.
     pub(in crate::node::config) fn shown(duration: Duration) -> String {
         let mut rest = duration.as_millis();
         let mut text = String::new();
@@ -300,7 +312,7 @@ pub(super) mod duration {
     }
 }
 
-/// Which log lines are written: directives of `tracing`, and the levels as other programs call them.
+/// Log filters: `tracing` directives, which may also use the level names of other logging systems.
 pub(super) mod log_filter {
     use tracing_subscriber::EnvFilter;
     use tracing_subscriber::filter::LevelFilter;
@@ -330,20 +342,21 @@ pub(super) mod log_filter {
         Ok(directives.collect::<Vec<_>>().join(","))
     }
 
-    /// Why `filter` cannot be meant; `None` if it can.
+    /// Returns the reason why `filter` is invalid, or `None` if it is valid.
     pub(in crate::node::config) fn fault(filter: &str) -> Option<String> {
         if let Err(error) = EnvFilter::try_new(filter) {
             return Some(error.to_string());
         }
-        // A word that is no level is taken for a part of a program, of which there may be none.
+        // `tracing` treats an unknown level as a target name, so a misspelled level would match
+        // nothing.
         let concerns_us = |directive: &str| {
             let directive = directive.trim();
             directive.parse::<LevelFilter>().is_ok()
                 || directive.starts_with('[')
                 || directive.starts_with("quorate")
         };
-        let reason = "would silence everything: write error, warn, info, debug or trace, and parts \
-            after it, for instance info,quorate::net=debug";
+        let reason = "would disable all logging: start with error, warn, info, debug or trace, optionally \
+             followed by per-module levels, for example info,quorate::net=debug";
         (!filter.split(',').any(concerns_us)).then(|| format!("'{filter}' {reason}"))
     }
 }
@@ -370,7 +383,10 @@ mod tests {
         }
         assert_eq!(duration::parse("250ms"), Ok(Duration::from_millis(250)));
         for text in ["", " ", "-1s", "soon", "5M", "1h30", "h", "1,5h", "99999999999999999999d"] {
-            assert!(duration::parse(text).unwrap_err().contains("write for instance"), "{text}");
+            assert!(
+                duration::parse(text).unwrap_err().contains("expected a value such as"),
+                "{text}"
+            );
         }
     }
 

@@ -1,10 +1,11 @@
-//! Settings from variables: `QUORATE_SECTION__KEY`.
+//! Configuration overrides from environment variables of the form `QUORATE_SECTION__KEY`.
 //!
-//! # What can go wrong, and what answers it
-//! - *A variable is written nearly right* (`QUORATE_S3_LISTEN`). It is refused with the right spelling: the
-//!   node would start with something else than was asked for.
-//! - *Others set variables with our prefix.* Kubernetes gives every container `QUORATE_PORT` and more if a
-//!   service is called `quorate`. What resembles no setting is left alone.
+//! # Failure handling
+//! - *A variable is slightly misspelled*, such as `QUORATE_S3_LISTEN`. It is rejected with the
+//!   correct spelling, because the node would otherwise start with an unintended setting.
+//! - *Other software sets variables with the same prefix.* If a service is called `quorate`,
+//!   Kubernetes sets `QUORATE_PORT` and similar variables in every container. Variables that
+//!   resemble no setting are ignored.
 
 use serde::Deserialize;
 use toml::{Table, Value};
@@ -17,7 +18,7 @@ use super::sections::Config;
 
 const PREFIX: &str = "QUORATE_";
 
-/// Variables of ours that are no settings of a section.
+/// Quorate's variables that do not correspond to a configuration key, without the prefix.
 const OTHERS: [&str; 12] = [
     "ADMIN_TOKEN",
     "ADMIN_URL",
@@ -33,13 +34,14 @@ const OTHERS: [&str; 12] = [
     "ROOT_SECRET_ACCESS_KEY_FILE",
 ];
 
-/// Keys that hold lists, which may be empty. Any other variable without a value counts as not set.
+/// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable
+/// counts as unset.
 const LISTS: [&str; 4] = ["disks", "peers", "root_domains", "trusted_proxies"];
 
-/// How many letters may be wrong in a name that is nearly right.
+/// Maximum edit distance at which an unknown variable counts as a misspelling.
 const TYPING_ERRORS: usize = 2;
 
-/// Puts the value of a variable into its place in `table`.
+/// Applies one environment variable to `table`.
 pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), ConfigError> {
     let Some(name) = variable.strip_prefix(PREFIX) else { return Ok(()) };
     let Some((section, key)) = name.split_once("__") else {
@@ -50,7 +52,7 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     };
     let section = section.to_ascii_lowercase();
     let keys = known_section(&section, variable.to_owned())?;
-    // Names of storage classes are in capitals in files, too.
+    // Storage class keys are uppercase, even in the configuration file.
     let known = keys.iter().find(|known| known.eq_ignore_ascii_case(key));
     let key = known.map_or_else(|| key.to_ascii_lowercase(), |known| (*known).to_owned());
     known_key(&key, keys, variable.to_owned())?;
@@ -60,13 +62,13 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     }
     let values = table.entry(section.clone()).or_insert_with(|| Value::Table(Table::new()));
     let Some(values) = values.as_table_mut() else { return Ok(()) };
-    // A secret from the environment replaces one from a file, and the other way round.
+    // A variable for a secret overrides the `_file` variant of that key, and vice versa.
     match key.strip_suffix("_file") {
         Some(secret) => values.remove(secret),
         None => values.remove(&format!("{key}_file")),
     };
     values.insert(key, Value::String(text.to_owned()));
-    // Tried at once, so that the error names the variable.
+    // Validate the value immediately, so that the error can name the variable.
     let alone = Table::from_iter([(section, Value::Table(values.clone()))]);
     match Config::deserialize(Value::Table(alone)) {
         Ok(_) => Ok(()),
@@ -77,8 +79,8 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     }
 }
 
-/// The variables that `name`, which nothing reads, was probably meant to be: a setting with one underscore,
-/// without its section, or with a typing error.
+/// Returns the variables that the unknown `name` was probably intended to be. The recognized
+/// mistakes are a single underscore, a missing section and a typo.
 fn meant(name: &str) -> Option<String> {
     if OTHERS.contains(&name) {
         return None;
