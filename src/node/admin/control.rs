@@ -1,4 +1,7 @@
-//! The operator's hands on a node: what the admin API calls.
+//! The implementation of `ClusterControl`, through which the admin API operates a running node.
+//!
+//! Bucket and credential commands are implemented here. The other commands are delegated to the
+//! sibling modules.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,17 +40,18 @@ use crate::types::{Key, NodeId, Zone};
 
 use super::traffic::Traffic;
 
-/// For so long after its start a node is not ready without its vote.
+/// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
 const VOTE_AWAITED: Duration = Duration::from_secs(5);
 
-/// A node as the admin API sees it.
+/// The admin API's handle to a running node.
 pub(in crate::node) struct Control {
     pub(in crate::node) node: Arc<Node>,
     pub(in crate::node) partitions: PartitionCount,
     pub(in crate::node) default_level: Level,
-    /// How many other nodes the configuration names.
+    /// Number of other nodes listed in `cluster.peers`.
     pub(in crate::node) others: usize,
-    /// Whether what there is to be from the start is there.
+    /// Whether the node has finished creating the root credential and the initial buckets, or has
+    /// stopped waiting for them.
     pub(in crate::node) has_begun: AtomicBool,
     pub(in crate::node) started: Monotonic,
     pub(in crate::node) traffic: Traffic,
@@ -55,7 +59,7 @@ pub(in crate::node) struct Control {
     pub(in crate::node) peers: Arc<PeerReadiness>,
 }
 
-/// What owners have: the names of their buckets, and grants for those of others.
+/// The buckets, grants and quota of each bucket owner.
 #[derive(Default)]
 struct Belongings {
     buckets: BTreeMap<OwnerId, Vec<String>>,
@@ -79,7 +83,7 @@ impl Belongings {
 }
 
 impl Control {
-    /// Why a bucket or credential was not changed.
+    /// Converts a registry error into an admin API error.
     pub(super) fn refusal(&self, error: DirectoryError) -> AdminError {
         let kind = match error {
             DirectoryError::NoSuchBucket | DirectoryError::NoSuchCredential => ErrorKind::NotFound,
@@ -95,7 +99,7 @@ impl Control {
         self.failure(kind, &error)
     }
 
-    /// Why nothing can be told of a key.
+    /// Converts a catalog error into an admin API error.
     pub(super) fn untold(&self, error: CatalogError) -> AdminError {
         let kind = match error {
             CatalogError::NoSuchBucket | CatalogError::NoSuchKey => ErrorKind::NotFound,
@@ -117,7 +121,7 @@ impl Control {
         }
     }
 
-    /// Why requests cannot be served now.
+    /// Returns the reason why this node cannot serve requests, if there is one.
     pub(in crate::node) fn obstacle(&self) -> Option<String> {
         self.no_member().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
@@ -125,20 +129,23 @@ impl Control {
         })
     }
 
-    /// Who restarts one node after the other must not go on before this one counts in majorities again. If its peers
-    /// are away it serves what it can without.
+    /// Returns a reason for being unready while a restarted node cannot vote yet.
+    ///
+    /// A rolling restart must not proceed to the next node until this node counts toward majorities
+    /// again. The wait is bounded, so a node whose peers are down still serves the requests that it
+    /// can.
     fn awaits_vote(&self) -> Option<String> {
         let since = self.peers.connected().unwrap_or(self.started);
         let is_new = self.node.seams.clock.monotonic().since(since) < VOTE_AWAITED;
         let awaits = is_new && !*self.node.membership.confirmed().borrow();
         awaits.then(|| {
-            "the other members have not yet vouched for this node's data folder".to_owned()
+            "the other members have not confirmed yet that this node's data directory is current".to_owned()
         })
     }
 
     pub(super) fn bucket_record(&self, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
         self.node.directory.bucket(name).ok_or_else(|| {
-            AdminError::new(ErrorKind::NotFound, format!("there is no bucket '{name}'"))
+            AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
                 .next("quorate bucket list")
         })
     }
@@ -211,7 +218,7 @@ impl Control {
     fn credential(&self, access_key_id: &str) -> Result<Arc<Credential>, AdminError> {
         self.node.check_secret()?;
         self.node.directory.credential(access_key_id).ok_or_else(|| {
-            let message = format!("there is no key with the access key id '{access_key_id}'");
+            let message = format!("access key '{access_key_id}' does not exist");
             AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
         })
     }
@@ -251,7 +258,8 @@ fn with_secret(credential: &Credential) -> KeyCreated {
     }
 }
 
-/// A quota after a change of its limits, of which 0 means none.
+/// Returns `quota` with the given limits applied. `None` leaves a limit unchanged, and 0 removes
+/// it.
 fn limits(quota: Quota, max_bytes: Option<u64>, max_objects: Option<u64>) -> Quota {
     let limit = |asked: Option<u64>, known: Option<u64>| match asked {
         Some(0) => None,
@@ -264,7 +272,7 @@ fn small(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }
 
-/// A stamp as text that sorts by time.
+/// Formats an HLC timestamp so that the text sorts chronologically.
 pub(super) fn stamp_text(stamp: &Stamp) -> String {
     let (millis, count) = (stamp.time.millis(), stamp.time.0 & 0xffff);
     format!("{millis:014}.{count:05}@{}", stamp.node.short())
@@ -295,7 +303,7 @@ impl ClusterControl for Control {
         let begins = || !self.has_begun.load(Ordering::Relaxed);
         let has_sloppy_bucket =
             || self.node.directory.buckets().iter().any(|it| it.level.is_sloppy());
-        let reason = "the root credential and the first buckets are being made";
+        let reason = "the root credential and the initial buckets are still being created";
         self.obstacle()
             .or_else(|| self.peers.obstacle(self.node.seams.clock.monotonic(), has_sloppy_bucket))
             .or_else(|| begins().then(|| reason.to_owned()))
@@ -369,7 +377,7 @@ impl ClusterControl for Control {
             self.node.catalog.locate(&bucket, &key).await.map_err(|error| self.untold(error))?;
         let owners =
             location.owners.iter().map(|(node, holds)| self.replica(*node, Role::Owner, holds));
-        let unasked = OwnerHolds::Unknown("fallbacks are not asked".into());
+        let unasked = OwnerHolds::Unknown("fallback nodes are not queried".into());
         let fallbacks =
             location.fallbacks.iter().map(|node| self.replica(*node, Role::Fallback, &unasked));
         Ok(Location {
@@ -527,7 +535,8 @@ impl ClusterControl for Control {
             (Some(id), Some(secret)) => Some((id, secret)),
             (None, None) => None,
             _ => {
-                let message = "an access key id and its secret are given together or not at all";
+                let message =
+                    "specify both the access key id and the secret access key, or neither";
                 return Err(AdminError::new(ErrorKind::Invalid, message));
             }
         };

@@ -15,25 +15,28 @@ fn refusal(refusal: &DiskRefusal) -> AdminError {
         DiskRefusal::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
         DiskRefusal::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
         DiskRefusal::NotNamed(_) => {
-            (ErrorKind::NotFound, "add it to node.disks, and start the node again".to_owned())
+            (ErrorKind::NotFound, "add the directory to node.disks and restart the node".to_owned())
         }
         DiskRefusal::NoRoom { .. } => (
             ErrorKind::Conflict,
-            "add a disk to node.disks and start the node again, or delete objects".to_owned(),
+            "add a disk to node.disks and restart the node, or delete objects".to_owned(),
         ),
-        DiskRefusal::InUse(folder) => {
-            (ErrorKind::Conflict, format!("first: quorate disk retire {folder} --wait"))
-        }
+        DiskRefusal::InUse(folder) => (
+            ErrorKind::Conflict,
+            format!("retire the disk first: quorate disk retire {folder} --wait"),
+        ),
         DiskRefusal::StillThere(_) => (
             ErrorKind::Conflict,
-            "mount a new disk there; to try the old one once more, start the node again".to_owned(),
+            "mount a new disk at that path, or restart the node to try the old disk again"
+                .to_owned(),
         ),
         DiskRefusal::Unusable { .. } => (
             ErrorKind::Conflict,
-            "mount the right disk there, and give it to the node's user; it must be empty"
+            "mount the correct disk at that path; it must be empty and owned by the user that \
+             runs the node"
                 .to_owned(),
         ),
-        DiskRefusal::Store(_) => (ErrorKind::Unavailable, "look at the node's log".to_owned()),
+        DiskRefusal::Store(_) => (ErrorKind::Unavailable, "check the node's log".to_owned()),
     };
     AdminError::new(kind, refusal.to_string()).next(next)
 }
@@ -53,7 +56,7 @@ fn info(disk: DiskFacts) -> DiskInfo {
 }
 
 impl Node {
-    /// This node's disks; before that, has a change made.
+    /// Applies `change`, if there is one, and returns the state of this node's disks.
     pub(super) async fn change_disks(
         &self,
         change: Option<DiskChange>,
@@ -66,7 +69,7 @@ impl Node {
             Some(DiskChange::Replace(folder)) => disks.replace(&name(&folder)).await,
         };
         changed.map_err(|error| refusal(&error))?;
-        // Who has just seen how the disks stand is to find the same in `status`.
+        // Publish the new state now, so that `quorate status` agrees with this response.
         self.look_at_disks();
         Ok(DisksReport {
             node: self.settings.name.clone(),

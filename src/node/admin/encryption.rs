@@ -1,4 +1,4 @@
-//! What operators do with encryption at rest.
+//! The backend of `quorate encryption`: settings, key rotation, rewrapping and key retirement.
 
 use std::time::Duration;
 
@@ -13,30 +13,30 @@ use crate::directory::{Directory, DirectoryError, NamedKey};
 
 use super::control::Control;
 
-/// How the cluster encrypts.
+/// Returns the cluster's encryption setting and all generations of its keys.
 fn report(directory: &Directory) -> EncryptionReport {
     let keys = directory.named_keys();
     let info = |(place, key): (usize, &NamedKey)| EncryptionKeyInfo {
         name: key.name.clone(),
         generation: key.generation,
         created_unix_ms: key.created.0,
-        // They are in order.
+        // The keys are sorted by name and generation.
         is_newest: keys.get(place + 1).is_none_or(|next| next.name != key.name),
     };
     let keys = keys.iter().enumerate().map(info).collect();
     EncryptionReport { encrypts_all: directory.encrypts_all(), keys }
 }
 
-/// The most buckets and nodes that a refusal lists.
+/// Maximum number of buckets and nodes listed in one error message.
 const LINES_SHOWN: usize = 20;
 
-/// The refusal to retire a generation that is, or may be, in use.
+/// Returns the error for an attempt to retire a key generation that is, or may be, still in use.
 fn still_in_use(request: &RetireRequest, usage: &KeyUsageReport) -> AdminError {
     let RetireRequest { name, generation, .. } = request;
     let (kind, cause, remedy) = match usage.in_use.is_empty() {
         true => (
             ErrorKind::Unavailable,
-            "the records that depend on it could not all be counted",
+            "some of the records that may depend on it could not be counted",
             "make sure that all nodes are up and upgraded (quorate status), and retry",
         ),
         false => (
@@ -96,8 +96,8 @@ impl Control {
             RetireError::InUse(census) => still_in_use(&request, &self.usage_report(census)),
             RetireError::Directory(DirectoryError::NoSuchCredential) => {
                 let message = format!(
-                    "the cluster has no generation {generation} of a key '{name}' (versions of Vault keys are \
-                     retired in Vault, with min_decryption_version)"
+                    "key '{name}' has no generation {generation} in this cluster (to retire a \
+                     version of a Vault key, set min_decryption_version in Vault)"
                 );
                 AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list --full")
             }
@@ -136,12 +136,13 @@ impl Control {
         match changed {
             Ok(()) => Ok(report(directory)),
             Err(DirectoryError::CredentialExists) => {
-                let message = format!("there is a key '{name}' already");
+                let message = format!("key '{name}' already exists");
                 let next = format!("quorate encryption rotate {name}");
                 Err(AdminError::new(ErrorKind::Conflict, message).next(&next))
             }
             Err(DirectoryError::NoSuchCredential) => {
-                let message = format!("there is no such key '{name}', or no such generation of it");
+                let message =
+                    format!("key '{name}' or the requested generation of it does not exist");
                 Err(AdminError::new(ErrorKind::NotFound, message).next("quorate encryption list"))
             }
             Err(error) => Err(self.refusal(error)),

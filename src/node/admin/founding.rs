@@ -1,13 +1,17 @@
-//! The first layout as an operator asks for it, and what counts of a node's configuration afterwards.
+//! The backend of `quorate cluster init`, and the findings for a node that is not part of a
+//! cluster.
 //!
-//! # What can go wrong, and what answers it
-//! - *A node sees only itself, for a port is blocked.* Nobody is told to make a cluster of as many
-//!   nodes as are seen, and a node that is to have peers does not found a cluster alone: that would
-//!   keep one copy of everything until the others are added.
-//! - *The founding broke off, or is done again by a script.* If it asks for what there is, it
-//!   succeeds; members that missed the layout are brought it, or fetch it. So it does if members were changed since.
-//! - *A member was started without its disk while no peer answered.* It is nobody, and says why
-//!   instead of proposing another founding.
+//! # Failure handling
+//! - *A node sees only itself because a port is blocked.* The advice never suggests the number of
+//!   visible nodes as the cluster size. A node with configured peers rejects a single-node
+//!   initialization, because that cluster would store only one replica until the other nodes are
+//!   added.
+//! - *Initialization was interrupted, or a script repeats it.* The request succeeds if it matches
+//!   the existing layout, or if membership has changed since the first layout. Members that missed
+//!   the layout receive it or fetch it.
+//! - *A member was started without its disk while no peer responded.* The node then has a new
+//!   identity. It reports that it is not a member, and does not suggest initializing a second
+//!   cluster.
 
 use std::time::Duration;
 
@@ -20,7 +24,8 @@ use super::control::Control;
 use super::health::codes::HealthCode;
 
 impl Control {
-    /// Writes the first layout. If there is one of as many nodes, brings it to all of them again.
+    /// Creates the first layout. If a matching layout already exists, sends it to all members
+    /// again.
     pub(super) async fn found(&self, request: InitRequest) -> Result<InitReport, AdminError> {
         let expected = usize::try_from(request.expect).unwrap_or(usize::MAX);
         let membership = &self.node.membership;
@@ -33,7 +38,7 @@ impl Control {
         let patience = Duration::from_secs(u64::from(request.wait_seconds));
         let made = membership.init(expected, self.partitions, patience).await;
         let layout = made.map_err(|error| self.refuse(error))?;
-        // Others may have had one.
+        // Other nodes may already have had a layout, which `init` then returns.
         self.agree(&layout, expected)?;
         Ok(self.founded(&layout, Vec::new()))
     }
@@ -45,11 +50,11 @@ impl Control {
         }
     }
 
-    /// There is a cluster, and this node is no member.
+    /// Returns the error for a node that sees an existing cluster but is not one of its members.
     fn outside(&self) -> AdminError {
-        let message = "there is a cluster already, and this node is no member of it";
+        let message = "a cluster already exists, and this node is not a member of it";
         AdminError::new(ErrorKind::AlreadyInitialized, message)
-            .next(format!("quorate node add {}, on a member", self.node.settings.name))
+            .next(format!("on a member, run: quorate node add {}", self.node.settings.name))
     }
 
     fn refuse(&self, error: BootstrapError) -> AdminError {
@@ -86,67 +91,73 @@ impl Control {
     }
 }
 
-/// Whether the layout in force is the one that is asked for, or came after it.
+/// Checks that `layout` has the expected number of members, or that it succeeds the first layout.
 fn agree(layout: &Layout, expected: usize) -> Result<(), AdminError> {
     let nodes = layout.members().len();
     if nodes == expected || layout.version() > LayoutVersion(1) {
         return Ok(());
     }
     let message = format!(
-        "cluster {} has its first layout already, of {nodes} nodes and not of {expected}",
+        "cluster {} is already initialized with a node count of {nodes}, not {expected}",
         layout.cluster()
     );
-    let next = "quorate status; members are changed with 'quorate node'";
+    let next = "quorate status; use 'quorate node' to add or remove members";
     Err(AdminError::new(ErrorKind::AlreadyInitialized, message).next(next))
 }
 
-/// `others`: how many other nodes the configuration names.
+/// Rejects a single-node cluster if `others`, the number of other nodes in `cluster.peers`, is
+/// not 0.
 fn refuse_to_be_alone(expected: usize, others: usize) -> Result<(), AdminError> {
     if expected > 1 || others == 0 {
         return Ok(());
     }
     let message = format!(
-        "a cluster of one node keeps one copy of everything; but this node's cluster.peers names {others} \
-         more"
+        "cannot initialize a single-node cluster, which stores only one replica: this node's \
+         cluster.peers lists {others} more"
     );
-    let next = "quorate cluster init --expect N, with N = all nodes that begin together; or empty \
-                cluster.peers and start this node again, if it is to begin alone";
+    let next = "run 'quorate cluster init --expect N', where N is the number of initial nodes; for a \
+         single-node cluster, clear cluster.peers and restart this node";
     Err(AdminError::new(ErrorKind::Invalid, message).next(next))
 }
 
-/// What to type before there is a layout. How many nodes there will be is the operator's to say:
-/// those that are seen may be few because a port is blocked.
+/// Returns the command that initializes the cluster. The operator must supply the node count,
+/// because a blocked port may hide some nodes.
 pub(super) fn first_step(peers: &[PeerState]) -> String {
-    // Those that are down may be what others were before their folders were emptied.
+    // Peers that are down may be former identities of nodes whose data directories were emptied.
     let seen = peers.iter().filter(|peer| peer.liveness == Liveness::Up).count();
     let are = if seen == 1 { "is" } else { "are" };
     format!(
-        "quorate cluster init --expect N   (N = all nodes that begin together; {seen} {are} seen now)"
+        "quorate cluster init --expect N   (N = number of initial nodes; {seen} {are} visible now)"
     )
 }
 
-/// Whether there is a cluster that this node, which has no layout, is no member of.
+/// Returns whether any peer has a layout. For a node without a layout, this means that a cluster
+/// exists which does not include the node.
 pub(in crate::node) fn is_left_out(peers: &[PeerState]) -> bool {
     peers.iter().any(|peer| peer.facts.get(facts::LAYOUT).is_some_and(|version| version != "0"))
 }
 
-/// What is to be done about the node of that name, which has no layout.
+/// Returns the finding for the node called `name`, which has no layout.
 pub(super) fn no_layout(name: &str, peers: &[PeerState]) -> Finding {
     match is_left_out(peers) {
-        true => HealthCode::NotAMember.finding("this node is no member of the cluster yet, and serves nothing", format!(
-                "quorate node add {name}, on a member; but if it was one: see that its disk is mounted, and \
-                 start it again"
-            )),
-        false => HealthCode::NoLayout.finding("this cluster has no layout yet and serves nothing", first_step(peers)),
+        true => HealthCode::NotAMember.finding(
+            "this node is not a member of the cluster yet and serves no requests",
+            format!(
+                "on a member, run 'quorate node add {name}'; if this node was already a member, \
+                 check that its disk is mounted and restart it"
+            ),
+        ),
+        false => HealthCode::NoLayout
+            .finding("the cluster is not initialized and serves no requests", first_step(peers)),
     }
 }
 
-/// What is to be done about the node that answers, if the layout does not name it any more.
+/// Returns a finding if the local node, `own`, has been removed from the layout.
 pub(super) fn removed(layout: &Layout, own: NodeId) -> Option<Finding> {
     layout.member(own).is_none().then(|| {
         HealthCode::NotAMember.finding(
-            "this node was removed from the cluster, and serves nothing",
-            "switch it off, and erase its disk",
+            "this node was removed from the cluster and serves no requests",
+            "shut this node down and erase its disks",
         )
     })
 }
@@ -170,7 +181,7 @@ mod tests {
         }
     }
 
-    /// A peer that says that it has this version of the layout.
+    /// Returns a peer that reports the given layout version.
     fn peer(liveness: Liveness, version: &str) -> PeerState {
         PeerState {
             node: NodeId::from_bytes([1; 16]),
@@ -191,7 +202,7 @@ mod tests {
         let refused = agree(&layout, 4).unwrap_err();
 
         assert_eq!(refused.code, ErrorKind::AlreadyInitialized);
-        assert!(refused.message.contains("of 3 nodes and not of 4"), "{}", refused.message);
+        assert!(refused.message.contains("node count of 3, not 4"), "{}", refused.message);
 
         let grown = layout.next((1..=5).map(member).collect()).unwrap();
         agree(&grown, 3).unwrap();
@@ -204,7 +215,7 @@ mod tests {
         let layout = Layout::first(ClusterId::from_bytes([9; 16]), partitions, members).unwrap();
 
         assert!(removed(&layout, member(1).node).is_none());
-        assert!(removed(&layout, member(2).node).unwrap().next.contains("switch it off"));
+        assert!(removed(&layout, member(2).node).unwrap().next.contains("shut this node down"));
     }
 
     #[test]
@@ -214,7 +225,7 @@ mod tests {
 
         let refused = refuse_to_be_alone(1, 2).unwrap_err();
 
-        assert!(refused.message.contains("cluster.peers names 2 more"), "{}", refused.message);
+        assert!(refused.message.contains("cluster.peers lists 2 more"), "{}", refused.message);
     }
 
     #[test]
@@ -222,8 +233,8 @@ mod tests {
         let up = || peer(Liveness::Up, "0");
 
         assert!(first_step(&[up()]).contains("--expect N "));
-        assert!(first_step(&[up(), peer(Liveness::Down, "0")]).contains("1 is seen now"));
-        assert!(first_step(&[up(), up(), up()]).contains("3 are seen now"));
+        assert!(first_step(&[up(), peer(Liveness::Down, "0")]).contains("1 is visible now"));
+        assert!(first_step(&[up(), up(), up()]).contains("3 are visible now"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The writes and the bytes of a key, as the admin API tells them.
+//! Admin API reports about one key: its write history, and the placement of its data.
 
 use crate::admin::{BytesReport, ExtentInfo, HistoryQuery, HistoryReport, ShareInfo, WriteInfo};
 use crate::blob::Share;
@@ -8,7 +8,7 @@ use crate::types::NodeId;
 use super::control::{Control, stamp_text};
 
 impl Control {
-    /// `history` in words and names.
+    /// Converts `history` into its API form, with node names in place of node ids.
     pub(super) fn history_report(
         &self,
         query: HistoryQuery,
@@ -29,7 +29,7 @@ impl Control {
 }
 
 impl Control {
-    /// How an object's bytes are kept, in words and names.
+    /// Converts the placement of an object's replicas or fragments into its API form.
     pub(super) fn bytes_report(&self, query: HistoryQuery, kept: KeptBody) -> BytesReport {
         let names = self.node.names();
         let share = |(node, share): (NodeId, Share)| ShareInfo {

@@ -1,4 +1,5 @@
-//! What nodes keep for owners that were away, as operators see it.
+//! The backend of `quorate hints`: the hinted writes that each node stores for unreachable
+//! replicas.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use crate::membership::Liveness;
 use crate::node::start::Node;
 use crate::types::{ByteCount, NodeId};
 
-/// How long a node may take to say what it keeps.
+/// Timeout for one node's report of its hints.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// What every node keeps for owners that were away.
+    /// Queries every node for the hints that it stores, and lists the nodes that did not respond.
     pub(super) async fn hints_report(&self) -> HintsReport {
         let peers = self.membership.gossip().peers();
         let names = self.names();
@@ -25,11 +26,13 @@ impl Node {
             peer.map_or(Liveness::Down, |peer| peer.liveness)
         };
         let now = self.seams.clock.wall().0;
-        // Members too that gossip does not list any more: what they keep is not known.
+        // Include members that gossip no longer lists, so that the report shows their hints as
+        // unknown.
         let layout = self.membership.holder().current();
         let members = layout.iter().flat_map(|layout| layout.members());
         let mut keepers: BTreeSet<NodeId> = members.map(|member| member.node).collect();
-        // Who is down and no member may be what a node was before it lost its folder.
+        // Skip non-members that are down: they may be former identities of nodes that lost their
+        // data directories.
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
         keepers.extend(up.map(|peer| peer.node));
         let told = join_all(keepers.into_iter().map(|keeper| async move {

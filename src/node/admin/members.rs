@@ -1,4 +1,4 @@
-//! Members that come and go, as the admin API has it done.
+//! The backend of membership changes: staging, committing and cancelling layout changes.
 
 use std::sync::Arc;
 
@@ -11,35 +11,42 @@ use super::control::Control;
 use super::founding::{first_step, is_left_out};
 
 impl Control {
-    /// Why this node is no member of a cluster, if it is none.
+    /// Returns the reason why this node is not a cluster member, or `None` if it is a member.
     pub(in crate::node) fn no_member(&self) -> Option<String> {
         let name = &self.node.settings.name;
         match self.node.membership.holder().current() {
             None if is_left_out(&self.node.membership.gossip().peers()) => Some(format!(
-                "this node is no member of the cluster yet: 'quorate node add {name}' on a member adds it"
+                "this node is not a member of the cluster yet: run 'quorate node add {name}' on \
+                 a member"
             )),
             None => Some(
-                "no layout yet: run 'quorate cluster init --expect N' on one of the N nodes that begin, or \
-                 start all of them with cluster.expect"
+                "no layout yet: run 'quorate cluster init --expect N' on one of the N initial \
+                 nodes, or start all of them with cluster.expect set"
                     .to_owned(),
             ),
             Some(layout) if layout.member(self.node.coordinator.site().node).is_none() => {
-                let reason = "this node is no member of the cluster any more, and can be switched off";
+                let reason = "this node is no longer a member of the cluster and can be shut down";
                 Some(reason.to_owned())
             }
             Some(_) => None,
         }
     }
 
-    /// The layout in force.
+    /// Returns the current layout, or an error with advice if this node has no layout.
     pub(super) fn layout_in_force(&self) -> Result<Arc<Layout>, AdminError> {
         self.node.membership.holder().current().ok_or_else(|| {
             let peers = self.node.membership.gossip().peers();
             match is_left_out(&peers) {
-                true => AdminError::new(ErrorKind::NotInitialized, "this node is no member yet")
-                    .next("ask a member: --admin-url http://MEMBER:9001"),
-                false => AdminError::new(ErrorKind::NotInitialized, "there is no layout yet")
-                    .next(first_step(&peers)),
+                true => AdminError::new(
+                    ErrorKind::NotInitialized,
+                    "this node is not a member of the cluster yet",
+                )
+                .next("send the command to a member: --admin-url http://MEMBER:9001"),
+                false => AdminError::new(
+                    ErrorKind::NotInitialized,
+                    "the cluster is not initialized and has no layout yet",
+                )
+                .next(first_step(&peers)),
             }
         })
     }
@@ -63,25 +70,27 @@ impl Control {
         };
         changed.map_err(|error| match error {
             TopologyError::Dangerous(_) if is_cancellation => self.unchanged(error).next(
-                "start any member that is down and cancel again; to accept the dangers instead: quorate \
-                 layout cancel --force",
+                "start any member that is down and cancel again; to accept the risks instead, \
+                 run: quorate layout cancel --force",
             ),
             error => self.unchanged(error),
         })
     }
 
-    /// Why members were not changed, and what to do.
+    /// Converts a failed membership change into an admin API error with the next step.
     pub(super) fn unchanged(&self, error: TopologyError) -> AdminError {
         let majority = self.node.step_to_restore_majority();
         let (kind, next) = match &error {
             TopologyError::Refused(_) => (ErrorKind::Invalid, "quorate layout show"),
             TopologyError::Dangerous(_) => (
                 ErrorKind::Dangerous,
-                "quorate layout plan; and if it is meant all the same: quorate layout commit --force",
+                "review the risks with 'quorate layout plan'; to accept them, run: quorate \
+                 layout commit --force",
             ),
-            TopologyError::Unavailable { outcome: Outcome::Unknown, .. } => {
-                (ErrorKind::Unavailable, "quorate layout show: it may have happened")
-            }
+            TopologyError::Unavailable { outcome: Outcome::Unknown, .. } => (
+                ErrorKind::Unavailable,
+                "the change may have taken effect; check with: quorate layout show",
+            ),
             TopologyError::Unavailable { .. } => (ErrorKind::Unavailable, "quorate status"),
             TopologyError::Overtaken => (ErrorKind::Conflict, "quorate layout show"),
         };

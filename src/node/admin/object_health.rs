@@ -32,9 +32,10 @@ fn listed((bucket, object): (String, ObjectAtRisk)) -> ListedObject {
 }
 
 impl Control {
-    /// Whether the cluster serves clients, for probes without credentials.
+    /// Returns whether the cluster serves clients. Unauthenticated health probes call this method.
     pub(super) async fn is_cluster_served(&self) -> bool {
-        // Anti-entropy raises only warnings, so its inventory is not gathered.
+        // Anti-entropy findings are only warnings and cannot change the result, so they are not
+        // gathered.
         let mut status = self.node.cluster_status(self.default_level, None);
         if let Ok(objects) = self.node.object_monitor.gather_cached().await {
             self.node.add_object_health(&mut status, &objects);
@@ -83,7 +84,8 @@ impl Control {
         Ok(report)
     }
 
-    /// Withdraws "safe to power off" while data is at risk: a removed node's disks may hold its last bytes.
+    /// Clears "safe to power off" while data is at risk, because a removed node's disks may hold
+    /// the last replica of that data.
     pub(super) async fn hold_removed_nodes(&self, transfers: &mut Transfers) {
         if !transfers.nodes.iter().any(|node| node.transfer.safe_to_power_off) {
             return;

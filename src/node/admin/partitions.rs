@@ -1,4 +1,5 @@
-//! Who owns each partition, and when its copies were last proven to agree.
+//! The admin API report of each partition's replicas and of the time when they were last verified
+//! in sync.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use crate::ring::Layout;
 use crate::types::NodeId;
 
 impl Node {
-    /// All partitions of `layout`. Proofs are asked of the nodes that are up.
+    /// Reports all partitions of `layout`. The verification times are gathered from the nodes that
+    /// are up.
     pub(super) async fn partitions_report(&self, layout: &Layout) -> PartitionsReport {
         let inventory = self.repair.inventory(Command::Tell).await.unwrap_or_default();
         let proofs: BTreeMap<_, _> =

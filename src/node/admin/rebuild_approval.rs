@@ -1,4 +1,4 @@
-//! The node's side of `quorate node rebuild`: resolves the member's name and records the approval.
+//! The backend of `quorate node rebuild`: resolves the member's name and records the approval.
 
 use crate::admin::{AdminError, ErrorKind, RebuildApproval};
 use crate::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
@@ -16,8 +16,8 @@ impl Control {
         self.node.membership.approve_rebuild(id).map_err(|error| {
             let next = match error {
                 ApprovalError::Running => {
-                    "stop it, empty its data directory, wait until 'quorate status' shows it as \
-                     down, and repeat this command"
+                    "stop that node, empty its data directory, wait until 'quorate status' shows \
+                     it as down, and repeat this command"
                 }
                 ApprovalError::Unknown => "run this command on another member",
             };
@@ -33,7 +33,8 @@ impl Control {
         })
     }
 
-    /// Only members are candidates: a node that started empty while no peer responded runs under the same name.
+    /// Resolves a name or id to a member. Non-members are ignored, because a node that started
+    /// empty while no peer responded has the same name under a new id.
     fn member_to_rebuild(&self, name: &str) -> Result<NodeId, AdminError> {
         let (layout, names) = (self.layout_in_force()?, self.node.names());
         let is_meant = |id: &NodeId| {

@@ -1,4 +1,5 @@
-//! How many copies are proven, as the admin API and health tell it.
+//! The backend of `quorate repair`: controls anti-entropy and reports which partitions are verified
+//! in sync.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::types::NodeId;
 
 use super::founding::first_step;
 
-/// Partitions that a report names one by one.
+/// Maximum number of unverified partitions listed in a report.
 const UNPROVEN_MAX: usize = 100;
 
 impl Node {
@@ -32,7 +33,7 @@ impl Node {
         }
     }
 
-    /// Tells repair something on every node, and how it goes.
+    /// Sends `request`, if there is one, to every node, and reports the progress of repair.
     pub(super) async fn repair_report(
         &self,
         request: Option<RepairRequest>,
@@ -68,7 +69,9 @@ impl Node {
         let partitions =
             self.membership.holder().current().map_or(0, |layout| layout.partitions().get());
         if let Some(partition) = request.partition.filter(|partition| *partition >= partitions) {
-            let message = format!("there is no partition {partition}: there are {partitions}");
+            let message = format!(
+                "partition {partition} does not exist: the partition count is {partitions}"
+            );
             return Err(AdminError::new(ErrorKind::Invalid, message).next("quorate ring"));
         }
         Ok(match request.action {
@@ -164,7 +167,8 @@ mod tests {
             wanted: 3,
             rows_missing: 0,
         };
-        // One was proven, one compared while an owner was away, one not looked at yet.
+        // The first partition was fully verified, the second was compared while a replica was down,
+        // and the third has not been compared yet.
         let partitions = vec![
             partition(0, at(20), at(20)),
             partition(1, at(20), at(5)),

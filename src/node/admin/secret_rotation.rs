@@ -1,4 +1,5 @@
-//! The operator's side of a cluster secret rotation: the report across all members, and the guards of each step.
+//! The backend of `quorate secret`: reports the state of a cluster secret rotation on all members,
+//! and checks the preconditions of each step.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,13 +14,14 @@ use crate::node::secrets::Secrets;
 
 use super::control::Control;
 
-/// The names of the members whose state matches.
+/// Returns the comma-separated names of the members whose state matches.
 fn names_where(nodes: &[NodeSecret], matches: impl Fn(Option<&SecretState>) -> bool) -> String {
     let matching = nodes.iter().filter(|node| matches(node.state.as_ref()));
     matching.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-/// The first obstacle to dropping the previous secret, in the order in which an operator has to remove them.
+/// Returns the rotation stage, which is the first remaining obstacle to dropping the previous
+/// secret. Obstacles are checked in the order in which the operator must resolve them.
 fn stage_of(nodes: &[NodeSecret], previous_root: Option<&str>) -> RotationStage {
     let states: Vec<&SecretState> = nodes.iter().filter_map(|node| node.state.as_ref()).collect();
     let secrets: BTreeSet<&str> = states.iter().map(|state| state.current.as_str()).collect();
@@ -53,7 +55,7 @@ fn report_of(
     let (summary, next) = match stage {
         RotationStage::Idle => ("All members have the same secret. No rotation is in progress.".to_owned(), String::new()),
         RotationStage::Unknown => (
-            format!("{KEEP}: {} did not report.", names_where(&nodes, |state| state.is_none())),
+            format!("{KEEP}: {} did not respond.", names_where(&nodes, |state| state.is_none())),
             "start or upgrade these nodes, or remove them from the cluster; 'quorate status' shows wrong secrets"
                 .to_owned(),
         ),
@@ -65,14 +67,15 @@ fn report_of(
         ),
         RotationStage::Unreadable => (
             format!(
-                "{KEEP}: {} cannot open some credentials or keys with the configured secrets.",
+                "{KEEP}: {} cannot decrypt some credentials or keys with the configured secrets.",
                 names_where(&nodes, |state| state.is_some_and(|state| state.unreadable.count > 0))
             ),
-            "set cluster.previous_secret on these nodes to the secret that sealed them, and restart the nodes"
+            "on these nodes, set cluster.previous_secret to the secret that encrypted those \
+             credentials and keys, and restart the nodes"
                 .to_owned(),
         ),
         RotationStage::NeedsRewrap => (
-            format!("{KEEP}: credentials and encryption keys are still sealed under it."),
+            format!("{KEEP}: credentials and encryption keys are still encrypted under it."),
             "quorate secret rewrap".to_owned(),
         ),
         RotationStage::PreviousRootExists => (
@@ -90,7 +93,7 @@ fn report_of(
     SecretReport { stage, summary, next, nodes, previous_root, rewrapped: 0 }
 }
 
-/// The rejection of a step that the report's stage does not allow.
+/// Returns the error for a step that the current rotation stage does not allow.
 fn too_early(step: &str, report: &SecretReport) -> AdminError {
     AdminError::new(ErrorKind::Conflict, format!("cannot {step}. {}", report.summary))
         .next(&report.next)
@@ -151,16 +154,17 @@ impl Control {
             self.node.directory.rewrap_secrets().await.map_err(|error| self.refusal(error))?;
         tracing::info!(
             rewrapped,
-            "credentials and keys were rewrapped under the current cluster secret"
+            "rewrapped credentials and keys under the current cluster secret"
         );
         Ok(SecretReport { rewrapped, ..self.secret_report().await? })
     }
 
     async fn generate_secret(&self, report: SecretReport) -> Result<SecretReport, AdminError> {
         if report.nodes.len() > 1 {
-            let message = "cannot generate a secret: the cluster has several members, which must all be given it";
-            let next = "make one with 'openssl rand -hex 32', set it as cluster.secret, and set the old one as \
-                        cluster.previous_secret";
+            let message = "cannot generate a secret: the cluster has several members, and all of them need \
+                 the same new secret";
+            let next = "generate a secret with 'openssl rand -hex 32', set it as cluster.secret, and \
+                 set the old secret as cluster.previous_secret";
             return Err(AdminError::new(ErrorKind::Conflict, message).next(next));
         }
         if report.stage != RotationStage::Idle {

@@ -1,4 +1,4 @@
-//! How the cluster looks from this node.
+//! The backend of `quorate status` and `quorate ring`: the cluster as this node sees it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,8 +34,7 @@ fn capacity_bytes(capacity: Capacity) -> ByteCount {
     ByteCount(u64::from(capacity.0) << 30)
 }
 
-/// Partitions of which each node is among the owners of the usual number of copies, as a part of all
-/// copies.
+/// Returns each node's fraction of all partition replicas, at the default replication factor.
 fn shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
     for partition in layout.partitions().iter() {
@@ -47,7 +46,7 @@ fn shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
     counts.into_iter().map(|(node, n)| (node, f64::from(n) / f64::from(total.max(1)))).collect()
 }
 
-/// Partitions whose owners are in as many zones as there can be.
+/// Counts the partitions whose replicas span the highest possible number of zones.
 fn well_spread(layout: &Layout) -> usize {
     let zones = |owners: &[NodeId]| {
         let zones: BTreeSet<&Zone> = owners
@@ -70,14 +69,15 @@ fn well_spread(layout: &Layout) -> usize {
         .count()
 }
 
-/// Whether a peer is one of the nodes that an operator thinks of. Who is down and no member is what a
-/// node was before it lost its folder, mostly, and gossip lists it for 20 minutes more.
+/// Returns whether the status should list `peer`. A non-member that is down is hidden: it is
+/// usually the former identity of a node that lost its data directory, which gossip retains for 20
+/// minutes.
 fn is_meant(peer: &PeerState, members: &[Member]) -> bool {
     peer.liveness == Liveness::Up || members.iter().any(|member| member.node == peer.node)
 }
 
-/// What gossip tells, for `own`. A node gossips before it has recovered its disk, and tells its zone
-/// when it serves: until then it is down for whoever needs it.
+/// Marks every peer that is still starting as down, except for the local node, `own`. A node joins
+/// gossip before it has recovered its disk, and publishes its zone only when it starts serving.
 fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
     for peer in &mut peers {
         if peer.node != own && !peer.facts.contains_key(facts::ZONE) {
@@ -88,19 +88,20 @@ fn as_serving(mut peers: Vec<PeerState>, own: NodeId) -> Vec<PeerState> {
 }
 
 impl Node {
-    /// All nodes that gossip lists; those that do not serve yet are down.
+    /// Returns all nodes that gossip lists. Nodes that are still starting are marked as down.
     pub(in crate::node) fn peers(&self) -> Vec<PeerState> {
         as_serving(self.membership.gossip().peers(), self.coordinator.site().node)
     }
 
-    /// The operator's name of a node, which does not tell it itself before it serves.
+    /// Returns the name of a peer. A starting node has not published its name yet, so the address
+    /// book is the fallback.
     fn name_of(&self, peer: &PeerState) -> String {
         let known = || self.membership.memory().book.get(peer.node).map(|known| known.name);
         let told = fact(peer, facts::NAME).map(str::to_owned);
         told.or_else(known).unwrap_or_else(|| peer.node.short())
     }
 
-    /// The cluster as this node sees it.
+    /// Builds the cluster status as this node sees it, without the object counts.
     pub(super) fn cluster_status(
         &self,
         default_level: Level,
@@ -146,12 +147,13 @@ impl Node {
         }
     }
 
-    /// Whether giving up this node may lose acknowledged data.
+    /// Returns whether removing `node` without its data could lose acknowledged writes.
     fn holds_last_replica(&self, layout: Option<&Layout>, node: NodeId) -> bool {
         layout.is_some_and(|it| !self.topology.losses(it, &BTreeSet::from([node])).is_empty())
     }
 
-    /// The step that restores a majority of the metadata voters, if there is none.
+    /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
+    /// available.
     pub(super) fn step_to_restore_majority(&self) -> Option<String> {
         let layout = self.membership.holder().current();
         let nodes = self.node_statuses(&self.peers(), layout.as_deref());
@@ -184,7 +186,8 @@ impl Node {
         nodes
     }
 
-    /// A node that gossip lists. What the layout fixed counts, whatever its configuration says now.
+    /// Returns the status of a node that gossip lists. For a member, the zone and capacity in the
+    /// layout override the values that the node publishes.
     fn node_status(&self, peer: &PeerState, member: Option<&Member>) -> NodeStatus {
         let (now, heard) = (self.seams.clock.wall().0, self.seams.clock.monotonic());
         let told_zone = || Zone::new(fact(peer, facts::ZONE).unwrap_or("?"));
@@ -223,7 +226,8 @@ impl Node {
         }
     }
 
-    /// A member that is away for so long that gossip does not list it any more.
+    /// Returns the status of a member that has been down for so long that gossip no longer lists
+    /// it.
     fn unlisted_status(&self, member: &Member) -> NodeStatus {
         let known = self.membership.memory().book.get(member.node);
         let address = known.as_ref().map(|known| known.address.to_string());
@@ -248,13 +252,13 @@ impl Node {
         }
     }
 
-    /// The operator's names of all nodes that this one ever met: of those too that are away for
-    /// so long that gossip does not list them any more.
+    /// Returns the names of all nodes that this node has ever seen, including nodes that gossip no
+    /// longer lists.
     pub(super) fn names(&self) -> BTreeMap<NodeId, String> {
         self.coordinator.peers().names()
     }
 
-    /// The ring as the layout in force has it.
+    /// Reports how `layout` distributes the partitions across the nodes.
     pub(super) fn ring_report(&self, layout: &Layout) -> RingReport {
         let report = layout.report();
         let copies = layout.copies_report(COPIES);
@@ -300,7 +304,8 @@ fn state_of_member(layout: &Layout, node: NodeId) -> MemberState {
     }
 }
 
-/// What a node is to the cluster of this layout; without one, to that of its peers.
+/// Returns the membership state of `peer`. If this node has no layout, the state is inferred from
+/// the layout versions that its peers publish.
 fn member_state(peer: &PeerState, layout: Option<&Layout>, peers: &[PeerState]) -> MemberState {
     let has_none = || fact(peer, facts::LAYOUT).is_none_or(|version| version == "0");
     match layout {
@@ -311,7 +316,7 @@ fn member_state(peer: &PeerState, layout: Option<&Layout>, peers: &[PeerState]) 
     }
 }
 
-/// What to type for the nodes that wait to be added, if there are any.
+/// Returns the command that adds the waiting nodes, or `None` if no node is waiting.
 fn adding(nodes: &[NodeStatus]) -> Option<String> {
     let waiting = nodes.iter().filter(|node| node.member == MemberState::Waiting);
     let names: Vec<&str> = waiting.map(|node| node.name.as_str()).collect();
@@ -333,7 +338,7 @@ fn health(
             let partitions = layout.partitions().get();
             let served = partitions as usize - reach.unwritable.count();
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
-            parts.push(format!("layout v{}", layout.version().0));
+            parts.push(format!("layout version {}", layout.version().0));
         }
     }
     if let Some(proof) = proof {
@@ -345,7 +350,8 @@ fn health(
     Health { level, summary: parts.join(" · "), findings }
 }
 
-/// Sorts the worst findings first. Of those that are equally bad, the one that has time comes last.
+/// Returns a sort key that puts the most severe findings first. `DISK_NEARFULL` comes last within
+/// its level, because it is not urgent.
 pub(super) fn urgency(finding: &Finding) -> (Reverse<HealthLevel>, bool) {
     (Reverse(finding.level), finding.code == HealthCode::DiskNearlyFull.name())
 }

@@ -1,7 +1,9 @@
-//! What clients asked of the whole cluster in the last hour, for those who have no Prometheus.
+//! Cluster-wide client traffic over the last hour, for deployments without Prometheus.
 //!
-//! Each node tells by gossip what it counted in its last step, and adds up what all have told. Steps of different nodes
-//! do not begin together, so this is for plots and not for bills. An idle node tells the same again, which costs nothing.
+//! Each node publishes the counts of its last sampling interval through gossip, and sums the counts
+//! of all nodes. The intervals of different nodes are not aligned, so the result is suitable for
+//! charts but not for billing. An idle node republishes an unchanged value, which causes no gossip
+//! traffic.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -18,12 +20,12 @@ use crate::membership::{Liveness, PeerState};
 use crate::node::start::Node;
 
 const STEP: Duration = Duration::from_secs(10);
-/// An hour of steps.
+/// Number of samples retained, which covers one hour.
 const SAMPLES_MAX: usize = 360;
-/// The fact under which a node tells its last step.
+/// The gossip key under which a node publishes the counts of its last interval.
 const FACT: &str = "traffic";
 
-/// What was counted, since the start or in one step.
+/// Request and byte counts, either since startup or for one interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
     requests: u64,
@@ -31,12 +33,12 @@ struct Counts {
     failed: u64,
     bytes_in: u64,
     bytes_out: u64,
-    /// Requests that were answered within each of [`LATENCY_BUCKETS`].
+    /// Cumulative number of requests that completed within each bound of [`LATENCY_BUCKETS`].
     within: [u64; LATENCY_BUCKETS.len()],
 }
 
 impl Counts {
-    /// Since this process began, as its metrics have it.
+    /// Reads the totals since process start from the Prometheus registry.
     fn now() -> Self {
         let mut counts = Self::default();
         for family in prometheus::gather() {
@@ -66,7 +68,7 @@ impl Counts {
         }
     }
 
-    /// All numbers, in the order in which they are told.
+    /// Returns all counters in the order in which they are published.
     fn numbers(&mut self) -> impl Iterator<Item = &mut u64> {
         let Self { requests, refused, failed, bytes_in, bytes_out, within } = self;
         [requests, refused, failed, bytes_in, bytes_out].into_iter().chain(within)
@@ -81,7 +83,8 @@ impl Counts {
         self.numbers().map(|number| number.to_string()).collect::<Vec<_>>().join(" ")
     }
 
-    /// `None` if it cannot be read. Numbers that a later release adds at the end are passed over.
+    /// Parses a published value, or returns `None` if it is malformed. Trailing numbers that a
+    /// later release may add are ignored.
     fn of_fact(fact: &str) -> Option<Self> {
         let (mut counts, mut words) = (Self::default(), fact.split(' '));
         for number in counts.numbers() {
@@ -90,7 +93,8 @@ impl Counts {
         Some(counts)
     }
 
-    /// The time within which that part of the requests was answered, if those of a bucket are spread evenly over it.
+    /// Estimates the latency quantile `part` in seconds, by linear interpolation within a histogram
+    /// bucket.
     fn quantile(&self, part: f64) -> Option<f64> {
         if self.requests == 0 {
             return None;
@@ -124,13 +128,14 @@ impl Counts {
     }
 }
 
-/// Whether a node tells that it served no client in its last step. One that tells nothing may have.
+/// Returns whether `peer` reports no client traffic in its last interval. A peer that reports
+/// nothing is not considered idle.
 pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
     let counts = peer.facts.get(FACT).and_then(|fact| Counts::of_fact(fact));
     counts.is_some_and(|counts| counts == Counts::default())
 }
 
-/// The samples of the last hour. Cheap to clone.
+/// The traffic samples of the last hour. Cloning is cheap.
 #[derive(Clone, Default)]
 pub(in crate::node) struct Traffic(Arc<Mutex<VecDeque<TrafficSample>>>);
 
@@ -141,7 +146,7 @@ struct Sampler {
 }
 
 impl Traffic {
-    /// Takes samples from now on, for as long as there is that node.
+    /// Starts a worker that takes samples for as long as `node` exists.
     pub(in crate::node) fn of(node: &Arc<Node>) -> Self {
         let traffic = Self::default();
         let sampler =
@@ -182,7 +187,8 @@ mod tests {
     use super::{Counts, FACT, Liveness, PeerState, is_idle};
     use crate::types::NodeId;
 
-    /// 100 requests: 80 took between 1 and 2.5 ms, the others between 50 and 100 ms.
+    /// Returns the counts of 100 requests: 80 took between 1 and 2.5 ms, and 20 between 50 and 100
+    /// ms.
     fn example() -> Counts {
         let mut within = [100; 16];
         within[..8].copy_from_slice(&[0, 0, 0, 80, 80, 80, 80, 80]);

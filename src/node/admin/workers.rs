@@ -6,12 +6,11 @@ use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 use crate::env::{Doing, Monotonic, WorkerState};
 use crate::node::start::Node;
 
-/// Whole milliseconds.
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A worker at that moment of its clock, as operators see it.
+/// Converts a worker's state into its API form, with times relative to `now`.
 fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
     let (activity, since, until, is_called) = match state.doing {
         Doing::Working(since) => (WorkerActivity::Working, Some(since), None, false),
@@ -40,7 +39,7 @@ fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
 }
 
 impl Node {
-    /// What this node does beside requests.
+    /// Lists this node's background workers and their last results.
     pub(super) fn workers_report(&self) -> WorkersReport {
         let now = self.seams.clock.monotonic();
         let workers = self.workers.states().into_iter().map(|state| info(state, now));

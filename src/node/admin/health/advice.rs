@@ -1,9 +1,12 @@
-//! Advice that depends on the state of the cluster. Pure.
+//! Operator advice that depends on the state of the cluster. This module performs no I/O.
 //!
 //! # Invariants
-//! 1. Advice names a membership change only if a majority of the metadata voters can decide it.
-//! 2. Advice names `node replace` or `node remove` only if that plan can finish, and says if it needs `--force`.
-//! 3. Advice never asks to start a node that a plan has given up, unless the plan cannot proceed without it.
+//! 1. Advice suggests a membership change only if a majority of the metadata voters is available to
+//!    decide it.
+//! 2. Advice suggests `node replace` or `node remove` only if that plan can finish, and states
+//!    whether it needs `--force`.
+//! 3. Advice never suggests starting a node that the running plan has declared lost, unless the
+//!    plan cannot proceed without that node.
 
 use std::collections::BTreeSet;
 
@@ -16,26 +19,26 @@ use crate::types::NodeId;
 
 use super::codes::HealthCode;
 
-/// The recovery that needs no majority, and works for any number of lost nodes.
-const REBUILD: &str = "start it with an empty data directory and the same node.name, either after \
-                       'quorate node rebuild NAME' or once with --rebuild";
+/// The recovery procedure that needs no majority and works for any number of lost nodes.
+const REBUILD: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
+     node rebuild NAME' or once with --rebuild";
 
 const WATCH_PLAN: &str =
     "wait for the running plan, which restores the replicas: quorate transfers --watch";
 
-/// Commands that the metadata voters have to decide.
+/// Commands that need a majority of the metadata voters.
 const MEMBERSHIP_COMMANDS: [&str; 4] =
     ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
 
-/// The facts that decide which remedies work.
+/// The node failures that determine which remedies can work.
 pub(in crate::node) struct Situation<'a> {
-    /// Members that are down and that the cluster waits for.
+    /// Members that are down and are expected to return.
     down: Vec<&'a NodeStatus>,
     /// Members that are being rebuilt.
     rebuilding: Vec<&'a NodeStatus>,
-    /// Members that are down and that the running plan has given up.
+    /// Members that are down and that the running plan has declared lost.
     given_up: Vec<&'a NodeStatus>,
-    /// Metadata voters that cannot vote, if the others are not a majority.
+    /// Metadata voters that cannot vote. Empty if the remaining voters form a majority.
     missing_voters: Vec<&'a NodeStatus>,
 }
 
@@ -69,14 +72,15 @@ impl<'a> Situation<'a> {
         Self { down, rebuilding: rebuilding.collect(), given_up, missing_voters }
     }
 
-    /// The step that brings back the members that are down, if there are any.
+    /// Returns the step that brings back the members that are down, or `None` if there are none.
     fn start_members(&self) -> Option<String> {
         let names = names(&self.down);
         (!self.down.is_empty())
             .then(|| format!("start {names}; if a node's data is lost, {REBUILD}"))
     }
 
-    /// The step that restores a majority of the metadata voters, if there is none.
+    /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
+    /// available.
     pub(in crate::node) fn restore_majority(&self) -> Option<String> {
         if self.missing_voters.is_empty() {
             return None;
@@ -88,17 +92,17 @@ impl<'a> Situation<'a> {
             true => {
                 format!("keep all nodes up until {} can vote again", names(&self.missing_voters))
             }
-            false => format!("repair the disks of {} and restart them", names(&stopped)),
+            false => format!("repair the disks of {} and restart those nodes", names(&stopped)),
         }))
     }
 
-    /// The findings about members that are down, and about the metadata voters. `loses_data` reports whether giving
-    /// up a node would lose acknowledged data.
+    /// Returns the findings about members that are down and about the metadata voters. `loses_data`
+    /// returns whether removing a node without its data would lose acknowledged writes.
     pub(in crate::node) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
         let down = self.down.iter().map(|node| {
             let summary = format!("node {} ({}) is down", node.name, node.address);
             let next = format!(
-                "start node {} again if it does not run, and look at its log; if its data is lost, {}",
+                "start node {} if it is not running, and check its log; if its data is lost, {}",
                 node.name,
                 self.recovery_of(node, loses_data)
             );
@@ -106,8 +110,8 @@ impl<'a> Situation<'a> {
         });
         let voters = self.restore_majority().map(|next| {
             let summary = format!(
-                "a majority of the metadata voters is not available (missing: {}): members, buckets and \
-                 credentials cannot be changed",
+                "no majority of the metadata voters is available (missing: {}), so members, \
+                 buckets and credentials cannot be changed",
                 names(&self.missing_voters)
             );
             HealthCode::NoMetadataQuorum.finding(summary, next)
@@ -115,7 +119,7 @@ impl<'a> Situation<'a> {
         down.chain(voters).collect()
     }
 
-    /// The recovery of a member whose data is lost.
+    /// Returns the recovery procedure for a member whose data is lost.
     fn recovery_of(&self, node: &NodeStatus, loses_data: &dyn Fn(NodeId) -> bool) -> String {
         let is_only_failure =
             self.down.len() == 1 && self.given_up.is_empty() && self.rebuilding.is_empty();
@@ -129,13 +133,14 @@ impl<'a> Situation<'a> {
         match loses_data(node.node_id) {
             false => format!("{REBUILD}; or run: {command}"),
             true => format!(
-                "{REBUILD}; or run: {command} (it may hold the only replica of some data, so the command \
-                 lists the buckets and requires --force)"
+                "{REBUILD}; or run: {command} (the node may hold the only replica of some data, \
+                 so the command lists the affected buckets and requires --force)"
             ),
         }
     }
 
-    /// Replaces the general advice of findings with the step that applies now.
+    /// Replaces the generic next step of each finding with the step that applies to the current
+    /// failures.
     pub(in crate::node) fn adapt(&self, findings: &mut [Finding]) {
         let is_reported = |code| findings.iter().any(|it| HealthCode::of(it) == Some(code));
         let is_paused = is_reported(HealthCode::RepairPaused);
@@ -145,8 +150,9 @@ impl<'a> Situation<'a> {
             let name = &self.given_up.first()?.name;
             Some(match is_stalled {
                 true => format!(
-                    "'quorate transfers' shows what the plan waits for; if it is {name}, start that node, or \
-                     start a new one and run: quorate node replace {name} NEW"
+                    "'quorate transfers' shows what the plan is waiting for; if it is waiting \
+                     for {name}, start that node, or start a new node and run: quorate node \
+                     replace {name} NEW"
                 ),
                 false => WATCH_PLAN.to_owned(),
             })
@@ -179,7 +185,7 @@ impl<'a> Situation<'a> {
     }
 }
 
-/// The finding that the running plan makes no progress.
+/// Returns a finding if the running plan makes no progress.
 pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
     let summary = format!(
         "the membership change is stalled at {} of {} partitions: {}",
@@ -217,7 +223,8 @@ mod tests {
         (1..=count).map(node).collect()
     }
 
-    /// The advice of all findings, after one with this code and advice is added. Every node is a voter.
+    /// Returns the next steps of all findings, starting with a finding that has the given `code`
+    /// and `next` step. Every node is a metadata voter.
     fn advice(nodes: &[NodeStatus], lost: &[u8], code: HealthCode, next: &str) -> Vec<String> {
         let voters: Vec<NodeId> = nodes.iter().map(|node| node.node_id).collect();
         let lost: BTreeSet<NodeId> = lost.iter().copied().map(id).collect();

@@ -9,46 +9,46 @@ use crate::store::{DiskCondition, DiskFacts};
 
 use super::codes::HealthCode;
 
-/// Bytes of a folder that fit into a fact.
+/// Maximum length in bytes of a directory path in a gossip value.
 const FOLDER_BYTES_MAX: usize = 200;
 
-/// The code of the finding about a disk, what has happened to it, and what to do.
+/// A disk problem: its health code, its description and the operator's next step.
 pub(in crate::node) struct Trouble {
     code: HealthCode,
     what: &'static str,
     pub(in crate::node) next: String,
 }
 
-/// `None` if the disk needs nobody.
+/// Describes the problem of a disk in `condition`, or returns `None` if the disk needs no
+/// attention.
 pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option<Trouble> {
     let or_lost = format!(
-        "mount an empty disk there and type: quorate disk replace {folder}; or do without it: quorate disk retire \
-         {folder}"
+        "mount an empty disk at that path and run 'quorate disk replace {folder}', or stop using \
+         the disk with 'quorate disk retire {folder}'"
     );
     let (code, what, next) = match condition {
         DiskCondition::Failed => (
             HealthCode::DiskFailed,
-            "has failed; its bytes are fetched to the other disks",
+            "has failed; its data is being restored onto the other disks",
             or_lost,
         ),
         DiskCondition::Missing => (
             HealthCode::DiskMissing,
-            "was not found; its bytes are fetched to the other disks",
-            format!("mount it and start the node again; if it is lost, {or_lost}"),
+            "was not found; its data is being restored onto the other disks",
+            format!("mount the disk and restart the node; if the disk is lost, {or_lost}"),
         ),
         DiskCondition::Unused => (
             HealthCode::DiskUnused,
-            "is named in node.disks and not used",
+            "is listed in node.disks but is not in use",
             format!(
-                "quorate disk list says why; once the right disk is mounted there and empty: quorate disk replace \
-                 {folder}"
+                "'quorate disk list' shows the reason; mount the correct, empty disk at that \
+                 path, then run: quorate disk replace {folder}"
             ),
         ),
         DiskCondition::Retiring => (
             HealthCode::DiskRetiring,
-            "retires, and not all its bytes are on other disks yet",
-            "leave the node running, and keep the others up; quorate disk list shows what is left"
-                .into(),
+            "is being retired, and some of its data has not moved to other disks yet",
+            "keep all nodes running; 'quorate disk list' shows how much data remains".into(),
         ),
         DiskCondition::Ok
         | DiskCondition::Full
@@ -60,7 +60,7 @@ pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option
     Some(Trouble { code, what, next })
 }
 
-/// What peers are told of these disks.
+/// Returns the [`WORST_DISK`] gossip value for `disks`, which is empty if no disk has a problem.
 pub(in crate::node) fn worst(disks: &[DiskFacts]) -> String {
     let troubled = || disks.iter().filter(|disk| trouble(disk.condition, "").is_some());
     let Some(worst) = troubled().max_by_key(|disk| disk.condition) else { return String::new() };
@@ -68,13 +68,14 @@ pub(in crate::node) fn worst(disks: &[DiskFacts]) -> String {
     format!("{} {} {folder}", worst.condition.name(), troubled().count())
 }
 
-/// What is wrong with the disks and the capacities of the nodes that are up.
+/// Returns the findings about the data disks and capacities of the nodes that are up.
 pub(super) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
     up.flat_map(|peer| [disk_finding(peer), capacity_finding(peer)]).flatten().collect()
 }
 
-/// Whether a peer refuses clients for its capacity, whatever room its disks have.
+/// Returns whether `peer` rejects new data because it has reached its capacity, regardless of its
+/// free disk space.
 pub(super) fn is_at_capacity(peer: &PeerState) -> bool {
     peer.facts.get(ROOM).is_some_and(|room| room == REACHED)
 }
@@ -86,7 +87,7 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
     let (Trouble { code, what, next }, name) = (trouble(condition, folder)?, name_of(peer));
     let more = match count {
         "1" => String::new(),
-        count => format!(" ({count} of its disks need a look)"),
+        count => format!(" ({count} of its disks need attention)"),
     };
     Some(code.finding(
         format!("disk {folder} of node {name} {what}{more}"),
@@ -100,22 +101,23 @@ fn capacity_finding(peer: &PeerState) -> Option<Finding> {
     let (code, summary, next) = match peer.facts.get(ROOM)?.as_str() {
         REACHED => (
             HealthCode::CapacityReached,
-            format!("node {name} holds as much as its capacity allows, and refuses more"),
-            format!("delete objects, add nodes, or raise it: {set}"),
+            format!("node {name} has reached its capacity and rejects new data"),
+            format!("delete objects, add nodes, or raise the capacity: {set}"),
         ),
         EXCEEDS => (
             HealthCode::CapacityExceedsDisks,
             format!(
-                "the capacity of node {name} is more than its disks have: they are full before it has its share"
+                "the capacity of node {name} exceeds the size of its disks, so they will fill up \
+                 before the node holds its share"
             ),
-            format!("add a disk to node {name}, or lower it: {set}"),
+            format!("add a disk to node {name}, or lower the capacity: {set}"),
         ),
         _ => return None,
     };
     Some(code.finding(summary, next))
 }
 
-/// What is wrong with the disk of a node that is up.
+/// Returns a finding if `node` is up and its storage as a whole is nearly full, full or stopped.
 pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding> {
     let name = &node.name;
     let peer = peers.iter().find(|peer| peer.node == node.node_id);
@@ -126,23 +128,25 @@ pub(super) fn finding(node: &NodeStatus, peers: &[PeerState]) -> Option<Finding>
         (Liveness::Down, _) | (_, DiskState::Ok) => return None,
         (_, DiskState::NearFull) => (
             HealthCode::DiskNearlyFull,
-            format!("less than a tenth of the disk of node {name} is free"),
-            format!("make room on the disk of node {name}, or delete objects"),
+            format!("less than 10% of the disk space of node {name} is free"),
+            format!("free space on the disk of node {name}, or delete objects"),
         ),
         (_, DiskState::Full) => (
             HealthCode::DiskFull,
             format!("the disk of node {name}{directory} is full and rejects new objects"),
             format!(
-                "free space on that disk, add a disk to node.disks of node {name}, or delete objects and their \
-                 old versions; their space returns shortly after twice limits.request_deadline (default: 1 min)"
+                "free space on that disk, add a disk to node.disks on node {name}, or delete \
+                 objects and their old versions; space is reclaimed shortly after twice \
+                 limits.request_deadline (1 minute by default)"
             ),
         ),
         (_, DiskState::Stopped) => (
             HealthCode::DiskStopped,
-            format!("a write or sync failed on node {name}: it takes no writes any more"),
+            format!("a write or fsync failed on node {name}, which now rejects all writes"),
             format!(
-                "look at the log and the disk of node {name}, then restart it; if the log reports damaged \
-                 tables, stop it, empty its data directory, run 'quorate node rebuild {name}' and start it"
+                "check the log and the disk of node {name}, then restart the node; if the log \
+                 reports corrupt tables, stop the node, empty its data directory, run 'quorate \
+                 node rebuild {name}' and start the node"
             ),
         ),
     };

@@ -1,4 +1,5 @@
-//! What `status` finds wrong about clocks, disks, identities and data folders.
+//! Health findings about individual nodes: clocks, certificates, identities, rebuilds and storage
+//! classes.
 
 use crate::admin::{DiskState, Finding, NodeStatus, Rebuilt};
 use crate::catalog::ClassFault;
@@ -11,15 +12,15 @@ use crate::types::counted;
 use super::codes::HealthCode;
 use super::disks;
 
-/// How far a peer says that it has been rebuilt.
+/// Returns the rebuild progress that `peer` publishes, or `None` if it is not being rebuilt.
 pub(in crate::node) fn rebuilt(peer: &PeerState) -> Option<Rebuilt> {
     let (done, total) = peer.facts.get(facts::REBUILDING)?.split_once('/')?;
     Some(Rebuilt { done: done.parse().ok()?, total: total.parse().ok()? })
 }
 
 impl Node {
-    /// Findings about disks, clocks, rebuilding nodes, nodes of other clusters, and this node's
-    /// folder.
+    /// Collects the findings that do not depend on quorums or on repair: secrets, rebuilds, disks,
+    /// clocks, Vault, storage classes, nodes of other clusters and this node's data directory.
     pub(in crate::node) fn membership_findings(
         &self,
         peers: &[PeerState],
@@ -49,27 +50,29 @@ impl Node {
         for peer in self.membership.strangers_among(peers) {
             findings.push(HealthCode::ClusterMismatch.finding(
                 format!(
-                    "node {} ({}) has this cluster's secret and belongs to cluster {}",
+                    "node {} ({}) uses this cluster's secret but belongs to cluster {}",
                     name_of(peer),
                     peer.peer_address,
                     peer.facts.get(facts::CLUSTER).map_or("?", String::as_str)
                 ),
-                "give each cluster a secret of its own",
+                "give each cluster its own cluster.secret",
             ));
         }
         if let Some(reason) = self.membership.verdict().borrow().clone() {
-            let next = "stop this node, empty its data directory and those of node.disks, and start it once with --rebuild";
+            let next = "stop this node, empty its data directory and every directory in node.disks, and \
+                 start it once with --rebuild";
             findings.push(HealthCode::DataDirectoryRolledBack.finding(reason, next));
         }
         findings
     }
 
-    /// The certificate that this node shows, if clients refuse it for its time.
+    /// Returns a finding if this node's TLS certificate is outside its validity period or expires
+    /// soon.
     fn certificate_finding(&self) -> Option<Finding> {
         let fault = self.certificate.get()?.fault_of_time(self.seams.clock.wall())?;
         Some(HealthCode::CertificateExpired.finding(
-            format!("the certificate that node {} shows {fault}", self.settings.name),
-            "renew the files of s3.tls_cert and s3.tls_key, and send the node a SIGHUP",
+            format!("the TLS certificate of node {} {fault}", self.settings.name),
+            "renew the files in s3.tls_cert and s3.tls_key, then send SIGHUP to the node",
         ))
     }
 
@@ -83,21 +86,24 @@ impl Node {
         };
         let skewed = |node: &NodeStatus| {
             let summary = format!(
-                "the clock of node {} is {:+} ms from the median of the others: beyond {} ms it \
-                 leaves sloppy writes to other nodes",
+                "the clock of node {} differs from the cluster's median by {:+} ms; above {} ms, \
+                 the node forwards sloppy-quorum writes to other nodes",
                 node.name,
                 node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median)),
                 CLOCK_OFFSET_MAX.as_millis()
             );
-            let next =
-                format!("set the clock of node {} (chronyc tracking; chronyc makestep)", node.name);
+            let next = format!(
+                "synchronize the clock of node {} (chronyc tracking; chronyc makestep)",
+                node.name
+            );
             HealthCode::ClockSkew.finding(summary, next)
         };
         nodes.iter().filter(wrong).map(skewed).collect()
     }
 }
 
-/// A storage class that is not kept as the operators say.
+/// Returns the finding for a storage class whose configuration is inconsistent or does not suit the
+/// layout.
 fn class_finding(fault: &ClassFault) -> Finding {
     let code = match fault {
         ClassFault::Disputed(_) => HealthCode::ClassesDiffer,
@@ -107,7 +113,7 @@ fn class_finding(fault: &ClassFault) -> Finding {
     code.finding(fault.to_string(), fault.remedy())
 }
 
-/// The first few of a list, and how many more there are.
+/// Formats the first three names, followed by the number of omitted names.
 pub(super) fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 3;
     let shown = names.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
@@ -117,26 +123,30 @@ pub(super) fn some_of(names: &[String]) -> String {
     }
 }
 
-/// Two nodes that are up and cannot be told apart.
+/// Returns a finding if two running nodes have the same name or address.
 fn alike_finding(peers: &[PeerState]) -> Option<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).cloned().collect::<Vec<_>>();
     alike(&up).map(|alike| {
         HealthCode::DuplicateNodes.finding(
-            format!("{alike}: if one of them loses its disk, nobody knows whose place that was"),
+            format!(
+                "{alike}: if one of them loses its disk, the cluster cannot tell which member to \
+                 rebuild"
+            ),
             alike.advice(),
         )
     })
 }
 
-/// A node that is rebuilt and waits for its vote; until then the other finding says it all.
+/// Returns a finding for a rebuilt node that cannot vote yet. While the rebuild runs, `REBUILDING`
+/// is reported instead.
 fn voteless(node: &NodeStatus) -> Option<Finding> {
     (!node.votes && node.rebuilding.is_none()).then(|| {
         let summary = format!(
-            "node {} lost its data folder and has no vote yet on what is strong: a majority of all \
-             owners is needed without it",
+            "node {} lost its data directory and cannot vote in Paxos rounds yet, so strong \
+             requests need a majority of all replicas without it",
             node.name
         );
-        let next = "keep all nodes up: its vote comes back once they have agreed on it";
+        let next = "keep all nodes running; the node regains its vote automatically";
         HealthCode::NoVote.finding(summary, next)
     })
 }
@@ -145,16 +155,17 @@ fn rebuilding(node: &NodeStatus) -> Option<Finding> {
     let Rebuilt { done, total } = node.rebuilding?;
     Some(HealthCode::Rebuilding.finding(
         format!(
-            "node {} lost its data folder and has {done} of {total} partitions back; it counts for \
-             no quorum of the others yet",
+            "node {} lost its data directory and is being rebuilt ({done} of {total} partitions \
+             restored); it does not count toward quorums for the remaining partitions",
             node.name
         ),
-        "leave it running, and keep the other nodes up; quorate repair status",
+        "keep all nodes running; 'quorate repair status' shows the progress",
     ))
 }
 
 impl Node {
-    /// The warning about stored objects whose erasure code does not survive the loss of a zone.
+    /// Returns a finding if stored objects use an erasure code that would not survive the loss of a
+    /// zone.
     fn zone_unsafe_finding(&self, peers: &[PeerState]) -> Option<Finding> {
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
         let counts = up.filter_map(|peer| peer.facts.get(facts::ZONE_UNSAFE)?.parse::<u64>().ok());
@@ -167,9 +178,11 @@ impl Node {
         let next = match obstacle {
             Some(fault) => fault.remedy(),
             None if self.repair.progress().paused => {
-                "quorate repair resume, because re-encoding is paused together with repair".to_owned()
+                "run 'quorate repair resume', because pausing repair also pauses re-encoding"
+                    .to_owned()
             }
-            None => "keep all nodes up while the objects are re-encoded in the background: quorate transfers"
+            None => "keep all nodes running while the objects are re-encoded in the background; \
+                 'quorate transfers' shows the progress"
                 .to_owned(),
         };
         let summary = format!(

@@ -1,4 +1,4 @@
-//! Object counts and data loss as `quorate status` and the admin API report them.
+//! Health findings about degraded, unreadable and lost objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::codes::HealthCode;
 use super::findings::some_of;
 
 impl Node {
-    /// The cluster's status as `quorate status` shows it.
+    /// Returns the cluster status that `quorate status` shows.
     pub async fn status(&self, default_level: Level) -> ClusterStatus {
         let (proof, ()) = join(self.proof(), self.survey_replicas()).await;
         let (proof, objects) = proof.unzip();
@@ -27,13 +27,14 @@ impl Node {
         status
     }
 
-    /// Gathers the object counts, and marks the partitions of `inventory` in which objects lack bytes. Anti-entropy
-    /// cannot see a fragment that no replica is assigned to, nor an extent whose every row was lost.
+    /// Gathers the object counts, and marks the partitions of `inventory` that contain objects with
+    /// missing data. Anti-entropy alone cannot detect a fragment that has no assigned replica, or
+    /// an extent whose rows were all lost.
     pub(in crate::node) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
         let is_missing = inventory.partitions.iter().any(|partition| partition.rows_missing > 0);
         let evidence = if is_missing { Evidence::BytesMissing } else { Evidence::None };
         let objects = self.object_monitor.gather(evidence).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "object health could not be gathered");
+            tracing::warn!(%error, "failed to gather object health");
             ClusterObjects { tally: Tally::unknown(), ..ClusterObjects::default() }
         });
         for partition in &mut inventory.partitions {
@@ -44,7 +45,7 @@ impl Node {
         objects
     }
 
-    /// Adds the counts and their findings to a status.
+    /// Adds the object counts and their findings to `status`.
     pub(in crate::node) fn add_object_health(
         &self,
         status: &mut ClusterStatus,
@@ -59,7 +60,8 @@ impl Node {
                 health.summary.push_str(&format!(" · {} {state}", objects_text(count, counts)));
             }
         }
-        // Lost data comes first among the critical findings: starting nodes does not bring it back.
+        // Lost data comes first among the critical findings, because starting nodes does not
+        // restore it.
         health.findings.splice(0..0, data_lost(&self.loss_report(objects)));
         health.findings.extend(self.object_findings(&objects.tally, counts));
         health.findings.sort_by_key(urgency);
@@ -81,7 +83,8 @@ impl Node {
             let (objects, names) = (objects_text(counts.lost, counts), buckets(|it| it.lost > 0));
             let summary =
                 format!("too few replicas or fragments remain to read {objects} in {names}");
-            let next = "run quorate object list --lost, then upload each object again or delete it";
+            let next =
+                "run 'quorate object list --lost', then upload each object again or delete it";
             findings.push(HealthCode::ObjectsLost.finding(summary, next));
         }
         let offline = tally.shards.values().filter(|shard| shard.is_offline).count() as u64;
@@ -96,15 +99,15 @@ impl Node {
                 "{} in {names} cannot be read because nodes or disks are down",
                 affected.join(" and ")
             );
-            let next = "bring back the nodes and disks that are down; quorate object list --unreadable \
-                        names the objects";
+            let next = "bring back the nodes and disks that are down; 'quorate object list \
+                 --unreadable' lists the objects";
             findings.push(HealthCode::ObjectsUnreadable.finding(summary, next));
         }
         if counts.degraded > 0 {
             let objects = objects_text(counts.degraded, counts);
-            let summary = format!("{objects} can be read but with reduced redundancy");
-            let next = "bring back any node or disk that is down, and let repair finish; quorate object \
-                        list --degraded names the objects";
+            let summary = format!("{objects} can be read, but with reduced redundancy");
+            let next = "bring back any node or disk that is down, and let repair finish; 'quorate \
+                 object list --degraded' lists the objects";
             findings.push(HealthCode::ObjectsDegraded.finding(summary, next));
         }
         findings
@@ -154,12 +157,12 @@ fn counts_of(tally: &Tally) -> ObjectCounts {
     }
 }
 
-/// A number of objects, marked as a lower bound if the scan is incomplete.
+/// Formats a number of objects, marked as a lower bound if the scan is incomplete.
 fn objects_text(count: u64, counts: ObjectCounts) -> String {
     format!("{}{}", if counts.complete { "" } else { "at least " }, counted(count, "object"))
 }
 
-/// The finding for losses that the operator has not acknowledged.
+/// Returns a finding for the losses that the operator has not acknowledged.
 fn data_lost(report: &LossReport) -> Option<Finding> {
     let pending: Vec<&BucketLoss> = report.buckets.iter().filter(|it| !it.acknowledged).collect();
     if pending.is_empty() {
@@ -171,18 +174,18 @@ fn data_lost(report: &LossReport) -> Option<Finding> {
     let mut causes = Vec::new();
     if !partitions.is_empty() {
         causes.push(format!(
-            "{} ({}) lost all replicas, so the keys that were stored there answer 404",
+            "{} ({}) lost all replicas, so the keys that were stored there return 404",
             counted(partitions.len() as u64, "partition"),
             some_of(&partitions)
         ));
     }
     if objects > 0 {
-        causes.push(format!("the bytes of {} are lost", counted(objects, "object")));
+        causes.push(format!("the data of {} is lost", counted(objects, "object")));
     }
     let names: Vec<String> = pending.iter().map(|loss| loss.bucket.clone()).collect();
     Some(HealthCode::DataLost.finding(
         format!("{}; affected buckets: {}", causes.join(", and "), some_of(&names)),
-        "run quorate loss list, restore those buckets from a backup, then run quorate loss \
-               acknowledge",
+        "run 'quorate loss list', restore those buckets from a backup, then run 'quorate loss \
+         acknowledge'",
     ))
 }

@@ -1,12 +1,16 @@
-//! Which partitions enough owners are up of to decide what their keys are, and whom the others wait
-//! for.
+//! Quorum availability: computes which partitions lack a quorum, and which nodes those partitions
+//! are waiting for.
 //!
-//! # What can go wrong, and what answers it
-//! - *A bucket has two copies.* One owner down is one too many, though of three copies it is not:
-//!   every number of copies that a majority of owners decides about is judged by itself.
-//! - *A sloppy bucket has another number of copies.* Fallback nodes count for it, but a read needs at least one owner.
-//! - *A bucket's level needs more than a majority.* Each level in use is judged by its own read and write quorums.
-//! - *A replica is up, but is joining or being rebuilt.* It counts for no quorum of that partition.
+//! # Cases
+//! - *A bucket has a replication factor of 2.* One replica failure then breaks the quorum, although
+//!   it does not with a factor of 3. Each replication factor that needs a majority is therefore
+//!   evaluated separately.
+//! - *A sloppy bucket has a non-default replication factor.* Fallback nodes count toward its
+//!   quorums, but a read needs at least one replica.
+//! - *A bucket's consistency level needs more than a majority.* Each level in use is evaluated
+//!   against its own read and write quorums.
+//! - *A replica is up, but is joining or being rebuilt.* It does not count toward any quorum of
+//!   that partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,25 +20,26 @@ use crate::node::start::{COPIES, Node};
 use crate::replication::{Keepers, Level};
 use crate::ring::{Layout, Partition};
 use crate::topology::Uncounted;
-use crate::types::NodeId;
+use crate::types::{NodeId, counted};
 
 use super::codes::HealthCode;
 
-/// Partitions that a finding names one by one; `status -o json` has all of them.
+/// Maximum number of partitions listed in a finding. `quorate status -o json` lists all of them.
 const NAMED_MAX: usize = 8;
 
-/// What a node can do for its partitions; each can do what those before it can.
+/// The operations that a node can perform for its partitions. Each variant includes the abilities
+/// of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::node) enum Ability {
     Down,
-    /// It is up, and its disk takes no writes.
+    /// The node is up, but its disk accepts no writes.
     ReadOnly,
-    /// It is up and has no vote.
+    /// The node accepts writes, but cannot vote in Paxos rounds.
     Voteless,
     Up,
 }
 
-/// Partitions that too few owners can do something for, and the owners that cannot.
+/// The partitions that lack one kind of quorum, and the nodes that are missing from those quorums.
 #[derive(Default)]
 pub(in crate::node) struct Short {
     partitions: Vec<Partition>,
@@ -42,7 +47,8 @@ pub(in crate::node) struct Short {
 }
 
 impl Short {
-    /// Records a partition if fewer than `needed` of these nodes have the ability `least`. Partitions come in order.
+    /// Records `partition` if fewer than `needed` of `nodes` have at least the ability `least`.
+    /// Callers must pass partitions in ascending order.
     fn judge(
         &mut self,
         partition: Partition,
@@ -72,28 +78,28 @@ impl Short {
     }
 }
 
-/// Partitions that are short of owners that are up.
+/// The partitions that lack a read quorum, a write quorum or a Paxos majority.
 #[derive(Default)]
 pub(in crate::node) struct Reach {
     pub(in crate::node) unreadable: Short,
-    /// Those of which too few owners take writes, the unreadable ones among them.
+    /// Partitions without a write quorum, including the unreadable partitions.
     pub(in crate::node) unwritable: Short,
-    /// Those whose strong keys cannot be decided: some owners that are up have no vote, or cannot
-    /// store one.
+    /// Partitions without a Paxos majority, including those in which running replicas cannot vote
+    /// or cannot store a vote.
     pub(in crate::node) undecided: Short,
-    /// How many have an owner down, whatever that means for their keys.
+    /// Number of partitions with a replica that is down, whether or not they still have a quorum.
     under_replicated: usize,
 }
 
 /// The quorums that the buckets need.
 pub(in crate::node) struct Demands {
-    /// Replication factors that need a majority of their owners.
+    /// Replication factors that need a majority of their replicas.
     pub(in crate::node) majorities: BTreeSet<usize>,
-    /// The replication factor and the level of each bucket.
+    /// The replication factor and the consistency level of each bucket.
     pub(in crate::node) levels: BTreeSet<(usize, Level)>,
 }
 
-/// What the members can do for each partition.
+/// Evaluates the quorums of every partition. `of` returns the ability of a member.
 pub(in crate::node) fn reach(
     layout: &Layout,
     demands: &Demands,
@@ -124,7 +130,8 @@ pub(in crate::node) fn reach(
 }
 
 impl Reach {
-    /// Judges one partition. `nodes` is its preference list: the owners, then the fallback nodes.
+    /// Evaluates one partition. `nodes` is its preference list: the replicas, followed by the
+    /// fallback nodes.
     fn judge(&mut self, partition: Partition, nodes: &[(NodeId, Ability)], demands: &Demands) {
         let owners_of = |n: usize| &nodes[..n.min(nodes.len())];
         for &n in &demands.majorities {
@@ -137,7 +144,8 @@ impl Reach {
         for &(n, level) in &demands.levels {
             let owners = owners_of(n);
             let serving = if level.is_sloppy() { nodes } else { owners };
-            // Each list includes the partitions of the one before it.
+            // An unreadable partition is also unwritable, and an unwritable partition also lacks a
+            // Paxos majority.
             for short in [&mut self.unreadable, &mut self.unwritable, &mut self.undecided] {
                 short.judge(partition, owners, Ability::ReadOnly, 1);
                 short.judge(partition, serving, Ability::ReadOnly, level.reads(owners.len()));
@@ -149,8 +157,8 @@ impl Reach {
     }
 }
 
-/// The numbers of copies that a majority of owners decides about, of buckets with these numbers,
-/// levels and kinds of values.
+/// Returns the replication factors that need a majority of their replicas. Each item of `buckets`
+/// holds a bucket's replication factor, consistency level and key-value mode.
 fn deciding(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usize> {
     let decided = buckets.filter(|(n, level, kv)| {
         usize::from(*n) == COPIES || !level.is_sloppy() || *kv == KvMode::Strong
@@ -163,7 +171,7 @@ fn deciding(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTreeSet<usiz
 }
 
 impl Node {
-    /// The quorums that [`reach`] is to judge.
+    /// Returns the quorum requirements of all buckets, as input for [`reach`].
     pub(in crate::node) fn quorum_demands(&self) -> Demands {
         let buckets = self.directory.buckets();
         Demands {
@@ -174,7 +182,7 @@ impl Node {
 }
 
 impl Reach {
-    /// The partitions by number, and the nodes by name.
+    /// Converts the result into its API form, with partition numbers and node names.
     pub(in crate::node) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
         WithoutQuorum {
             all: self.unreadable.named(name),
@@ -183,46 +191,48 @@ impl Reach {
         }
     }
 
-    /// What an operator is told, with the names that [`Reach::named`] gave.
+    /// Returns the findings about quorums. `named` must be the result of [`Reach::named`].
     pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
         let WithoutQuorum { all, writes, strong } = named;
         if self.unreadable.count() > 0 {
             let summary = format!(
-                "{} partitions have too few replicas for a quorum (joining and rebuilding replicas do not \
-                 count), and their keys answer 503: {}",
-                self.unreadable.count(),
+                "too few replicas are available for a quorum in {} (joining and rebuilding \
+                 replicas do not count), so requests for the keys stored there return 503: {}",
+                counted(self.unreadable.count() as u64, "partition"),
                 which(all)
             );
-            let next = "keep all nodes up until their replicas have caught up; 'quorate transfers' and \
-                        'quorate repair status' show the progress";
+            let next = "keep all nodes running until their replicas have caught up; 'quorate transfers' \
+                 and 'quorate repair status' show the progress";
             findings.push(HealthCode::PartitionUnavailable.finding(summary, next));
         }
         if self.unwritable.count() > self.unreadable.count() {
             let summary = format!(
-                "{} partitions have fewer owners whose disks take writes than a quorum, and writes \
-                 of their keys are refused: {}",
-                self.unwritable.count(),
+                "too few replicas have a writable disk to form a write quorum in {}, so writes \
+                 to the keys stored there are rejected: {}",
+                counted(self.unwritable.count() as u64, "partition"),
                 which(writes)
             );
-            let next = "free space on the disks that are full, and repair those that are stopped";
+            let next =
+                "free space on the disks that are full, and repair the disks that have stopped";
             findings.push(HealthCode::PartitionReadOnly.finding(summary, next));
         }
         if self.undecided.count() > self.unwritable.count() {
             let summary = format!(
-                "{} partitions have fewer owners up that have a vote than a majority, and what is \
-                 strong there answers 503: {}",
-                self.undecided.count(),
+                "fewer than a majority of the replicas can vote in {}, so requests for the \
+                 strong keys stored there return 503: {}",
+                counted(self.undecided.count() as u64, "partition"),
                 which(strong)
             );
-            let next =
-                "keep all nodes up: rebuilt and restarted nodes get their votes back by themselves";
+            let next = "keep all nodes running; rebuilt and restarted nodes regain their votes \
+                 automatically";
             findings.push(HealthCode::NoStrongQuorum.finding(summary, next));
         }
         if self.under_replicated > 0 {
             let summary = format!(
-                "{} partitions have an owner down; what it misses is brought to it after its return",
-                self.under_replicated
+                "a replica is down in {}; it will receive the writes that it missed when it \
+                 returns",
+                counted(self.under_replicated as u64, "partition")
             );
             let next = "start the nodes that are down";
             findings.push(HealthCode::UnderReplicated.finding(summary, next));
@@ -231,7 +241,7 @@ impl Reach {
     }
 }
 
-/// The first of these partitions, and whom they wait for.
+/// Formats the first few partition numbers and the nodes that the partitions are waiting for.
 fn which(lacking: &Lacking) -> String {
     let Lacking { partitions, waits_for } = lacking;
     let first: Vec<String> = partitions.iter().take(NAMED_MAX).map(u32::to_string).collect();
@@ -257,7 +267,8 @@ mod tests {
         NodeId::from_bytes([number; 16])
     }
 
-    /// What three nodes of which these are down can do for so many copies.
+    /// Evaluates a three-node cluster for the given replication factors, with the nodes in `down`
+    /// unavailable.
     fn without(down: &[u8], copies: &[usize]) -> Reach {
         let demands =
             Demands { majorities: copies.iter().copied().collect(), levels: BTreeSet::new() };
@@ -306,7 +317,7 @@ mod tests {
         assert_eq!(short(3, Level::All), (16, 16));
         assert_eq!(short(3, Level::Numbers { r: 1, w: 3 }), (0, 16));
         assert_eq!(short(2, Level::Quorum), (0, 0), "a fallback node completes the quorum");
-        assert!((1..16).contains(&short(1, Level::Eventual).0), "a read needs one owner");
+        assert!((1..16).contains(&short(1, Level::Eventual).0), "a read needs one replica");
     }
 
     #[test]
@@ -314,7 +325,7 @@ mod tests {
         let (three, two) = (without(&[1], &[3]), without(&[1], &[2, 3]));
 
         assert_eq!((three.unreadable.count(), three.undecided.count()), (0, 0));
-        // Those that it is one of the first two owners of.
+        // Only the partitions in which node 1 is one of the first two replicas are affected.
         assert!((1..16).contains(&two.unreadable.count()), "{}", two.unreadable.count());
         assert_eq!(two.undecided.count(), two.unreadable.count());
         assert_eq!((three.under_replicated, two.under_replicated), (16, 16));

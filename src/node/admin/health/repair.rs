@@ -4,44 +4,45 @@ use crate::admin::{Finding, Redundancy};
 use crate::node::start::Node;
 use crate::object_health::ClusterObjects;
 use crate::replication::Command;
+use crate::types::counted;
 
 use super::codes::HealthCode;
 
-/// What health says of redundancy.
+/// The cluster-wide state of anti-entropy, as the health report needs it.
 pub(in crate::node) struct Proof {
     pub(in crate::node) redundancy: Redundancy,
     paused: usize,
 }
 
 impl Proof {
-    /// The part of the health line.
+    /// Returns the repair section of the one-line health summary.
     pub(in crate::node) fn summary(&self) -> String {
         let Redundancy { proven, partitions, oldest_proof_seconds, .. } = &self.redundancy;
         let oldest = oldest_proof_seconds.map(|seconds| format!(" (oldest {seconds} s ago)"));
-        format!("{proven}/{partitions} partitions fully proven{}", oldest.unwrap_or_default())
+        format!("{proven}/{partitions} partitions verified in sync{}", oldest.unwrap_or_default())
     }
 
-    /// What is not as it should be.
+    /// Returns the findings about unverified partitions, missing data and paused repair.
     pub(in crate::node) fn findings(&self) -> Vec<Finding> {
         let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
             &self.redundancy;
         let mut findings = Vec::new();
         if proven < partitions {
             let summary = format!(
-                "{} of {partitions} partitions have no proof of the last {fresh_seconds} s, made \
-                 since their owners were started, that all their copies agree; {never_proven} of \
-                 them never had one",
+                "replicas are not verified in sync for {} of {partitions} partitions (never \
+                 verified: {never_proven}); a verification expires after {fresh_seconds} s or \
+                 when a replica restarts",
                 partitions - proven
             );
             findings.push(HealthCode::NotVerified.finding(summary, "quorate repair start --wait"));
         }
         if *rows_missing > 0 {
             let summary =
-                format!("{rows_missing} rows wait for bytes that are not on all their owners");
+                format!("some replicas are missing object data (rows affected: {rows_missing})");
             findings.push(HealthCode::BytesMissing.finding(summary, "quorate repair status"));
         }
         if self.paused > 0 {
-            let summary = format!("repair is paused on {} nodes", self.paused);
+            let summary = format!("repair is paused on {}", counted(self.paused as u64, "node"));
             findings.push(HealthCode::RepairPaused.finding(summary, "quorate repair resume"));
         }
         findings
@@ -49,7 +50,8 @@ impl Proof {
 }
 
 impl Node {
-    /// What is proven, as all nodes together know it; `None` before the first layout.
+    /// Gathers the state of anti-entropy and the object counts from all nodes. Returns `None`
+    /// before the first layout.
     pub(in crate::node) async fn proof(&self) -> Option<(Proof, ClusterObjects)> {
         let mut inventory = self.repair.inventory(Command::Tell).await.ok()?;
         let objects = self.check_objects(&mut inventory).await;

@@ -1,7 +1,7 @@
 //! Health findings and admin errors for a wrong `cluster.secret`.
 //!
-//! There are two kinds of evidence: stored credentials that this node cannot open, and peers whose TLS handshake fails
-//! because they share no secret with this node.
+//! There are two kinds of evidence: stored credentials that this node cannot decrypt, and peers
+//! whose TLS handshake fails because they share no secret with this node.
 
 use std::net::SocketAddr;
 
@@ -9,17 +9,19 @@ use crate::admin::{AdminError, ErrorKind, Finding};
 use crate::directory::is_named_key;
 use crate::membership::Liveness;
 use crate::node::start::Node;
+use crate::types::counted;
 
 use super::codes::HealthCode;
 use super::findings::some_of;
 
 impl Node {
-    /// Findings about this node's secret and those of its peers.
+    /// Returns the findings about this node's secret and the secrets of its peers.
     pub(super) fn secret_findings(&self) -> Vec<Finding> {
         self.sealed_finding().into_iter().chain(self.mismatch_finding()).collect()
     }
 
-    /// Fails if this node has the wrong secret. Its lists of credentials and keys would look empty.
+    /// Returns an error if this node has the wrong secret, because its lists of credentials and
+    /// keys would otherwise appear empty.
     pub(in crate::node) fn check_secret(&self) -> Result<(), AdminError> {
         let findings = if self.has_wrong_secret() { self.secret_findings() } else { Vec::new() };
         findings.into_iter().next().map_or(Ok(()), |finding| {
@@ -27,7 +29,8 @@ impl Node {
         })
     }
 
-    /// Whether this node opens none of its credentials, or has none and is rejected by every peer that it reaches.
+    /// Returns whether this node cannot decrypt any of its credentials, or has no credentials and
+    /// is rejected by every peer that it reaches.
     fn has_wrong_secret(&self) -> bool {
         let is_alone =
             || self.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() <= 1;
@@ -44,17 +47,19 @@ impl Node {
             true => format!("node {name} has the wrong cluster.secret"),
             false => format!("node {name} lacks an earlier cluster.secret"),
         };
-        // Objects under a key that cannot be opened are unreadable.
+        // Objects are unreadable if their encryption key cannot be decrypted.
         let is_critical = is_locked || keys > 0;
         let summary = format!(
-            "{cause}: it cannot open {} credentials and {keys} encryption keys, which were sealed under another \
-                 cluster.secret: {}",
-            sealed.len() - keys,
-            some_of(&sealed)
+            "{cause}: it cannot decrypt {} and {keys} (encrypted under a different \
+             cluster.secret): {}",
+            counted((sealed.len() - keys) as u64, "credential"),
+            some_of(&sealed),
+            keys = counted(keys as u64, "encryption key")
         );
-        let next = "start the nodes with the cluster.secret that they had, or set that one as \
-                   cluster.previous_secret to rotate it; if it is lost, create new credentials (quorate key create) \
-                   and delete the ones that 'quorate secret status' lists";
+        let next = "restart the nodes with their original cluster.secret, or set the original as \
+             cluster.previous_secret to rotate it; if that secret is lost, create new \
+             credentials (quorate key create) and delete the ones that 'quorate secret status' \
+             lists";
         (!sealed.is_empty())
             .then(|| HealthCode::CredentialsSealed.conditional_finding(is_critical, summary, next))
     }
@@ -83,8 +88,8 @@ impl Node {
             ),
         };
         let next = format!(
-            "restart {culprit} with the cluster.secret of the other members; during a rotation also set the old one \
-             as cluster.previous_secret"
+            "restart {culprit} with the cluster.secret of the other members; during a rotation, \
+             also set the old secret as cluster.previous_secret"
         );
         Some(HealthCode::SecretMismatch.conditional_finding(is_misconfigured, summary, next))
     }
