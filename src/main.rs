@@ -2,22 +2,25 @@
 
 use std::process::ExitCode;
 
-/// It gives memory back and keeps threads apart; the system's allocator grows without end under
-/// a storage load.
+/// The global allocator. jemalloc returns freed memory to the system and isolates threads from each
+/// other, whereas the system allocator grows without bound under a storage workload.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Keeps RocksDB, which allocates from glibc, within two arenas (mallopt(3)). There would be eight for each core, and
-/// a block that leaves the cache makes room only in its own: a node then takes several times its cache.
-/// An operator's `MALLOC_ARENA_MAX` holds in place of this.
+/// Limits glibc's allocator, which RocksDB uses, to two arenas (see mallopt(3)).
+///
+/// By default, glibc creates eight arenas per core, and a block that is evicted from the cache
+/// frees space only in its own arena. A node would then use several times its cache size. An
+/// explicit `MALLOC_ARENA_MAX` takes precedence.
 #[cfg(target_env = "gnu")]
 #[expect(
     unsafe_code,
-    reason = "with a cache of 128 MiB a node took 246 MiB so, and else 429 and rising"
+    reason = "with a 128 MiB cache, a node used 246 MiB with this limit, and 429 MiB and growing \
+         without it"
 )]
 fn limit_arenas() {
     if std::env::var_os("MALLOC_ARENA_MAX").is_none() {
-        // SAFETY: it sets one number of the allocator, which no other thread uses yet.
+        // SAFETY: The call only sets an allocator parameter, and no other thread is running yet.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 2) };
     }
 }

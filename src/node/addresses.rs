@@ -1,17 +1,19 @@
-//! Where peers reach this node, and where it looks for them at first.
+//! Resolution of the address that this node advertises, and of the addresses of its seed peers.
 //!
-//! # What can go wrong, and what answers it
-//! - *A name has addresses of both families* (`localhost` has, mostly). The peer port may be of one:
-//!   an address that it reaches is taken. IPv4 is preferred where this machine has a route for it, because
-//!   earlier releases listen on IPv4 only by default.
-//! - *The machine gives its own name to itself alone*, as Debian does (127.0.1.1 in `/etc/hosts`).
-//!   Peers would look for this node on their own machines, so it does not start.
-//! - *The DNS comes back last after a power cut, or needs this very cluster.* A node that was started
-//!   before tells peers the address that it had then.
-//! - *Nobody says where this node is*, for a container has another address at each start. It is where it
-//!   reaches its peers from, or else where its machine's own name leads.
-//! - *A peer is not in the DNS yet, or moves.* It does not keep this node from starting: it will
-//!   call, or `discovery.rs` will find it.
+//! # Failure handling
+//! - *A name has both IPv4 and IPv6 addresses*, as `localhost` usually does. The peer port may
+//!   support only one family, so the node picks an address that the port can reach. IPv4 is
+//!   preferred if this machine has a route for it, because earlier releases listen only on IPv4 by
+//!   default.
+//! - *The host name resolves to a loopback address*, as on Debian (127.0.1.1 in `/etc/hosts`).
+//!   Peers would then look for this node on their own machines, so the node does not start.
+//! - *DNS is unavailable*, because it recovers last after a power failure or depends on this
+//!   cluster. A node that has run before advertises its previous address.
+//! - *No address is configured*, because a container gets a new address at every start. The node
+//!   advertises the source address of its route to its peers, or otherwise the address of its host
+//!   name.
+//! - *A peer is not in DNS yet, or has moved.* This node starts anyway. The peer will connect to
+//!   it, or `discovery.rs` will find the peer.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -21,11 +23,11 @@ use rustix::system::uname;
 
 use super::config::{Config, HostPort};
 
-/// The address that peers are told, and those of the configured peers that have one. `before` is what
-/// peers were told the last time.
+/// Returns the address to advertise and the addresses of the configured peers that could be
+/// resolved. `before` is the address that the node advertised in its previous run.
 ///
 /// # Errors
-/// If peers could not reach this node where its configuration says.
+/// Returns an error if peers could not reach this node at the configured address.
 pub(super) async fn addresses(
     config: &Config,
     before: Option<SocketAddr>,
@@ -36,8 +38,8 @@ pub(super) async fn addresses(
     for (peer, lookup) in config.cluster.peers.iter().zip(lookups) {
         match lookup {
             Ok(address) => peers.push(address),
-            // It must not keep the others from starting.
-            Err(error) => tracing::warn!(%peer, %error, "a configured peer cannot be resolved"),
+            // An unresolvable peer must not prevent this node from starting.
+            Err(error) => tracing::warn!(%peer, %error, "failed to resolve a configured peer"),
         }
     }
     let own = match &config.peer.advertise {
@@ -45,7 +47,7 @@ pub(super) async fn addresses(
             (Err(error), Some(before))
                 if error.is::<std::io::Error>() && before.port() == host.port =>
             {
-                tracing::warn!(%host, %before, %error, "peers are told where this node was before");
+                tracing::warn!(%host, %before, %error, "failed to resolve peer.advertise; reused the previous address");
                 before
             }
             (found, _) => found?,
@@ -55,15 +57,15 @@ pub(super) async fn addresses(
     };
     ensure!(
         !is_hidden(own, &peers),
-        "peers on other machines would be told that this node is at {}, which every machine takes \
-         for itself: correct /etc/hosts, if it gives this machine's name to 127.0.1.1, or write an \
-         IP address that they reach into peer.advertise",
+        "this node would advertise the loopback address {}, which peers on other machines cannot \
+         reach: set peer.advertise to a reachable IP address, or correct /etc/hosts if it maps \
+         this machine's name to 127.0.1.1",
         own.ip()
     );
     Ok((own, peers))
 }
 
-/// Where others may find this machine, if nobody says it.
+/// Detects the IP address to advertise when none is configured.
 async fn own_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<IpAddr> {
     let ways: Vec<IpAddr> = peers.iter().filter_map(|peer| way_to(*peer).ok()).collect();
     if let Some(own) = ways.iter().find(|own| !own.to_canonical().is_loopback()) {
@@ -79,14 +81,15 @@ async fn own_address(config: &Config, peers: &[SocketAddr]) -> anyhow::Result<Ip
     let found = found.into_iter().flatten().filter(|own| !own.ip().to_canonical().is_loopback());
     preferred(found, listen).map(|own| own.ip()).with_context(|| {
         format!(
-            "no peer can be resolved, and '{machine}' leads to no address of this machine: say \
-                 where others reach it in peer.advertise (QUORATE_PEER__ADVERTISE=HOST:{})",
+            "cannot detect this node's address: no peer can be resolved, and '{machine}' does \
+             not resolve to a usable address; set peer.advertise \
+             (QUORATE_PEER__ADVERTISE=HOST:{})",
             listen.port()
         )
     })
 }
 
-/// The address of this machine from which packets to `peer` go. None is sent.
+/// Returns the source address that this machine would use to reach `peer`. No packet is sent.
 fn way_to(peer: SocketAddr) -> std::io::Result<IpAddr> {
     let any: IpAddr = match peer {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -100,12 +103,14 @@ fn way_to(peer: SocketAddr) -> std::io::Result<IpAddr> {
 async fn resolve(host: &HostPort, listen: SocketAddr) -> anyhow::Result<SocketAddr> {
     let found = tokio::net::lookup_host(host.to_string())
         .await
-        .with_context(|| format!("'{host}' cannot be resolved"))?;
-    preferred(found, listen)
-        .with_context(|| format!("'{host}' has no address that a port at {listen} reaches"))
+        .with_context(|| format!("cannot resolve '{host}'"))?;
+    preferred(found, listen).with_context(|| {
+        format!("'{host}' has no address that is reachable from the peer port at {listen}")
+    })
 }
 
-/// Picks among the addresses of one name: a routable one before an unroutable one, and IPv4 before IPv6.
+/// Picks one of a name's addresses. Routable addresses are preferred, and then IPv4 is preferred
+/// over IPv6.
 pub(super) fn preferred(
     found: impl Iterator<Item = SocketAddr>,
     listen: SocketAddr,
@@ -114,16 +119,16 @@ pub(super) fn preferred(
     usable.min_by_key(|address| (way_to(*address).is_err(), address.is_ipv6()))
 }
 
-/// Whether a socket that is bound to `from` can send to `to`, as far as families go.
+/// Returns whether a socket bound to `from` supports the address family of `to`.
 fn reaches(from: IpAddr, to: IpAddr) -> bool {
     match from {
         IpAddr::V4(_) => to.is_ipv4(),
-        // Bound to everything, it speaks IPv4 too.
+        // A socket bound to the IPv6 wildcard address also supports IPv4.
         IpAddr::V6(own) => own.is_unspecified() || to.is_ipv6(),
     }
 }
 
-/// Whether `own` means another machine to some of `peers`.
+/// Returns whether `own` is a loopback address while some of `peers` are on other machines.
 fn is_hidden(own: SocketAddr, peers: &[SocketAddr]) -> bool {
     let is_local = |address: &SocketAddr| address.ip().to_canonical().is_loopback();
     is_local(&own) && !peers.iter().all(is_local)

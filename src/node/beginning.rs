@@ -1,13 +1,17 @@
-//! What a node does by itself before it calls itself ready: founds the cluster with those that it was told
-//! to expect, and sees to the root credential and the first buckets.
+//! Automatic provisioning, which runs before a node reports ready. The node initializes the cluster
+//! once `cluster.expect` nodes are up, and then creates the root credential and the initial
+//! buckets.
 //!
-//! # What can go wrong, and what answers it
-//! - *All nodes begin at once.* Each asks for the same, and whoever comes second finds it done.
-//! - *More nodes are up than expected.* Nobody founds anything: some would be left out. A moment passes between
-//!   the last that came and the founding, so that one more is noticed.
-//! - *There is a cluster already.* The node waits until an operator adds it, and says so once.
-//! - *The others are away when a node starts again.* It asks nobody for what it has; `peer_readiness.rs` decides
-//!   whether it is ready.
+//! # Failure handling
+//! - *All nodes start at once.* Every node requests the same changes, and the later nodes find them
+//!   already made.
+//! - *More nodes are up than expected.* No node initializes the cluster, because some nodes would
+//!   be left out. Initialization waits briefly after the last expected node appears, so that an
+//!   extra node is noticed.
+//! - *A cluster already exists.* The node logs this once and waits until an operator adds it.
+//! - *The other nodes are down when a node restarts.* The node needs no peer to confirm the
+//!   credential and buckets that it already stores. `peer_readiness.rs` decides whether it is
+//!   ready.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -27,17 +31,18 @@ use super::admin::founding::is_left_out;
 use super::config::{Beginning, HostPort, RootCredential};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// How long all that are expected must have been up before they are one cluster.
+/// Time for which exactly the expected nodes must be up before the cluster is initialized.
 const CALM: Duration = Duration::from_secs(1);
-/// After this time a node that starts has heard whether there is a cluster.
+/// Time after startup by which gossip has shown whether a cluster exists.
 const HEARD: Duration = Duration::from_secs(3);
-/// How long others are waited for, once they seemed to be there.
+/// Maximum wait for other nodes after gossip has reported them as up.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Tries to make credential and buckets before the node calls itself ready without them.
+/// Number of attempts to create the credential and the buckets before the node reports ready
+/// without them.
 const TRIES: u32 = 20;
 const TRY_AGAIN: Duration = Duration::from_millis(500);
 
-/// What there is to be, and who is told once it is there.
+/// The resources to provision, and the channel that is notified when they exist.
 pub(super) struct Begin {
     pub(super) expect: u32,
     pub(super) peers: Vec<HostPort>,
@@ -45,13 +50,14 @@ pub(super) struct Begin {
     pub(super) ready: oneshot::Sender<()>,
 }
 
-/// The nodes that are up, as one that waits for others sees them.
+/// The number of running nodes compared with `cluster.expect`. The sets hold the nodes' names and
+/// addresses.
 #[derive(Debug, PartialEq, Eq)]
 enum Gathering {
     Few(BTreeSet<String>),
     Complete(BTreeSet<String>),
     Many(BTreeSet<String>),
-    /// There is a cluster, without this node.
+    /// A cluster already exists and does not include this node.
     LeftOut,
 }
 
@@ -73,7 +79,7 @@ fn gathering(peers: &[PeerState], expect: usize) -> Gathering {
 }
 
 impl Control {
-    /// Begins, and goes on until all is there.
+    /// Provisions the cluster, and retries until every requested resource exists.
     pub(super) async fn begin(self: Arc<Self>, begin: Begin) {
         let Begin { expect, peers, wanted, ready } = begin;
         let clock = Arc::clone(&self.node.seams.clock);
@@ -88,7 +94,7 @@ impl Control {
         while let Err(error) = self.make(&wanted).await {
             tries += 1;
             if tries == TRIES {
-                tracing::warn!(%error, "the root credential or a first bucket is not there yet");
+                tracing::warn!(%error, "failed to create the root credential or an initial bucket; retrying");
                 self.has_begun.store(true, Ordering::Relaxed);
             }
             clock.sleep(TRY_AGAIN).await;
@@ -97,8 +103,9 @@ impl Control {
         let _whoever_waits = ready.send(());
     }
 
-    /// Runs before the root credential is created and before the node reports ready, and never gives up, so that
-    /// clients are not sent to a node that would store their objects unencrypted.
+    /// Enables encryption of all new objects. This runs before the root credential is created and
+    /// before the node reports ready, and it retries indefinitely, so that clients never reach a
+    /// node that would store their objects unencrypted.
     async fn turn_on_encryption(&self) {
         let directory = &self.node.directory;
         let mut tries = 0_u32;
@@ -115,7 +122,7 @@ impl Control {
         }
     }
 
-    /// Waits until this node serves. If it is no member, it says once what is to be done.
+    /// Waits until this node can serve requests. If the node is not a member, logs the remedy once.
     async fn wait_to_serve(&self) {
         let clock = &self.node.seams.clock;
         let (begun, mut told) = (clock.monotonic(), None);
@@ -131,7 +138,8 @@ impl Control {
         }
     }
 
-    /// Founds the cluster once all are up, unless another node does, or there is one without this node.
+    /// Initializes the cluster once all expected nodes are up. Returns early if another node
+    /// initializes it, or if a cluster exists without this node.
     async fn gather(&self, expect: usize, peers: &[HostPort]) {
         let (membership, clock) = (&self.node.membership, &self.node.seams.clock);
         let (mut seen, mut since) = (Gathering::Few(BTreeSet::new()), clock.monotonic());
@@ -144,7 +152,8 @@ impl Control {
             }
             let lasts = clock.monotonic().since(since);
             match &seen {
-                // Of several nodes with the same settings, only the one that the peer entry names may begin alone.
+                // If several nodes share these settings, only the node that `cluster.peers` names
+                // may create a single-node cluster.
                 Gathering::Complete(_) if expect == 1 && !self.unheard(peers).await.is_empty() => {
                     if lasts >= HEARD && told.is_empty() {
                         told = "waiting for the node that cluster.peers names to initialize the cluster"
@@ -157,22 +166,23 @@ impl Control {
                     let founded = membership.init(expect, self.partitions, PATIENCE).await;
                     let problem = founded.err().map(|error| error.to_string()).unwrap_or_default();
                     if !problem.is_empty() && problem != told {
-                        tracing::warn!("the cluster is not founded yet: {problem}");
+                        tracing::warn!("failed to initialize the cluster; retrying: {problem}");
                         told = problem;
                     }
                 }
-                // A member may hear of the layout before it has it.
+                // A member may learn that a layout exists before it receives the layout.
                 Gathering::LeftOut if lasts >= PATIENCE => return,
                 _ => {}
             }
             clock.sleep(LOOK_AGAIN).await;
         }
-        // Members may have come and gone since the first layout.
+        // Compare only the first layout, because later layouts may have added or removed members.
         let first = membership.holder().current().filter(|it| it.version() == LayoutVersion(1));
         let members = first.map_or(expect, |layout| layout.members().len());
         if members != expect {
             tracing::warn!(
-                "this cluster has {members} nodes, whatever cluster.expect says now ({expect})"
+                "ignored cluster.expect = {expect}, because the cluster is already initialized \
+                 with a node count of {members}"
             );
         }
     }
@@ -186,16 +196,20 @@ impl Control {
                 let missing = self.unheard(peers).await;
                 let unheard = match missing.is_empty() {
                     true => String::new(),
-                    false => format!("; not heard from: {}", missing.join(", ")),
+                    false => format!("; no response from: {}", missing.join(", ")),
                 };
-                tracing::info!("{} of {expect} nodes are up: {}{unheard}", up.len(), list(up));
+                tracing::info!(
+                    "waiting for nodes ({} of {expect} up): {}{unheard}",
+                    up.len(),
+                    list(up)
+                );
             }
             Gathering::Complete(up) if expect > 1 => {
                 tracing::info!("all {expect} nodes are up: {}", list(up));
             }
             Gathering::Many(up) => tracing::error!(
-                "{} nodes are up, more than the {expect} of cluster.expect, so none founds a \
-                 cluster: {}",
+                "cannot initialize the cluster, because {} nodes are up but cluster.expect is \
+                 {expect}: {}",
                 up.len(),
                 list(up)
             ),
@@ -203,7 +217,7 @@ impl Control {
         }
     }
 
-    /// The configured peers that are not up, as far as the DNS knows.
+    /// Returns the configured peers that do not resolve to the address of a running node.
     async fn unheard(&self, peers: &[HostPort]) -> Vec<String> {
         let known = self.node.membership.gossip().peers();
         let up: BTreeSet<SocketAddr> = known
@@ -219,7 +233,7 @@ impl Control {
         looked_up.await.into_iter().flatten().collect()
     }
 
-    /// Makes what is missing.
+    /// Creates the root credential and any initial bucket that does not exist yet.
     async fn make(&self, wanted: &Beginning) -> Result<(), DirectoryError> {
         let Some(root) = &wanted.root else { return Ok(()) };
         let owner = self.make_root(root).await?;
@@ -230,8 +244,8 @@ impl Control {
             }
             let wanted = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
             match directory.create_bucket(wanted).await {
-                Ok(_) => tracing::info!(bucket = %name, "created"),
-                // Another node was first.
+                Ok(_) => tracing::info!(bucket = %name, "created an initial bucket"),
+                // Another node created the bucket first.
                 Err(DirectoryError::BucketOwned | DirectoryError::BucketTaken) => {}
                 Err(error) => return Err(error),
             }
@@ -239,22 +253,23 @@ impl Control {
         Ok(())
     }
 
-    /// Who owns what the root credential creates.
+    /// Creates or updates the root credential, and returns its owner id.
     async fn make_root(&self, root: &RootCredential) -> Result<OwnerId, DirectoryError> {
         let (directory, id) = (&self.node.directory, root.access_key_id.as_str());
         match directory.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
             RootChange::Created => {
-                tracing::info!(access_key_id = id, "the root credential is made")
+                tracing::info!(access_key_id = id, "created the root credential")
             }
             RootChange::Secret => {
-                tracing::warn!(access_key_id = id, "the root credential has another secret now");
+                tracing::warn!(access_key_id = id, "changed the secret of the root credential");
             }
         }
-        // A drawn one may be that of a node that alone was told none.
+        // Only a configured credential replaces earlier ones. A derived credential may just mean
+        // that this one node was started without the setting.
         if root.is_given {
             for former in directory.end_former_roots(id).await? {
-                tracing::warn!(access_key_id = former, "this former root credential is deleted");
+                tracing::warn!(access_key_id = former, "deleted a former root credential");
             }
         }
         let known = directory.credential(id).ok_or(DirectoryError::NoSuchCredential)?;

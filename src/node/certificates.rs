@@ -1,8 +1,8 @@
-//! The certificate of the HTTPS ports, which is renewed while the node runs.
+//! Loading and hot reloading of the TLS certificate for the HTTPS listeners.
 //!
-//! # What can go wrong, and what answers it
-//! - *A file is missing, half written, or does not fit the other.* The certificate that is shown
-//!   stays, the log says why, and the next look finds the files whole.
+//! # Failure handling
+//! - *A file is missing or partly written, or the key does not match the certificate.* The node
+//!   keeps serving the current certificate and logs the cause. The next reload tries again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use crate::http::{Tls, TlsError};
 
 use super::config::Config;
 
-/// How often the files are looked at unasked.
+/// Interval between automatic reloads of the certificate files.
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
 
-/// The certificate that the configuration asks for; `None` if nothing is served over HTTPS.
+/// Loads or generates the configured certificate. Returns `None` if no listener uses HTTPS.
 ///
 /// # Errors
-/// If it cannot be read or made.
+/// Returns an error if the certificate cannot be read or generated.
 pub(super) fn open(config: &Config) -> Result<Option<Tls>, TlsError> {
     config.serves_https().then(|| read(config)).transpose()
 }
@@ -32,12 +32,12 @@ fn read(config: &Config) -> Result<Tls, TlsError> {
     }
 }
 
-/// Shows new connections what the files hold now. Whether that is another certificate.
+/// Reloads the certificate files for new connections, and returns whether the certificate changed.
 fn renew(config: &Config, shown: &Tls) -> Result<bool, TlsError> {
     Ok(shown.replace_with(&read(config)?))
 }
 
-/// Renews the certificate whenever the process is told to (SIGHUP), and now and then, for ever.
+/// Reloads the certificate on every SIGHUP and once per [`LOOK_EVERY`], until the node stops.
 pub(super) async fn follow(
     config: Config,
     shown: Option<Tls>,
@@ -53,11 +53,13 @@ pub(super) async fn follow(
         let Some(shown) = shown.clone() else { continue };
         let config = Arc::clone(&config);
         match blocking(&tasks, move || renew(&config, &shown)).await {
-            Some(Ok(true)) => tracing::info!("new connections are shown a new certificate"),
-            Some(Ok(false)) if is_told => tracing::info!("the certificate is the same as before"),
+            Some(Ok(true)) => tracing::info!("loaded a new TLS certificate for new connections"),
+            Some(Ok(false)) if is_told => {
+                tracing::info!("reloaded the TLS certificate; it has not changed")
+            }
             Some(Ok(false)) => {}
             Some(Err(error)) => {
-                tracing::error!(%error, "the certificate cannot be read again: the old one stays");
+                tracing::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
             }
             None => return,
         }
@@ -74,7 +76,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut config = Config::default();
         config.node.data_dir = folder.path().to_owned();
-        assert!(open(&config).unwrap().is_none(), "nothing is served over HTTPS");
+        assert!(open(&config).unwrap().is_none(), "no listener uses HTTPS");
         config.kv.tls_listen = Some("127.0.0.1:9005".parse().unwrap());
         let shown = open(&config).unwrap().unwrap();
         let file = folder.path().join("tls/cert.pem");
@@ -84,7 +86,7 @@ mod tests {
         std::fs::write(&file, "half a certif").unwrap();
         assert!(renew(&config, &shown).unwrap_err().to_string().contains("cert.pem"));
         std::fs::write(&file, first).unwrap();
-        assert!(!renew(&config, &shown).unwrap(), "the old one stayed");
+        assert!(!renew(&config, &shown).unwrap(), "the previous certificate is still in use");
         std::fs::remove_file(&file).unwrap();
         assert!(renew(&config, &shown).unwrap());
     }

@@ -1,4 +1,4 @@
-//! The console of a node: what it is given, and how it shares the admin port.
+//! Wiring of the web console, which shares the admin port and can also have its own HTTPS port.
 
 use std::sync::Arc;
 
@@ -11,25 +11,26 @@ use crate::membership::AgreedClock;
 use super::config::Config;
 use super::start::Node;
 
-/// What is signed for if any region is taken.
+/// The region for which the console signs requests if `s3.region` is not set.
 const USUAL_REGION: &str = "us-east-1";
 
-/// What the console is a client of.
+/// The APIs that the console calls.
 pub(super) struct Apis<'a> {
     pub(super) admin: Api,
     pub(super) admin_token: &'a str,
     pub(super) s3: Api,
 }
 
-/// What is served where.
+/// The request handlers for the two ports that serve the console.
 pub(super) struct Served {
-    /// At the admin port: the admin API, and the console beside it.
+    /// Handler for the admin port, which serves both the admin API and the console.
     pub(super) with_admin: Api,
-    /// At the console's own port: nothing but the console.
+    /// Handler for the console's own port, which serves only the console.
     pub(super) alone: Api,
 }
 
-/// One console for both ports, so that the bounds of its sessions are those of the node.
+/// Creates the handlers. Both ports share one console, so that the session limits apply to the
+/// whole node.
 pub(super) fn served(config: &Config, node: &Node, apis: Apis<'_>) -> Served {
     let Apis { admin, admin_token, s3 } = apis;
     let console = Console::new(ConsoleConfig {

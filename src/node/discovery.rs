@@ -27,22 +27,24 @@ use super::config::{Config, HostPort};
 use super::peer_readiness::{PeerReadiness, Visibility};
 use super::start::Node;
 
-/// The interval at which the node checks for missing members. It is also the first retry delay.
+/// Interval between checks for missing members. It is also the first retry delay.
 const TICK: Duration = Duration::from_millis(200);
 /// The longest retry delay while the node cannot serve some partitions.
 const URGENT_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The longest retry delay while a member is missing and all partitions are served.
 const DELAY_MAX: Duration = Duration::from_secs(5);
-/// The retry delay of a name that led only to nodes that are up. It may gain addresses, as a headless service does.
+/// Retry delay for a name that resolved only to running nodes. Such a name may gain addresses
+/// later, as a Kubernetes headless service does.
 const FOUND_DELAY: Duration = Duration::from_secs(30);
-/// The most lookups in progress at once. Each occupies a thread until the resolver responds.
+/// Maximum number of concurrent lookups. Each lookup occupies a thread until the resolver responds.
 const LOOKUPS_MAX: usize = 16;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 static LOOKUPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_lookups_total",
-        "Lookups of cluster.peers while members are missing; result is ok or failed.",
+        "Number of DNS lookups of cluster.peers made while members were missing. The result \
+         label is ok or failed.",
         &["result"],
     )
 });
@@ -50,7 +52,8 @@ static LOOKUPS: LazyLock<IntCounterVec> = LazyLock::new(|| {
 static MISMATCHES: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_peer_secret_mismatches",
-        "Peers that this node cannot connect to because they have a different cluster.secret.",
+        "Number of peers that this node cannot connect to because they have a different \
+         cluster.secret.",
     )
 });
 
@@ -59,7 +62,8 @@ struct Seed {
     host: HostPort,
     /// The result of the latest lookup.
     addresses: Vec<SocketAddr>,
-    /// When the latest attempt began; `None` if there was none since members went missing.
+    /// Start time of the latest attempt, or `None` if there has been no attempt since members went
+    /// missing.
     tried: Option<Monotonic>,
     attempts: u32,
     is_in_progress: bool,
@@ -84,7 +88,8 @@ impl Seed {
 pub(super) struct Discovery {
     node: Arc<Node>,
     gossip: Arc<ChitchatGossip>,
-    /// The address of the peer port, whose family decides which addresses are reachable.
+    /// The address of the peer port. Its address family determines which peer addresses are
+    /// reachable.
     listen: SocketAddr,
 }
 
@@ -147,7 +152,8 @@ impl Discovery {
         }
     }
 
-    /// Starts an attempt for the seeds that are due, those that have waited longest first.
+    /// Starts an attempt for each seed that is due, beginning with the seed that has waited
+    /// longest.
     fn start_attempts(
         &self,
         seeds: &mut [Seed],
@@ -189,7 +195,8 @@ impl Discovery {
         addresses
     }
 
-    /// Connects first, because gossip drops a message for which there is no connection.
+    /// Connects to `address` and then contacts it through gossip. The connection comes first,
+    /// because gossip drops messages to unconnected peers.
     async fn introduce(&self, address: SocketAddr) {
         let (coordinator, clock) = (&self.node.coordinator, &*self.node.seams.clock);
         let peer =

@@ -1,11 +1,16 @@
-//! Whether this node takes writes, for its peers, its operators and whoever sends it requests: it
-//! does while the disk of its tables and one for bodies do. `disks.rs` tells of each disk.
+//! The disk watcher, which determines whether this node accepts writes and publishes the result
+//! through gossip and metrics.
 //!
-//! # What can go wrong, and what answers it
-//! - *A write or sync failed.* Nothing more is acknowledged from this disk until the node is started
-//!   again. It is not ready from then on, and every node's `status` says why.
-//! - *The disk fills up.* `status` warns while a tenth is free, and again when clients are refused.
-//! - *The file system does not tell its room.* Then failed writes alone decide.
+//! A node accepts writes while the disk of its tables and at least one data disk do. `disks.rs`
+//! reports on individual disks.
+//!
+//! # Failure handling
+//! - *A write or fsync failed.* The disk acknowledges no further writes until the node restarts.
+//!   The node becomes unready, and `quorate status` on every node shows the reason.
+//! - *The disk fills up.* `quorate status` warns when less than 10% is free, and again when client
+//!   writes are rejected.
+//! - *The file system does not report its free space.* The state then depends only on failed
+//!   writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Weak};
@@ -25,23 +30,25 @@ use super::start::Node;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// The gossip fact that names the directory whose disk is full; empty if there is none.
+/// The gossip key for the directory whose disk is full. The value is empty if no disk is full.
 pub(super) const FULL_DIRECTORY: &str = "full_directory";
 
-/// The longest path that fits into a gossip fact, in bytes.
+/// Maximum length in bytes of a directory path in a gossip value.
 const DIRECTORY_BYTES_MAX: usize = 200;
 
-/// The part that should be free. Below it the collector hurries, too.
+/// A disk is nearly full when less than its size divided by this number is free. Garbage collection
+/// speeds up at the same threshold.
 const PART_FREE: u64 = 10;
 
 static STOPPED: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_disk_stopped",
-        "1 if a write or sync failed, so that this node takes no writes until it is started again.",
+        "1 if a write or fsync failed and this node rejects writes until it is restarted, \
+         otherwise 0.",
     )
 });
 
-/// `room` is what a client who adds something would be told of it.
+/// Classifies the disk. `room` is the result of the free-space check that a client write would get.
 fn judge(
     stopped: Option<&StoreError>,
     room: Result<(), StoreError>,
@@ -55,7 +62,7 @@ fn judge(
     }
 }
 
-/// What a peer says of its disk.
+/// Returns the disk state that `peer` publishes.
 pub(super) fn told(peer: &PeerState) -> DiskState {
     let told = peer.facts.get(facts::DISK);
     let state = DiskState::ALL.into_iter().find(|state| told.is_some_and(|t| t == state.name()));
@@ -63,13 +70,14 @@ pub(super) fn told(peer: &PeerState) -> DiskState {
 }
 
 impl Node {
-    /// Why this node takes no writes until it is started again, if so.
+    /// Returns the error that stopped this node from accepting writes until its next restart, if
+    /// there is one.
     pub(super) fn stopped_disk(&self) -> Option<StoreError> {
         let rows = self.coordinator.replica().rows().stopped();
         rows.or_else(|| self.blobs.segments().stopped())
     }
 
-    /// Looks at the disk.
+    /// Returns the worker that checks the disks periodically and publishes their state.
     pub(super) fn disk_watcher(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, Option<DiskState>, Fullness)> = |(node, before, fullness)| {
             async move {
@@ -79,7 +87,8 @@ impl Node {
                     node.membership.gossip().publish(facts::DISK, state.name().to_owned());
                     note(state);
                 }
-                // The replicas of an object's metadata free its bytes, and may be other nodes than the full one.
+                // Every node needs this count, because the replicas of an object's metadata reclaim
+                // its space, and they may not include the full node.
                 let is_full = |peer: &PeerState| {
                     peer.liveness == Liveness::Up && told(peer) == DiskState::Full
                 };
@@ -92,7 +101,8 @@ impl Node {
         Worker::new("disk", Next::now(), (Arc::downgrade(self), None, Fullness::default()), step)
     }
 
-    /// The directory that recently rejected a client's write, unless space has been freed since.
+    /// Returns the directory that recently rejected a client write, unless space has been freed
+    /// since.
     fn recently_full(&self, fullness: &mut Fullness) -> Option<PathBuf> {
         let segments = self.blobs.segments();
         let DiskSpace { free, total } = segments.space().ok()?;
@@ -118,7 +128,8 @@ impl Node {
         };
         let directory = directory.filter(|it| it.len() <= DIRECTORY_BYTES_MAX);
         self.membership.gossip().publish(FULL_DIRECTORY, directory.unwrap_or_default());
-        // That of the tables, and those of the bodies together.
+        // Compare the disk of the tables with the total of all data disks, and use the fuller of
+        // the two.
         let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
         let tightest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
@@ -129,12 +140,12 @@ impl Node {
 fn note(state: DiskState) {
     STOPPED.set(i64::from(state == DiskState::Stopped));
     match state {
-        // Whoever refuses clients says so.
+        // The code that rejects client writes already logs a full disk.
         DiskState::Ok | DiskState::Full => {}
-        DiskState::NearFull => tracing::warn!("less than a tenth of the disk is free"),
-        DiskState::Stopped => tracing::error!(
-            "the disk is stopped: this node takes no writes until it is started again"
-        ),
+        DiskState::NearFull => tracing::warn!("free disk space fell below 10%"),
+        DiskState::Stopped => {
+            tracing::error!("disk stopped; this node rejects writes until it is restarted")
+        }
     }
 }
 
@@ -176,7 +187,7 @@ mod tests {
             assert_eq!(told(&peer(facts)), state);
             assert_eq!(serde_json::to_value(state).unwrap(), state.name());
         }
-        // It runs an older release, or has not looked yet.
+        // A peer publishes no state if it runs an older release or has not checked its disk yet.
         assert_eq!(told(&peer(BTreeMap::new())), DiskState::Ok);
     }
 }

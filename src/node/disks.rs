@@ -1,8 +1,10 @@
-//! Each of a node's disks, and its capacity, for its operators and its peers.
+//! Capacity enforcement for this node, and publication of the state of each disk through gossip and
+//! metrics.
 //!
-//! A capacity was a share and no limit in earlier releases, and may be any number in proportion to the others. So it is
-//! a limit only where `node.capacity_is_limit` says so, and `status` warns that it exceeds the disks only there and
-//! where `node.disks` is set. Elsewhere the log and `quorate disk list` tell.
+//! In earlier releases, a capacity was only a relative weight, so existing configurations may use
+//! arbitrary numbers. The capacity is therefore enforced only if `node.capacity_is_limit` is set.
+//! `quorate status` warns about a capacity that exceeds the disks only if that key or `node.disks`
+//! is set. Otherwise the mismatch appears only in the log and in `quorate disk list`.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -17,33 +19,43 @@ use super::admin::health::disks::worst;
 use super::config::Node as Configured;
 use super::start::Node;
 
-/// Gossip's fact of the disk that needs an operator most: its condition, how many need one, its folder.
+/// The gossip key for the disk that most needs attention. The value holds the disk's condition, the
+/// number of disks with a problem, and the disk's directory.
 pub(super) const WORST_DISK: &str = "worst_disk";
 
-/// Gossip's fact of how the capacity stands: one of these, or nothing.
+/// The gossip key for the capacity state. The value is [`REACHED`], [`EXCEEDS`] or empty.
 pub(super) const ROOM: &str = "room";
 pub(super) const REACHED: &str = "reached";
 pub(super) const EXCEEDS: &str = "exceeds";
 
-static DISKS: LazyLock<IntGaugeVec> =
-    LazyLock::new(|| gauges("quorate_disks", "This node's disks, by how they stand.", &["state"]));
+static DISKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    gauges(
+        "quorate_disks",
+        "Number of this node's disks in each state. The state label has the values that 'quorate \
+         disk list' shows.",
+        &["state"],
+    )
+});
 
 static ROOMS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Of each disk that works: bytes free, in all, and held by extents.";
+    let help = "Space on each working disk, in bytes. The folder label is the disk's directory; kind is \
+         free, total, or held (live extent data).";
     gauges("quorate_disk_room_bytes", help, &["folder", "kind"])
 });
 
 static LIMIT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "What this node holds and may hold, if its capacity is a limit.";
+    let help = "Capacity usage in bytes, reported only if node.capacity_is_limit is set. The kind label \
+         is held (bytes stored) or most (the limit).";
     gauges("quorate_capacity_bytes", help, &["kind"])
 });
 
-/// The name of a folder, the same however its slashes are written.
+/// Returns the path as text, without repeated or trailing slashes.
 pub(super) fn folder_name(folder: &Path) -> String {
     folder.components().collect::<PathBuf>().display().to_string()
 }
 
-/// The folders that a configuration names. The data folder has one name, even if `node.disks` has another for it.
+/// Returns the configured disk directories. If `node.disks` refers to the data directory by a
+/// different path, that path is used for both.
 pub(super) fn folders(configured: &Configured) -> DiskFolders {
     let real = |folder: &Path| std::fs::canonicalize(folder).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| folder_name(disk)).collect();
@@ -58,7 +70,7 @@ fn show(disks: &[DiskFacts]) {
         let count = disks.iter().filter(|disk| disk.condition == condition).count();
         set(&DISKS, &[condition.name()], count as u64);
     }
-    // A disk that was let go has no room any more.
+    // Remove the series of disks that are no longer in use.
     ROOMS.reset();
     for disk in disks {
         let Some(space) = disk.space else { continue };
@@ -73,7 +85,8 @@ fn set(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
 }
 
 impl Node {
-    /// What the layout says. It counts whole GiB, so the configuration tells more if it agrees.
+    /// Returns this node's capacity according to the layout. The layout stores whole GiB, so the
+    /// more precise configured value is used if it rounds up to the same number.
     pub(super) fn capacity(&self) -> ByteCount {
         let (layout, configured) = (self.membership.holder().current(), self.settings.capacity);
         let member = layout.as_ref().and_then(|it| it.member(self.coordinator.site().node));
@@ -83,26 +96,26 @@ impl Node {
             .map_or(configured, ByteCount::gib)
     }
 
-    /// The size of the disks that take bytes, if it is known and the capacity is more.
+    /// Returns the total size of the data disks if it is known and smaller than the capacity.
     fn disks_below_capacity(&self) -> Option<ByteCount> {
         let total = ByteCount(self.blobs.segments().space().ok()?.total);
         (total.0 > 0 && total < self.capacity()).then_some(total)
     }
 
-    /// Says in the log if the capacity is more than the disks have.
+    /// Logs a warning if the capacity exceeds the size of the disks.
     pub(super) fn warn_of_capacity(&self) {
         if let Some(total) = self.disks_below_capacity() {
             let capacity = self.capacity();
-            tracing::warn!(
-                "the capacity of {capacity} is more than the {total} that the disks have"
-            );
+            tracing::warn!("the capacity of {capacity} exceeds the total disk size of {total}");
         }
     }
 
-    /// Holds the node to its capacity if that is a limit, and tells peers and metrics how its disks stand.
+    /// Enforces the capacity if it is a limit, and publishes the state of the disks through gossip
+    /// and metrics.
     pub(super) fn look_at_disks(&self) {
         let (disks, settings) = (self.blobs.segments(), &self.settings);
-        // A node that is to own nothing still has to take writes until it has handed on what it has.
+        // A capacity of 0 is not enforced, because the node must accept writes until it has handed
+        // off its data.
         let most = Some(self.capacity().0).filter(|most| *most > 0 && settings.capacity_is_limit);
         disks.limit_to(most);
         let (used, facts) = (disks.capacity_use(), disks.facts());

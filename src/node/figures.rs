@@ -1,5 +1,5 @@
-//! Figures of the whole node: memory, disk, peers; set now and then from what the floors below
-//! tell.
+//! Node-wide gauges for memory, disk usage, peers, quorums and rebalancing. Background workers
+//! update them periodically from the statistics of the lower layers.
 
 use std::sync::LazyLock;
 
@@ -18,72 +18,84 @@ use super::quorum::ability;
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_memory_bytes",
-        "Memory by kind: allocated and resident as the allocator counts, and besides that RocksDB's memtables and block cache.",
+        "Memory usage in bytes. The kind label is allocated or resident (reported by the \
+         allocator), or memtables or block_cache (used by RocksDB in addition).",
         &["kind"],
     )
 });
 static PEERS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_gossip_peers",
-        "Up: nodes that this one sees, itself included. Down: members of the layout that it does \
-         not see.",
+        "Number of nodes by liveness: up counts the nodes that this node sees, including itself; \
+         down counts the layout members that it does not see.",
         &["liveness"],
     )
 });
 static DISK: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_disk_bytes",
-        "The data folder's file system, and what is kept on it.",
+        "Disk space in bytes. The kind label is free or total (all data disks), tables (RocksDB \
+         files), segments (segment files), or segments_live or segments_dead (their live and \
+         reclaimable data).",
         &["kind"],
     )
 });
 static SEGMENTS: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("quorate_segments", "Segment files of bodies."));
+    LazyLock::new(|| gauge("quorate_segments", "Number of segment files that store object data."));
 static OPEN_EXTENTS: LazyLock<IntGauge> =
-    LazyLock::new(|| gauge("quorate_open_extents", "Extents that are being written."));
+    LazyLock::new(|| gauge("quorate_open_extents", "Number of extents that are being written."));
 static ROWS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    gauges("quorate_rows_estimated", "Rows of each table, as RocksDB estimates.", &["table"])
+    gauges(
+        "quorate_rows_estimated",
+        "Number of rows as estimated by RocksDB. The table label is the table's name.",
+        &["table"],
+    )
 });
 
 static VOTE: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_strong_vote",
-        "1 if this node has a vote on what is strong, 0 while it has lost it.",
+        "1 if this node can vote in Paxos rounds for strong keys, or 0 if it has lost its vote.",
     )
 });
 static WITHOUT_QUORUM: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     gauges(
         "quorate_partitions_without_quorum",
-        "Partitions with too few replicas for a quorum, as this node sees it. Joining and rebuilding \
-         replicas do not count. For writes only \
-         owners whose disks take them count, for strong keys of these only owners with a vote.",
+        "Number of partitions without a quorum, as this node sees them. The keys label is all \
+         (no read quorum), writes (too few replicas with a writable disk) or strong (too few \
+         writable replicas that can vote). Joining and rebuilding replicas do not count.",
         &["keys"],
     )
 });
 
 static LAYOUT: LazyLock<IntGauge> = LazyLock::new(|| {
-    gauge("quorate_layout_version", "The version of the layout that this node follows; 0 for none.")
+    gauge(
+        "quorate_layout_version",
+        "Version of the layout that this node uses, or 0 if it has none.",
+    )
 });
 static MOVING: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_partitions_moving",
-        "Partitions whose owners are not those of the committed plan yet, or lack something.",
+        "Number of partitions whose replicas do not match the target layout yet or are still \
+         catching up.",
     )
 });
 static TO_MAKE: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_copies_to_make",
-        "Partitions of which this node is to have a copy that does not count yet.",
+        "Number of partitions for which this node must become a replica and has not caught up yet.",
     )
 });
 static TO_HAND_ON: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_copies_to_hand_on",
-        "Partitions that this node owns no more, and whose rows it still hands on.",
+        "Number of partitions that this node no longer replicates but whose rows it is still \
+         handing off.",
     )
 });
 
-/// Sets how far the members' changes are, of which this node has `own` to do.
+/// Updates the rebalance gauges. `own` is this node's share of the remaining work.
 pub(super) fn show_moves(version: u64, partitions_left: u32, own: &OwnTransfer) {
     set(&LAYOUT, version);
     set(&MOVING, partitions_left.into());
@@ -91,13 +103,14 @@ pub(super) fn show_moves(version: u64, partitions_left: u32, own: &OwnTransfer) 
     set(&TO_HAND_ON, own.to_hand_on.into());
 }
 
-/// Members that are not seen: those too that gossip has forgotten, as it does after 20 minutes.
+/// Counts the members that are down, including those that gossip has dropped after 20 minutes.
 fn unseen(layout: &Layout, peers: &[PeerState]) -> usize {
     let members = layout.members().iter();
     members.filter(|member| ability(peers, member.node) == Ability::Down).count()
 }
 
-/// Sets which members are there, and what they and rounds of ballots can decide.
+/// Updates the gauges for members that are down, for this node's vote, and for partitions without a
+/// quorum.
 pub(super) fn show_votes(own: Ability, layout: &Layout, reach: &Reach, peers: &[PeerState]) {
     set(&PEERS.with_label_values(&["down"]), unseen(layout, peers) as u64);
     set(&VOTE, u64::from(own == Ability::Up));
@@ -110,9 +123,9 @@ fn set(gauge: &IntGauge, value: u64) {
     gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
 }
 
-/// Sets what memory tells.
+/// Updates the memory gauges.
 fn memory(meta: &MetaFigures) {
-    // The allocator's figures are cached until its epoch moves.
+    // The allocator caches its statistics until its epoch advances.
     let counted =
         epoch::advance().and_then(|_| Ok((stats::allocated::read()?, stats::resident::read()?)));
     if let Ok((allocated, resident)) = counted {
@@ -123,7 +136,7 @@ fn memory(meta: &MetaFigures) {
     set(&MEMORY.with_label_values(&["block_cache"]), meta.cache_bytes);
 }
 
-/// Sets every figure of the node.
+/// Updates the gauges for memory, running peers, disk space, segments and rows.
 pub(super) fn show(
     meta: &MetaFigures,
     segments: &SegmentFigures,

@@ -1,7 +1,9 @@
-//! Full-disk detection for disks that have some free space, but too little for the objects that clients send. Pure.
+//! Full-disk detection for disks that have some free space, but too little for the objects that
+//! clients send. This module performs no I/O.
 //!
-//! A rejected upload leaves dead bytes, and compaction frees them within seconds. Free space alone therefore shows a
-//! disk that accepts writes while every upload fails. A rejection marks the node as full until space is really freed.
+//! A rejected upload leaves dead bytes, which compaction frees within seconds. A check of the free
+//! space alone would therefore report a writable disk while every upload fails. Instead, a
+//! rejection marks the node as full until live data has been freed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,12 +31,14 @@ struct Rejection {
     occupied: u64,
 }
 
-/// The last client write that was rejected for lack of space, as long as it describes the disks.
+/// The last client write that was rejected for lack of space. It is cleared once it no longer
+/// reflects the state of the disks.
 #[derive(Debug, Default)]
 pub(super) struct Fullness(Option<Rejection>);
 
 impl Fullness {
-    /// Records a measurement, and the directory that rejected a write since the last one. Returns the full directory.
+    /// Records the current usage and the directory, if any, that rejected a write since the last
+    /// call. Returns the directory that counts as full.
     pub(super) fn observe(
         &mut self,
         rejected: Option<PathBuf>,
@@ -61,7 +65,8 @@ mod tests {
     use super::{Fullness, Usage};
     use crate::env::Monotonic;
 
-    /// Whether disks of 96 MiB are full after these observations: rejection, MiB occupied, second.
+    /// Returns whether 96 MiB of disk space counts as full after the observations. Each observation
+    /// holds whether a write was rejected, the occupied MiB and the time in seconds.
     fn is_full(observations: &[(bool, u64, u64)]) -> bool {
         let (mut fullness, mut is_full) = (Fullness::default(), false);
         for &(is_rejected, mib, second) in observations {

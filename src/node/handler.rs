@@ -1,4 +1,4 @@
-//! Which part of the node a peer's request is for.
+//! The dispatcher that routes each request from a peer to the component that serves it.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::replication::{
 };
 use crate::topology::{TOPOLOGY_SERVICE, Topology};
 
-/// Hands requests on.
+/// The handler for all peer RPCs, which dispatches them by service id.
 pub(super) struct Switchboard {
     pub(super) membership: Arc<Membership>,
     pub(super) coordinator: Coordinator,
@@ -27,7 +27,8 @@ pub(super) struct Switchboard {
     pub(super) repair: Arc<Repair>,
     pub(super) topology: Topology,
     pub(super) object_monitor: Arc<ObjectMonitor>,
-    /// Requests about rows or members that came as transfers: no frame held them, or their answers.
+    /// Requests that arrived over a bulk stream because the request or its response does not fit
+    /// into one frame.
     pub(super) long_calls: LongCalls,
 }
 
@@ -48,9 +49,7 @@ impl Handler for Switchboard {
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(short_answer),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(short_answer),
-            ServiceId(number) => {
-                Err(HandlerError::Refused(format!("service {number} is not known here")))
-            }
+            ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }
     }
 
@@ -75,9 +74,9 @@ impl Handler for Switchboard {
                 };
                 caller.answer(answer).await
             }
-            ServiceId(number) => {
-                Err(HandlerError::Refused(format!("service {number} has no bulk transfers")))
-            }
+            ServiceId(number) => Err(HandlerError::Refused(format!(
+                "service {number} does not support bulk transfers"
+            ))),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::types::ByteCount;
 use super::config::Node as Configured;
 use super::start::Foundation;
 
-/// Says which settings of this node the layout has otherwise, and how to change that.
+/// Logs each configured setting that differs from the layout, with the command that applies it.
 pub(super) fn warn_of_changes(configured: &Configured, foundation: &Foundation) {
     let layout = foundation.holder.current();
     let member = layout.as_ref().and_then(|layout| layout.member(foundation.identity.node));
@@ -20,19 +20,20 @@ pub(super) fn warn_of_changes(configured: &Configured, foundation: &Foundation) 
 
 fn overruled(configured: &Configured, member: &Member) -> Vec<String> {
     let mut changes = Vec::new();
-    let change = format!("to change that: quorate layout stage set {}", configured.name);
+    let change =
+        format!("to apply the configured value, run: quorate layout stage set {}", configured.name);
     if configured.zone != member.zone.as_str() {
         let (zone, in_force) = (&configured.zone, &member.zone);
         changes.push(format!(
-            "node.zone is '{zone}', in force is '{in_force}'; {change} --zone {zone}"
+            "node.zone is '{zone}', but the layout has '{in_force}'; {change} --zone {zone}"
         ));
     }
-    // The layout counts whole GiB.
+    // The layout stores capacities in whole GiB.
     let gib = configured.capacity.0.div_ceil(1 << 30);
     if gib != u64::from(member.capacity.0) {
         let in_force = ByteCount::gib(u64::from(member.capacity.0));
         changes.push(format!(
-            "node.capacity is {}, in force is {in_force}; {change} --capacity {gib}GiB",
+            "node.capacity is {}, but the layout has {in_force}; {change} --capacity {gib}GiB",
             configured.capacity
         ));
     }
@@ -71,9 +72,10 @@ mod tests {
         assert_eq!(
             changes,
             [
-                "node.zone is 'b', in force is 'a'; to change that: quorate layout stage set n1 --zone b",
-                "node.capacity is 200 GiB, in force is 100 GiB; to change that: quorate layout stage set n1 \
-                 --capacity 200GiB",
+                "node.zone is 'b', but the layout has 'a'; to apply the configured value, run: \
+                 quorate layout stage set n1 --zone b",
+                "node.capacity is 200 GiB, but the layout has 100 GiB; to apply the configured \
+                 value, run: quorate layout stage set n1 --capacity 200GiB",
             ]
         );
     }

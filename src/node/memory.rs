@@ -1,7 +1,8 @@
-//! How much memory the tables may have where nobody says it.
+//! The default size of the RocksDB block cache.
 //!
-//! The cache holds rows and their indexes. A bucket whose rows fit into it is read at the same cost
-//! however large it is; else each read costs one of the operating system's cache, or of the disk.
+//! The cache holds rows and their indexes. While a bucket's rows fit into the cache, the cost of a
+//! read does not depend on the size of the bucket. Otherwise each read also accesses the page cache
+//! or the disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,16 +11,17 @@ use rustix::system::sysinfo;
 
 use crate::types::ByteCount;
 
-/// This part of the memory there is: several nodes, and everything else, may live on one machine.
+/// The cache gets the available memory divided by this number. The share is small because several
+/// nodes and other programs may run on one machine.
 const PART_OF_MEMORY: u64 = 32;
 const LEAST: ByteCount = ByteCount::mib(64);
 const MOST: ByteCount = ByteCount::mib(1024);
 
-/// The control groups of this process.
+/// The file that lists the cgroups of this process.
 const GROUPS: &str = "/proc/self/cgroup";
 
-/// The block cache of a node whose configuration names none: a thirty-second of the machine's memory, or
-/// of what its container or service may use, from 64 MiB to 1 GiB.
+/// Returns the block cache size to use if `store.block_cache` is not set: 1/32 of the machine's
+/// memory or of the cgroup limit, clamped to the range from 64 MiB to 1 GiB.
 #[must_use]
 pub(super) fn usual_block_cache() -> ByteCount {
     let (machine, groups) = (machine_bytes(), fs::read_to_string(GROUPS).unwrap_or_default());
@@ -27,8 +29,9 @@ pub(super) fn usual_block_cache() -> ByteCount {
     limits.map(|limit| part_of(machine, Some(&limit))).fold(part_of(machine, None), Ord::min)
 }
 
-/// The files that say what these control groups, and all above them, may use: a number of bytes, or `max`.
-/// A container sees its own as the uppermost; that of a service of systemd lies below.
+/// Returns the memory limit files of the cgroups in `groups` and of all their ancestors. Each file
+/// holds a byte count or `max`. A container sees its own cgroup as the root, while the cgroup of a
+/// systemd service is nested below the root.
 fn limits_of(groups: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for line in groups.lines() {

@@ -9,7 +9,7 @@ use super::config::{Fault, MIGRATION_GUIDE, Node};
 
 /// The directory in which MinIO stores its metadata, at the top of every drive.
 const MINIO_METADATA: &str = ".minio.sys";
-/// The file that marks a directory of `node.disks` as one that a node already uses.
+/// The file that marks a directory in `node.disks` as already in use by a node.
 const DISK_LABEL: &str = "disk.json";
 
 /// Returns a fault for each directory of this node that overlaps a MinIO drive. A directory that already holds this
@@ -21,8 +21,8 @@ pub(super) fn faults(node: &Node) -> Vec<Fault> {
     let fault = |(key, directory, _): (&'static str, &PathBuf, &str)| {
         let reason = format!(
             "cannot use '{}', because '{}' holds MinIO's data ({MINIO_METADATA}), which Quorate \
-             cannot read. Nothing was written. Give Quorate an empty volume, and copy the objects \
-             as {MIGRATION_GUIDE} describes",
+             cannot read. Nothing was written. Give Quorate an empty volume, and copy the \
+             objects as {MIGRATION_GUIDE} describes",
             directory.display(),
             overlapping_drive(directory)?.display()
         );
@@ -31,8 +31,9 @@ pub(super) fn faults(node: &Node) -> Vec<Fault> {
     unused.filter_map(fault).collect()
 }
 
-/// Finds a MinIO drive that is `directory`, contains it (MinIO would take it for a bucket), or is directly inside it
-/// (the volume is mounted at `/data`, and MinIO was given `/data/minio`).
+/// Finds a MinIO drive that overlaps `directory`. The drive may be the directory itself, an
+/// ancestor (MinIO would treat the directory as a bucket), or a direct child (the volume is mounted
+/// at `/data`, and MinIO used `/data/minio`).
 fn overlapping_drive(directory: &Path) -> Option<PathBuf> {
     let directory = std::path::absolute(directory).ok()?;
     let children = std::fs::read_dir(&directory).into_iter().flatten().flatten();

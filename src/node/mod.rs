@@ -1,8 +1,11 @@
-//! Composition: configuration, wiring, start, orderly stop.
+//! The node process: configuration, wiring of the components, startup and graceful shutdown.
+//!
+//! The backend of the admin API is in `admin`, and the Vault client is in `vault`.
 //!
 //! # Invariants
-//! 1. Every seam is chosen here, once, at the start, and handed down.
-//! 2. A node answers nothing before its identity, its tables and its segments are recovered.
+//! 1. Every injected dependency (clock, randomness, tasks, disks, network) is chosen here once, at
+//!    startup, and passed down.
+//! 2. A node serves no request until it has recovered its identity, its tables and its segments.
 
 pub mod config;
 

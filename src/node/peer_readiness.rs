@@ -1,12 +1,14 @@
-//! The part of readiness that depends on finding peers by name.
+//! The readiness rules for a node that finds its peers through DNS.
 //!
-//! A node cannot tell a stale DNS record from a peer that is down, so the rules use only the members that it sees:
-//! - After a start it is unready until it has seen a quorum for every partition, for at most [`STARTUP_MAX`].
-//! - At any time it is unready while it can serve nothing: it sees a quorum for no partition, and no bucket has a sloppy
-//!   level.
+//! A node cannot distinguish a stale DNS record from a peer that is down, so the rules depend only
+//! on the members that the node sees:
+//! - After startup, the node is unready until it has seen a quorum for every partition, but for at
+//!   most [`STARTUP_MAX`].
+//! - At any time, the node is unready while it can serve nothing: no partition has a quorum, and no
+//!   bucket has a sloppy consistency level.
 //!
-//! The failure of one node never makes a running node unready. Nodes whose peers are all IP addresses are exempt,
-//! because no lookup can help them.
+//! The failure of one node never makes a running node unready. Nodes whose peers are all IP
+//! addresses are exempt, because another lookup cannot help them.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -22,23 +24,24 @@ use crate::types::NodeId;
 use super::config::HostPort;
 use super::start::COPIES;
 
-/// How long after its start a node that can serve some requests stays unready for the others. It is twice the time for
-/// which the default DNS configuration of Kubernetes caches a record.
+/// Maximum time after startup for which a node that can serve some partitions stays unready because
+/// other partitions lack a quorum. It is twice the time for which Kubernetes DNS caches a record by
+/// default.
 const STARTUP_MAX: Duration = Duration::from_secs(60);
 
-/// How much of the cluster a node sees. The default is that of a node without a layout.
+/// The part of the cluster that a node sees. The default value describes a node without a layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Visibility {
     members: usize,
-    /// Members that are down or were never heard from.
+    /// Number of members that are down or have never been seen.
     missing: usize,
     partitions: usize,
-    /// Partitions for which a majority of the replicas is up.
+    /// Number of partitions for which a majority of the replicas is up.
     with_quorum: usize,
 }
 
 impl Visibility {
-    /// The visibility of a node that sees the nodes in `up`.
+    /// Computes the visibility of a node that sees the nodes in `up`.
     pub(super) fn of(layout: Option<&Layout>, up: &BTreeSet<NodeId>) -> Self {
         let Some(layout) = layout else { return Self::default() };
         let missing = layout.members().iter().filter(|member| !up.contains(&member.node)).count();
@@ -56,18 +59,18 @@ impl Visibility {
         Self { members: layout.members().len(), missing, partitions, with_quorum }
     }
 
-    /// Whether the node has a layout and sees all its members.
+    /// Returns whether the node has a layout and sees all of its members.
     pub(super) const fn is_complete(self) -> bool {
         self.members > 0 && self.missing == 0
     }
 
-    /// Whether the node has no layout, or sees no quorum for some partition.
+    /// Returns whether the node has no layout, or sees no quorum for some partition.
     pub(super) const fn lacks_quorums(self) -> bool {
         self.members == 0 || self.with_quorum < self.partitions
     }
 }
 
-/// Whether missing peers make this node unready.
+/// The state that determines whether missing peers make this node unready.
 pub(super) struct PeerReadiness {
     uses_names: bool,
     started: Monotonic,
@@ -77,12 +80,12 @@ pub(super) struct PeerReadiness {
 #[derive(Clone, Copy, Default)]
 struct State {
     visibility: Visibility,
-    /// When the node first saw a quorum for every partition.
+    /// The time when the node first saw a quorum for every partition.
     connected: Option<Monotonic>,
 }
 
 impl PeerReadiness {
-    /// The readiness of a node with these `cluster.peers` that started at `started`.
+    /// Creates the state for a node with the given `cluster.peers` and start time.
     pub(super) fn new(peers: &[HostPort], started: Monotonic) -> Self {
         let uses_names = peers.iter().any(|peer| peer.host.parse::<IpAddr>().is_err());
         Self { uses_names, started, state: Mutex::default() }
@@ -97,12 +100,14 @@ impl PeerReadiness {
         }
     }
 
-    /// When a node that finds its peers by name first saw a quorum for every partition.
+    /// Returns the time when the node first saw a quorum for every partition. Returns `None` for a
+    /// node whose peers are all IP addresses.
     pub(super) fn connected(&self) -> Option<Monotonic> {
         self.state.lock().connected.filter(|_| self.uses_names)
     }
 
-    /// Why the node is unready at `now`. `has_sloppy_bucket` is called only if the node sees no quorum at all.
+    /// Returns the reason why the node is unready at `now`, if there is one. `has_sloppy_bucket` is
+    /// called only if no partition has a quorum.
     pub(super) fn obstacle(
         &self,
         now: Monotonic,
@@ -115,8 +120,8 @@ impl PeerReadiness {
             && (is_starting || (missing > 1 && with_quorum == 0 && !has_sloppy_bucket()));
         is_unready.then(|| {
             format!(
-                "this node has found only {} of {members} members, too few for a quorum; it keeps resolving and \
-                 dialling cluster.peers",
+                "this node has found only {} of {members} members, too few for a quorum; it \
+                 continues to resolve and dial cluster.peers",
                 members - missing
             )
         })

@@ -1,4 +1,4 @@
-//! What requests may know of peers: a snapshot of gossip that is cheap to look at.
+//! A snapshot of gossip state that the request path can read without locking.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::types::NodeId;
 use super::admin::traffic::is_idle;
 use super::disk::told;
 
-/// How old a snapshot may become while gossip is silent: round trips change without it.
+/// Maximum age of a snapshot when gossip reports no change. Round-trip times change independently
+/// of gossip.
 const REFRESH: Duration = Duration::from_secs(1);
 
 struct Known {
@@ -26,15 +27,16 @@ struct Known {
     round_trip_micros: u64,
     takes_writes: bool,
     is_idle: bool,
-    /// `None` as long as it does not serve, and so tells nothing of itself.
+    /// Whether the peer publishes the `facts::KEPT` feature flag. `None` while the peer is starting
+    /// and has not published its state.
     knows_kept: Option<bool>,
-    /// The peer's feature revision; `None` like `knows_kept`.
+    /// The peer's feature revision. `None` while the peer is starting.
     revision: Option<u32>,
 }
 
 type Snapshot = BTreeMap<NodeId, Known>;
 
-/// Peers as gossip and the transport last saw them.
+/// The latest state of all peers, according to gossip and the transport.
 pub(super) struct KnownPeers {
     snapshot: ArcSwap<Snapshot>,
     gossip: Arc<dyn Gossip>,
@@ -42,7 +44,7 @@ pub(super) struct KnownPeers {
 }
 
 impl KnownPeers {
-    /// Follows gossip from now on.
+    /// Creates the view, and spawns the task that keeps it up to date.
     pub(super) fn follow(
         (gossip, book): (Arc<dyn Gossip>, Arc<AddressBook>),
         transport: Arc<dyn Transport>,
@@ -75,7 +77,8 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
             let micros = transport
                 .round_trip(peer.node)
                 .and_then(|round_trip| u64::try_from(round_trip.as_micros()).ok());
-            // Near peers are told apart coarsely, so that noise does not choose for ever.
+            // Round-trip times are truncated to milliseconds, so that measurement noise does not
+            // permanently favor one nearby peer.
             let known = Known {
                 liveness: peer.liveness,
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
@@ -97,7 +100,7 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
 
 impl PeerView for KnownPeers {
     fn liveness(&self, node: NodeId) -> Liveness {
-        // A member that gossip never met in this boot is not reachable by anything we know.
+        // A member that gossip has not seen since this node started is unreachable.
         self.snapshot.load().get(&node).map_or(Liveness::Down, |known| known.liveness)
     }
 

@@ -1,9 +1,9 @@
-//! What a node needs of its machine, tried before anything is written or said: ports, a folder that takes files, its
-//! certificate.
+//! Preflight checks of the ports, the data directory and the certificate, which run before a node
+//! writes anything or contacts a peer.
 //!
-//! A start tries the ports themselves, so that who starts a node twice learns it at once, and nothing of the first
-//! is touched. `quorate config check` writes nothing and leaves alone what another process may have: the node itself
-//! may be running.
+//! At startup, the checks bind the configured ports. A second instance of a running node therefore
+//! fails at once and does not touch the files of the first. `quorate config check` writes nothing
+//! and tolerates ports that are in use, because the node itself may be running.
 
 use std::io::{Error, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -20,19 +20,20 @@ use super::addresses::addresses;
 use super::config::{Config, Fault};
 use super::minio_volume;
 
-/// Ports below need a right that most programs do not have.
+/// The lowest port that an unprivileged process can bind.
 const PORTS_OF_ANYBODY: u16 = 1024;
 
-/// What is to happen next.
+/// The purpose of a preflight run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    /// The node starts.
+    /// The node is about to start.
     Start,
-    /// Nothing; somebody wants to know.
+    /// The configuration is only being checked.
     Nothing,
 }
 
-/// Why a node with this configuration would not start here, and as this user.
+/// Returns the reasons why a node with this configuration would fail to start on this machine as
+/// the current user.
 pub async fn preflight(config: &Config) -> Vec<Fault> {
     let mut faults = minio_volume::faults(&config.node);
     faults.extend(folder_fault(&config.node.data_dir));
@@ -52,20 +53,20 @@ pub async fn preflight(config: &Config) -> Vec<Fault> {
     faults
 }
 
-/// Tries the ports of a node that starts now, and makes its folder.
+/// Checks that a starting node can bind its ports, and creates its data directory.
 ///
 /// # Errors
-/// If the node could not have them; the message names the first, and what to do.
+/// Returns an error that names the first unusable port or directory and the remedy.
 pub(super) fn try_claims(config: &Config) -> anyhow::Result<()> {
     if let Some(fault) = minio_volume::faults(&config.node).first() {
         bail!("{fault}");
     }
     let folder = &config.node.data_dir;
     let ports = port_faults(config, Next::Start).into_iter().next();
-    // Why it cannot be made is told by what is there.
+    // If the directory cannot be created, the nearest existing ancestor usually shows the cause.
     let fault = ports.or_else(|| {
         let made = std::fs::create_dir_all(folder);
-        let reason = |error: Error| format!("'{}' cannot be made: {error}", folder.display());
+        let reason = |error: Error| format!("cannot create '{}': {error}", folder.display());
         folder_fault(folder)
             .or_else(|| Some(Fault { key: "node.data_dir", reason: reason(made.err()?) }))
     });
@@ -75,16 +76,16 @@ pub(super) fn try_claims(config: &Config) -> anyhow::Result<()> {
     }
 }
 
-/// Why nothing could be stored in `folder`, which the node creates if it is not there.
+/// Returns a fault if the node could neither write to `folder` nor create it.
 fn folder_fault(folder: &Path) -> Option<Fault> {
     let there = folder.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let reason = match access(there, Access::WRITE_OK | Access::EXEC_OK) {
-        _ if !there.is_dir() => format!("'{}' is no folder", there.display()),
+        _ if !there.is_dir() => format!("'{}' is not a directory", there.display()),
         Ok(()) => return None,
-        Err(error) => format!("user {} cannot write into '{}' ({error})", user(), there.display()),
+        Err(error) => format!("user {} cannot write to '{}' ({error})", user(), there.display()),
     };
-    let advice = "give it to the user that the node runs as, or take another with --data DIR or \
-                  QUORATE_NODE__DATA_DIR";
+    let advice = "make it a directory that the node's user owns, or choose a different directory with \
+         --data DIR or QUORATE_NODE__DATA_DIR";
     Some(Fault { key: "node.data_dir", reason: format!("{reason}: {advice}") })
 }
 
@@ -92,7 +93,7 @@ fn user() -> u32 {
     geteuid().as_raw()
 }
 
-/// Why this machine would not listen where `config` says.
+/// Returns a fault for each configured listen address that cannot be bound.
 fn port_faults(config: &Config, next: Next) -> Vec<Fault> {
     let tcp = |address: SocketAddr| TcpListener::bind(address).map(drop);
     let udp = |address: SocketAddr| UdpSocket::bind(address).map(drop);
@@ -103,8 +104,9 @@ fn port_faults(config: &Config, next: Next) -> Vec<Fault> {
     served.chain(fault_of("peer.listen", peer, udp(tried(peer, next)), next)).collect()
 }
 
-/// What to bind instead of `address` if nothing starts: any port tells whether the address is this machine's,
-/// the port itself only if it needs a right.
+/// Returns the address to bind as a test of `address`. A configuration check uses an ephemeral
+/// port, which is enough to show that the IP address is local, unless the configured port is
+/// privileged.
 fn tried(address: SocketAddr, next: Next) -> SocketAddr {
     match next {
         Next::Nothing if address.port() >= PORTS_OF_ANYBODY => SocketAddr::new(address.ip(), 0),
@@ -128,21 +130,24 @@ fn fault_of(
     let reason = match error.kind() {
         ErrorKind::AddrInUse if next == Next::Nothing => return None,
         ErrorKind::AddrInUse => format!(
-            "{address} is in use by another process, mostly a node or a MinIO that was started before: stop \
-             it, or take another port with {variable}={ip}:PORT"
+            "{address} is in use by another process, probably a running Quorate node or MinIO \
+             server: stop that process, or choose a different port with {variable}={ip}:PORT"
         ),
         ErrorKind::AddrNotAvailable => format!(
-            "{ip} is no address of this machine: write one that it has, or :{} for all",
+            "{ip} is not an address of this machine: specify a local address, or :{} to listen \
+             on all addresses",
             address.port()
         ),
         ErrorKind::PermissionDenied => format!(
-            "user {} may not listen on port {}: take one from {PORTS_OF_ANYBODY} on, with \
-             {variable}={ip}:PORT, or give the program the right (AmbientCapabilities=CAP_NET_BIND_SERVICE in \
-             a unit of systemd)",
+            "user {} is not allowed to listen on port {}: choose a port of {PORTS_OF_ANYBODY} or \
+             above with {variable}={ip}:PORT, or grant the capability \
+             (AmbientCapabilities=CAP_NET_BIND_SERVICE in a systemd unit)",
             user(),
             address.port()
         ),
-        _ => format!("cannot listen on {address}: {error}; take another address with {variable}"),
+        _ => format!(
+            "cannot listen on {address}: {error}; choose a different address with {variable}"
+        ),
     };
     Some(Fault { key, reason })
 }
@@ -175,7 +180,7 @@ mod tests {
         config.node.data_dir = file.join("data");
         config.s3.tls_cert = Some("/nowhere/cert.pem".into());
         config.s3.tls_key = Some("/nowhere/key.pem".into());
-        // An address for documentation: no machine has it.
+        // This address is reserved for documentation, so no machine has it.
         config.s3.listen = "192.0.2.1:9000".parse().unwrap();
         config.cluster.peers = vec!["192.0.2.2:9002".parse().unwrap()];
 
@@ -187,7 +192,7 @@ mod tests {
         assert!(faults[3].reason.contains("127.0.0.1"), "{}", faults[3]);
     }
 
-    /// A configuration whose ports are drawn when it is used.
+    /// Returns a configuration that uses `folder` and ephemeral ports.
     fn claiming(folder: &std::path::Path) -> Config {
         let mut config = Config::default();
         let any = "127.0.0.1:0".parse().unwrap();

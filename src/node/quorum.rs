@@ -18,13 +18,15 @@ use super::{disk, figures};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The gossip fact that is `no` while a majority of the members has not confirmed a restarted node's data directory.
+/// The gossip key whose value is `no` until a majority of the members has confirmed that a
+/// restarted node's data directory is current.
 const CONFIRMED: &str = "confirmed";
 
-/// Every restart needs a moment for that confirmation, and requests wait for it. Only a longer delay is published.
+/// Delay before a missing confirmation is published. Every restart needs a short time for the
+/// confirmation, and requests wait for it.
 const CONFIRMATION_GRACE: Duration = Duration::from_secs(5);
 
-/// What a node can do for its partitions, according to gossip.
+/// Returns the operations that node `id` can perform for its partitions, according to gossip.
 pub(super) fn ability(peers: &[PeerState], id: NodeId) -> Ability {
     let denies = |peer: &PeerState, fact: &str| peer.facts.get(fact).is_some_and(|it| it == "no");
     match peers.iter().find(|peer| peer.node == id && peer.liveness == Liveness::Up) {
@@ -36,7 +38,8 @@ pub(super) fn ability(peers: &[PeerState], id: NodeId) -> Ability {
 }
 
 impl Node {
-    /// The partitions that lack a quorum, as of the last survey of joining and rebuilding replicas.
+    /// Returns the partitions that lack a quorum, based on the last survey of joining and
+    /// rebuilding replicas.
     pub(super) fn reach(&self, layout: &Layout, peers: &[PeerState]) -> Reach {
         let stopped = self.stopped_disk().map(|_| self.coordinator.site().node);
         let of =

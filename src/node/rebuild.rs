@@ -1,6 +1,9 @@
-//! The way back of a node that lost its folder: a partition counts again once enough of its other
-//! owners have exchanged it with this node since it came back, bytes included: all
-//! that anybody has. What nobody has keeps no partition from counting, and is told in `status`.
+//! Rebuild of a node that lost its data directory, and recovery of its Paxos vote.
+//!
+//! A partition counts toward quorums again once enough of its other replicas have completed an
+//! exchange with this node since the rebuild began, and this node has fetched all object data that
+//! any replica still has. Data that no replica has does not block the partition; `quorate status`
+//! reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -19,30 +22,32 @@ use crate::types::NodeId;
 
 use super::start::{COPIES, Node};
 
-/// How often it is looked which partitions are back.
+/// Interval between checks of the rebuild's progress.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// How long a node that is to vote again waits for the others to be compared with, for each partition;
-/// then it begins anew.
+/// Maximum wait, per partition, for exchanges with the other replicas while the node regains its
+/// vote. After a timeout, the attempt starts over.
 const VOTES_WAIT: Duration = Duration::from_secs(600);
 
-/// Partitions that such a node compares at once.
+/// Number of partitions exchanged concurrently while the node regains its vote.
 const COMPARED_AT_ONCE: usize = 8;
 
-/// What came of an attempt to vote again.
+/// The outcome of an attempt to regain the vote.
 enum Regained {
     Yes,
-    /// All members vote in a later electorate than the one that was begun for it.
+    /// All members already use a later voter configuration than the one that was created for this
+    /// node.
     Overtaken,
 }
 
-/// How many of the other owners hold, together with any majority, everything that a majority
-/// ever acknowledged.
+/// Returns how many other replicas must be consulted so that they intersect every majority, and
+/// therefore hold every write that a majority acknowledged.
 const fn enough(owners: usize) -> usize {
     may_miss(owners) + 1
 }
 
-/// Whether enough other owners were met for rows of every number of copies that `node` owns.
+/// Returns whether `node` has completed exchanges with enough other replicas for every replication
+/// factor at which it is a replica.
 fn met_enough(
     owners: &[NodeId],
     node: NodeId,
@@ -54,15 +59,15 @@ fn met_enough(
         let others = || owners.iter().filter(|owner| **owner != node);
         let counted = others().filter_map(|owner| met.get(owner));
         let counted = counted.filter(|standing| **standing == ReplicaStanding::Counted).count();
-        // Once all others were met there is nobody left to be asked, though some of them lost
-        // their folders too; and rows that this node alone owned are gone.
+        // After an exchange with every other replica, no source remains, even if some of them also
+        // lost their data. Rows whose only replica was this node are lost.
         let all_met = others().all(|owner| met.contains_key(owner));
         !owners.contains(&node) || counted >= enough(owners.len()) || all_met
     })
 }
 
-/// Whether `node`, which is being rebuilt, is a replica of the partition's rows with replication factor `n`, and no
-/// other node retained those rows.
+/// Returns whether the rebuilding `node` is a replica of the partition at replication factor `n`,
+/// and no other node retained the rows with that factor.
 fn has_lost_all_replicas(
     layout: &Layout,
     (partition, n): (Partition, usize),
@@ -80,7 +85,7 @@ fn has_lost_all_replicas(
 }
 
 impl Node {
-    /// Marks partitions that are back, until all are.
+    /// Returns the worker that marks restored partitions until the rebuild is complete.
     pub(super) fn rebuilder(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
@@ -90,7 +95,7 @@ impl Node {
                 }
                 let looked = node.look_what_is_back().await;
                 if let Err(error) = &looked {
-                    tracing::warn!(%error, "it cannot be told what is rebuilt");
+                    tracing::warn!(%error, "failed to check the progress of the rebuild");
                 }
                 Some(Next::after(LOOK_EVERY).telling(&looked))
             }
@@ -99,8 +104,9 @@ impl Node {
         Worker::new("rebuilding", Next::now(), Arc::downgrade(self), step)
     }
 
-    /// Once everything is back: begins an electorate in which this node may vote, and votes in it
-    /// when it has merged what the other owners held after that (rule 9 of the strong level).
+    /// Returns the worker that regains this node's vote after a rebuild. The worker creates a voter
+    /// configuration that includes this node, merges the state that the other replicas hold from
+    /// that point on, and then enables voting (rule 9 of the strong level).
     pub(super) fn voter(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, u32)> = |(node, overtaken)| {
             async move { node.upgrade()?.look_after_votes(overtaken).await }.boxed()
@@ -119,24 +125,28 @@ impl Node {
         let regained = self.try_to_regain_votes().await;
         match &regained {
             Ok(Regained::Yes) => return None,
-            // Another emptied node began a later electorate. Two that try again at once would go on
-            // overtaking one another.
+            // Another rebuilt node created a later voter configuration. Back off, because two nodes
+            // that retry immediately would keep superseding each other.
             Ok(Regained::Overtaken) => *overtaken = overtaken.saturating_add(1),
-            Err(error) => tracing::debug!(%error, "this node has no vote in strong buckets yet"),
+            Err(error) => {
+                tracing::debug!(%error, "failed to regain the vote for strong buckets; retrying")
+            }
         }
         Some(Next::after(LOOK_EVERY.saturating_mul((*overtaken).max(1))).telling(&regained))
     }
 
     async fn try_to_regain_votes(&self) -> Result<Regained, ReplicationError> {
-        // It closes its own past: a clock that is ahead would close what is still to come.
+        // This node fences its partitions at its current time. A clock that runs ahead would fence
+        // off future writes.
         self.coordinator.site().check_clock()?;
         let layout = self.coordinator.layout()?;
         let number = self.coordinator.begin_electorate().await?;
-        // First, for buckets tell which partitions this node owns.
+        // The buckets come first, because their replication factors determine which partitions this
+        // node replicates.
         self.agree_on_buckets(&layout).await?;
         let copies = self.copies();
         let owned = self.owned(&layout, &copies);
-        // What the others have closed is closed here, too: no less than that.
+        // This node's fences must be at least as recent as those of the other replicas.
         self.repair.fence_own(&owned, self.repair.present()).await?;
         for some in owned.chunks(COMPARED_AT_ONCE) {
             let meeting = some.iter().map(|partition| self.meet(&layout, &copies, *partition));
@@ -147,26 +157,27 @@ impl Node {
         if !electorates.has_vote() {
             return Ok(Regained::Overtaken);
         }
-        tracing::info!(electorate = number.0, "this node votes again in strong buckets");
+        tracing::info!(electorate = number.0, "regained the vote for strong buckets");
         Ok(Regained::Yes)
     }
 
-    /// Fetches buckets and credentials until this node holds the same as each other member that votes on
-    /// them: the last change may be with one of them only, if this node was needed for its majority.
+    /// Synchronizes buckets and credentials until this node agrees with every other metadata voter.
+    /// If this node was part of the majority for the last change, only one other voter may hold
+    /// that change.
     async fn agree_on_buckets(&self, layout: &Layout) -> Result<(), ReplicationError> {
         let node = self.coordinator.site().node;
         let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
         for &peer in Keepers::of_everybody(layout).all() {
             while peer != node && !self.directory.agrees_with(peer).await.unwrap_or(false) {
-                let what = format!("buckets are not yet the same as those of {}", peer.short());
+                let what = format!("the buckets are not in sync with node {} yet", peer.short());
                 self.wait_a_little(deadline, what).await?;
             }
         }
         Ok(())
     }
 
-    /// Exchanges a partition with its other owners until enough of them were met. This node drives: what
-    /// they hold from now on is seen.
+    /// Runs exchanges for `partition` until enough other replicas have taken part. This node
+    /// initiates each exchange, so it sees everything that those replicas hold from now on.
     async fn meet(
         &self,
         layout: &Layout,
@@ -184,19 +195,24 @@ impl Node {
             for &owner in &missing {
                 match self.repair.meet(partition, owner).await {
                     Ok(other) => met.extend(other.map(|other| (owner, other.standing))),
-                    Err(error) => tracing::debug!(%partition, %owner, %error, "it was not met"),
+                    Err(error) => {
+                        tracing::debug!(%partition, %owner, %error, "exchange with a replica failed")
+                    }
                 }
             }
             if met_enough(keepers.all(), node, copies, &met) {
                 return Ok(());
             }
             missing.retain(|owner| !met.contains_key(owner));
-            let what = format!("partition {} was not compared", partition.as_u32());
+            let what = format!(
+                "too few replicas completed an exchange for partition {}",
+                partition.as_u32()
+            );
             self.wait_a_little(deadline, what).await?;
         }
     }
 
-    /// Waits for what keeps this node from voting, until `deadline`.
+    /// Sleeps for one check interval, or returns an error with `reason` if `deadline` has passed.
     async fn wait_a_little(
         &self,
         deadline: Monotonic,
@@ -210,13 +226,14 @@ impl Node {
         Err(ReplicationError::Unavailable { answered, needed, outcome, reason })
     }
 
-    /// The numbers of copies that rows have, and of fragments.
+    /// Returns every replication factor and fragment count that rows may have.
     fn copies(&self) -> BTreeSet<usize> {
         self.directory.copies_ever().into_iter().map(usize::from).chain([COPIES]).collect()
     }
 
-    /// Fetches the buckets of the nodes that this one is rebuilt from, and returns those that need no further fetch.
-    /// Empty nodes can form a majority that knows no bucket, and a loss is recorded only for known buckets.
+    /// Fetches the buckets from the nodes that this node is rebuilt from, and returns the nodes
+    /// that need no further fetch. Empty nodes can form a majority that knows no bucket, and a loss
+    /// is recorded only for known buckets.
     async fn sync_buckets_with_sources(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let mut sources = BTreeSet::new();
@@ -239,7 +256,7 @@ impl Node {
 
     async fn look_what_is_back(&self) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
-        // Before the buckets are known, so is not how many copies their rows have.
+        // The replication factors are unknown until the buckets are known.
         if self.directory.unready().is_some() {
             return Ok(());
         }
@@ -267,9 +284,9 @@ impl Node {
         Ok(self.follow_rebuilding(&owned).await?)
     }
 
-    /// Tells peers how far this node has been rebuilt, and ends the rebuilding once all of the
-    /// partitions are back that it owns in the layout in force. A gateway owns none, and has none to
-    /// wait for.
+    /// Publishes the rebuild's progress, and ends the rebuild once every partition that this node
+    /// replicates in the current layout is restored. A gateway replicates no partition, so its
+    /// rebuild ends at once.
     async fn follow_rebuilding(&self, owned: &[Partition]) -> Result<(), StoreError> {
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let gossip = self.membership.gossip();
@@ -281,11 +298,14 @@ impl Node {
         self.membership.note_rebuilt().await?;
         rebuilt.end().await?;
         gossip.publish(facts::REBUILDING, String::new());
-        tracing::info!(partitions = total, "this node is rebuilt and counts for quorums again");
+        tracing::info!(
+            partitions = total,
+            "rebuild finished; this node counts toward quorums again"
+        );
         Ok(())
     }
 
-    /// The partitions that this node owns for some bucket.
+    /// Returns the partitions that this node replicates for at least one bucket.
     fn owned(&self, layout: &Layout, copies: &BTreeSet<usize>) -> Vec<Partition> {
         let node = self.coordinator.site().node;
         let most = copies.last().copied().unwrap_or(COPIES);
@@ -317,7 +337,8 @@ mod tests {
     #[test]
     fn enough_others_meet_every_majority_that_acknowledged_without_this_node() {
         for owners in 1..16 {
-            // The lost node may have been one of the majority: the rest of it must be met.
+            // The lost node may have been part of the majority, so the sources must include another
+            // node of that majority.
             assert!(enough(owners) + majority(owners) > owners, "{owners}");
         }
         assert_eq!((enough(3), enough(4), enough(5)), (2, 2, 3));
@@ -347,7 +368,7 @@ mod tests {
         assert!(!met_enough(&owners, node(1), &both, &met(&[2, 3])));
         assert!(!met_enough(&owners, node(1), &both, &met(&[3, 4, 5])));
         assert!(met_enough(&owners, node(1), &both, &met(&[2, 3, 4])));
-        // What it owns only as one of five asks for no owner of three copies.
+        // A node that is a replica only at factor 5 needs no quorum at factor 3.
         assert!(met_enough(&owners, node(4), &both, &met(&[1, 2, 5])));
     }
 }

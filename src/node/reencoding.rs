@@ -1,4 +1,4 @@
-//! Connects the re-encoding job to layout plans.
+//! The adapter through which layout plans query the progress of the re-encoding job.
 
 use crate::catalog::Catalog;
 use crate::ring::Layout;

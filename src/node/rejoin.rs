@@ -1,13 +1,14 @@
-//! A node with an empty data folder asks, before anything else, whether its name and address are
-//! those of a member.
+//! The startup check for an empty data directory. Before it does anything else, the node asks its
+//! peers whether its name and address belong to an existing member.
 //!
-//! # What can go wrong, and what answers it
-//! - *The disk was not mounted after a reboot.* It looks like a lost one, and a refill would fill
-//!   the disk below. So the node does not start, and leaves nothing in the folder.
-//! - *The disk is lost.* An operator confirms that once, with `--rebuild` or `quorate node rebuild`. The node then
-//!   re-enters as that member and is rebuilt.
-//! - *A member was ended before it had the first layout.* Its folder has the id that peers know, so
-//!   nothing is lost: it starts as it is and fetches the layout.
+//! # Failure handling
+//! - *The disk was not mounted after a reboot.* This looks like a lost disk, and a rebuild would
+//!   fill the file system below the mount point. The node therefore does not start and leaves the
+//!   directory empty.
+//! - *The disk is lost.* An operator confirms the loss once, with `--rebuild` or
+//!   `quorate node rebuild`. The node then rejoins under the member's identity and is rebuilt.
+//! - *A member was stopped before it received the first layout.* Its directory has the id that the
+//!   peers know, so nothing is lost. The node starts normally and fetches the layout.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -31,13 +32,13 @@ use super::config::Config;
 use super::secrets::Secrets;
 use super::start::Seams;
 
-/// How long one peer is waited for. At the first start of a cluster nobody answers.
+/// Timeout for one peer's response. When a cluster starts for the first time, no peer responds.
 const ANSWER_MAX: Duration = Duration::from_millis(1_000);
-/// How long peers may go on holding the emptied node for alive.
+/// Maximum wait for the peers to notice that the member's previous process is down.
 const FALLEN_WAIT: Duration = Duration::from_secs(20);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
-/// A node that is nobody yet knows nothing worth telling.
+/// Empty link state for a node that has no identity, layout or HLC time yet.
 struct NoFacts;
 
 impl LinkFacts for NoFacts {
@@ -48,27 +49,28 @@ impl LinkFacts for NoFacts {
     fn incoming(&self, _peer: NodeId, _layout_version: u64, _hybrid_time: u64) {}
 }
 
-/// What an empty data folder means that peers know as a member's.
+/// The interpretation of an empty data directory on a node that the peers know as a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EmptyFolder {
-    /// Its disk is not mounted: the node must not start.
+    /// The disk is not mounted, so the node must not start.
     Unmounted,
-    /// Its disk is lost: the node re-enters as that member and is refilled.
+    /// The disk is lost, so the node rejoins under the member's identity and is rebuilt.
     Lost,
 }
 
-/// The seams that there are before a data folder is opened.
+/// The injected dependencies that exist before the data directory is opened.
 pub(super) struct Outside {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
     pub(super) tasks: Arc<dyn Tasks>,
 }
 
-/// The member that an empty folder belonged to, if it is to re-enter as that one.
+/// Returns the member that an empty data directory belonged to, if the node should rejoin as that
+/// member.
 ///
 /// # Errors
-/// If the folder may be that of a disk that is not mounted, or if peers say that this member is
-/// alive, or disagree about it: a person must look.
+/// Returns an error if the disk may be unmounted, if the peers report the member as running, or if
+/// they disagree about its identity. These cases need an operator.
 pub(super) async fn recall(
     config: &Config,
     secret: &Secrets,
@@ -96,19 +98,19 @@ pub(super) async fn recall(
     transport.close(Duration::from_millis(100)).await;
     match asked? {
         Some(_) if !is_lost => bail!(
-            "the data folder '{}' {}, but the cluster knows node {name} as a member: is its disk \
-             mounted? If that disk is really lost, run 'quorate node rebuild {name}' on another \
-             member and start this node again, or start it once with --rebuild (or \
+            "the data directory '{}' {}, but the cluster knows node {name} as a member. Check \
+             that its disk is mounted. If the disk is lost, run 'quorate node rebuild {name}' on \
+             another member and restart this node, or start this node once with --rebuild (or \
              QUORATE_REBUILD=1). The other members then restore its data",
             config.node.data_dir.display(),
-            if found.is_none() { "is empty" } else { "is a new node's" },
+            if found.is_none() { "is empty" } else { "belongs to a new node" },
             name = config.node.name,
         ),
         former => Ok(former),
     }
 }
 
-/// Whether any reachable member holds an operator's approval to rebuild `member`.
+/// Returns whether any reachable member holds an operator's approval to rebuild `member`.
 async fn has_approval(
     transport: &dyn Transport,
     outside: &Outside,
@@ -123,7 +125,7 @@ async fn has_approval(
     join_all(asked).await.contains(&true)
 }
 
-/// Who the folder says that it is. Nothing is left in a folder that says nothing.
+/// Reads the identity stored in `folder`. An empty directory stays empty.
 async fn identity_in(folder: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<Option<Identity>> {
     let folder = folder.to_owned();
     let found = blocking(tasks, move || {
@@ -133,7 +135,7 @@ async fn identity_in(folder: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<Op
     Ok(found.await.context("the node is stopping")??)
 }
 
-/// A transport under an id that nobody will ever see again, on a port of its own.
+/// Creates a transport with a throwaway node id on an ephemeral port.
 fn provisional(
     config: &Config,
     secret: &Secrets,
@@ -153,8 +155,8 @@ fn provisional(
     )?)
 }
 
-/// Asks until peers agree that the member is down, or that there is none. `own` is who the folder
-/// says that it is.
+/// Queries the peers until they agree that the member is down or that no such member exists. `own`
+/// is the identity stored in the data directory.
 async fn ask_until_clear(
     transport: &dyn Transport,
     outside: &Outside,
@@ -170,27 +172,27 @@ async fn ask_until_clear(
         }
         match past_of(&answers) {
             Past::New if answers.is_empty() => {
-                tracing::info!("no configured peer answers: this empty folder is a new node's");
+                tracing::info!("no configured peer responded; started as a new node");
                 return Ok(None);
             }
             Past::New => return Ok(None),
             Past::Member(member) => return Ok(Some(member)),
             Past::Disputed(one, other) => bail!(
-                "peers disagree whether {name} at {address} is node {one} or {other}: give this \
-                 node another name, or find out which data folder is right"
+                "peers disagree on whether {name} at {address} is node {one} or node {other}: \
+                 give this node a different name, or find out which data directory is correct"
             ),
             Past::StillUp if outside.clock.monotonic() < deadline => {
                 outside.clock.sleep(ASK_AGAIN).await;
             }
             Past::StillUp => bail!(
-                "this data folder is empty, and the member {name} at {address} seems to be up: \
-                 stop that one, or give this node another name and address"
+                "this data directory is empty, but member {name} at {address} appears to be \
+                 running: stop that member, or give this node a different name and address"
             ),
         }
     }
 }
 
-/// Whether the member that peers know is this very folder, as old as they remember it.
+/// Returns whether the peers know exactly the identity `own`, and remember no later boot of it.
 fn is_meant(own: &Identity, answers: &[Recollection]) -> bool {
     let mut known = answers.iter().filter_map(|answer| answer.member.as_ref()).peekable();
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
@@ -217,10 +219,10 @@ async fn ask_all(
     answers.into_iter().unzip()
 }
 
-/// Gives an empty folder the identity of the member that lost its disk.
+/// Writes the identity of the member that lost its disk into the empty data directory.
 ///
 /// # Errors
-/// If it cannot be written.
+/// Returns an error if the identity cannot be written.
 pub(super) async fn re_enter(
     seams: &Seams,
     name: &str,
@@ -228,7 +230,7 @@ pub(super) async fn re_enter(
 ) -> anyhow::Result<()> {
     tracing::warn!(
         name, node = %member.node, boot = member.boot,
-        "this data folder is empty: re-entering as a member that lost its disk, to be rebuilt"
+        "found an empty data directory; rejoined as an existing member to be rebuilt"
     );
     let identity = Identity::re_entering(&member, DiskId::from_bytes(seams.entropy.next_id()));
     let (disk, meta, now) = (Arc::clone(&seams.disk), Arc::clone(&seams.meta), seams.clock.wall());
@@ -275,7 +277,7 @@ mod tests {
         let other = NodeId::from_bytes(entropy.next_id());
 
         assert!(is_meant(&own, &[Recollection::default(), remembered(own.node, own.boot)]));
-        // It was another folder that was started more often, or another node's.
+        // The peers remember a directory with a higher boot count, or a different node.
         assert!(!is_meant(&own, &[remembered(own.node, own.boot + 1)]));
         assert!(!is_meant(&own, &[remembered(own.node, own.boot), remembered(other, 1)]));
         assert!(!is_meant(&own, &[Recollection::default()]));
@@ -305,7 +307,8 @@ mod tests {
         let foundation = Foundation::lay(seams).await.unwrap();
 
         assert!(foundation.identity.rebuilding);
-        // Peers hold against it what it lacks of what they remember.
+        // Peers treat a directory as rolled back if it is older than the last activity that they
+        // remember.
         assert!(foundation.memory.awakening.found > a_day_ahead);
     }
 }

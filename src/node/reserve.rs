@@ -1,9 +1,9 @@
-//! Room that a start needs on a full disk.
+//! Reserved disk space that lets a node start on a full disk.
 //!
-//! A start counts itself and opens the tables, and for both it writes: the rows in the tables' log
-//! go to files of their own before the log is removed. So a few files are kept while there is room,
-//! and a start that finds too little gives up as many of them as it needs: a node whose disk is
-//! full comes back, and serves what it has.
+//! Startup writes to the disk twice: it increments the boot count, and RocksDB flushes its
+//! write-ahead log to table files before it deletes the log. The node therefore preallocates a few
+//! reserve files while space is available. If too little space is free at startup, the node deletes
+//! as many of them as it needs, so that it can start and serve its data.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -13,21 +13,21 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::types::ByteCount;
 
-/// Starts that a full disk allows, if the tables' log is short.
+/// Number of reserve files. Each allows one start on a full disk if the write-ahead log is short.
 const FILES: usize = 4;
-/// The size of each, if the disk is not small.
+/// Maximum size of one reserve file.
 const FILE_MAX: ByteCount = ByteCount::mib(8);
-/// Each takes at most this part of what is free.
+/// A reserve file takes at most the free space divided by this number.
 const PART_OF_FREE: u64 = 256;
-/// What a start writes beside the rows of the log.
+/// Bytes written at startup in addition to the contents of the write-ahead log.
 const TIGHT: ByteCount = ByteCount::mib(4);
 
-/// What to do about the reserve.
+/// The change to make to the reserve files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Keep files of this size where there are none.
+    /// Create each missing file with this size in bytes.
     Keep(u64),
-    /// Give up as many as it takes to have so many bytes more.
+    /// Delete files until this many bytes have been freed.
     GiveUp(u64),
     Nothing,
 }
@@ -41,9 +41,9 @@ fn step(free: u64, needed: u64) -> Step {
     }
 }
 
-/// What a start writes at most.
+/// Returns an upper bound on the bytes that startup writes.
 fn needed(folder: &Path) -> u64 {
-    // The first start finds no tables.
+    // The tables do not exist yet at the first start.
     let files = fs::read_dir(folder.join("meta")).into_iter().flatten().flatten();
     let logs = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
     let rows = logs.filter_map(|log| log.metadata().ok()).map(|log| log.len());
@@ -54,10 +54,12 @@ fn file(folder: &Path, number: usize) -> PathBuf {
     folder.join(format!("reserve-{number}"))
 }
 
-/// Makes room for a start in `folder`, or keeps some for later ones.
+/// Frees reserved space in `folder` if startup needs it, and otherwise reserves space for later
+/// starts.
 ///
 /// # Errors
-/// If the folder cannot be asked or changed. What is merely not kept is no error.
+/// Returns an error if the directory cannot be inspected or modified. A failure to create a reserve
+/// file is not an error.
 pub(super) fn see_to(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let space = statvfs(folder)?;
@@ -73,13 +75,13 @@ pub(super) fn see_to(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes files until `lacking` bytes are free, or none is left.
+/// Deletes reserve files until `lacking` bytes have been freed or no file remains.
 fn give_up(folder: &Path, mut lacking: u64) -> io::Result<()> {
     for kept in (0..FILES).map(|number| file(folder, number)) {
         let Ok(facts) = fs::metadata(&kept) else { continue };
         fs::remove_file(&kept)?;
         let file = kept.display();
-        tracing::warn!(%file, "the disk is full: the start takes from its reserve");
+        tracing::warn!(%file, "disk is full; deleted a reserve file to make startup possible");
         lacking = lacking.saturating_sub(facts.len());
         if lacking == 0 {
             break;
@@ -88,11 +90,11 @@ fn give_up(folder: &Path, mut lacking: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Keeps one file, if the file system can do so without writing it.
+/// Creates one reserve file, if the file system can allocate its space without writing it.
 fn keep(path: &Path, size: u64) {
     let Ok(file) = OpenOptions::new().write(true).create_new(true).open(path) else { return };
     if let Err(error) = fallocate(&file, FallocateFlags::empty(), 0, size) {
-        tracing::debug!(%error, "no room is kept for starts on a full disk");
+        tracing::debug!(%error, "failed to reserve space for starting on a full disk");
         drop(fs::remove_file(path));
     }
 }

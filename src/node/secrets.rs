@@ -43,17 +43,19 @@ impl Secrets {
         Ok(Self { current, previous, previous_root, data_dir: config.node.data_dir.clone() })
     }
 
-    /// The certificates of `node`.
+    /// Derives the TLS certificates with which `node` authenticates to its peers.
     pub(super) fn identity(&self, node: NodeId) -> Result<PeerIdentity, NetError> {
         PeerIdentity::derive_with_previous(&self.current, self.previous.as_ref(), node)
     }
 
-    /// The cluster name for gossip. Nodes of older releases check it, and they have only the previous secret.
+    /// Returns the cluster name for gossip. It is derived from the previous secret during a
+    /// rotation, because nodes of older releases check the name and know only that secret.
     pub(super) fn gossip_name(&self) -> String {
         hex::encode(&self.previous.as_ref().unwrap_or(&self.current).derive("gossip")[..8])
     }
 
-    /// The tokens that the admin API accepts. A token derived from the previous secret is valid as long as that secret.
+    /// Returns the tokens that the admin API accepts. A token derived from the previous secret
+    /// stays valid for as long as that secret is configured.
     pub(super) fn admin_token(&self, token: &str) -> AdminToken {
         let is_derived = token == derived_admin_token(&self.current);
         match self.previous.as_ref().filter(|_| is_derived) {

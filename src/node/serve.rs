@@ -1,4 +1,5 @@
-//! A node on the real seams, from its configuration to its orderly stop.
+//! The lifecycle of a production node, from its configuration to its graceful shutdown, with the
+//! real clock, disks and network.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -50,53 +51,58 @@ use super::sizes;
 use super::start::{Foundation, Node, NodeSettings, Seams};
 use super::vault::VaultKeeper;
 
-/// What an upload holds in memory at most, near enough: queued chunks and read buffers.
+/// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
 const BYTES_PER_BODY: u64 = 2 << 20;
-/// How long requests under way may take after a stop was asked for.
+/// Time that in-flight requests get to finish during shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(10);
-/// The row of this node's own facts that keeps the address that peers were told.
+/// The key of the local row that stores the last advertised address.
 const ADVERTISED: &[u8] = b"advertised";
-/// The label of the key that seals credentials and encryption keys.
+/// The derivation label of the key that encrypts stored credentials and encryption keys.
 const STORED_SECRETS: &str = "stored secrets";
-/// With fewer a node is of no use.
+/// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
 const CONNECTIONS_MIN: usize = 16;
-/// This part of the connections is for operators, whatever clients do.
+/// The connection budget divided by this number is reserved for the admin port, regardless of
+/// client load.
 const PART_OF_OPERATORS: usize = 8;
 
 static STARTED: LazyLock<IntGauge> = LazyLock::new(|| {
-    metrics::gauge("quorate_started_seconds", "When the node started, in seconds since 1970.")
+    metrics::gauge(
+        "quorate_started_seconds",
+        "Start time of the node, in seconds since the Unix epoch.",
+    )
 });
 
-/// What a node is started with.
+/// The arguments of [`serve`].
 pub struct Start {
-    /// Its configuration, complete.
+    /// The configuration, with all generated values filled in.
     pub config: Config,
-    /// What was drawn for the configuration, and is to be kept in the data folder.
+    /// Values that were generated for the configuration and must be saved in the data directory.
     pub drawn: Option<Kept>,
-    /// What it means if the data folder is empty and peers know it as a member's.
+    /// The interpretation of an empty data directory if the peers know this node as a member.
     pub empty: EmptyFolder,
-    /// What there is to be once the cluster serves.
+    /// The root credential and the buckets to create once the cluster is serving.
     pub beginning: Beginning,
-    /// Told once the node is ready, and all that is there.
+    /// The channel that is notified once the node is ready and those resources exist.
     pub ready: oneshot::Sender<()>,
-    /// Where its tasks run.
+    /// The executor for the node's tasks.
     pub tasks: Arc<dyn Tasks>,
 }
 
-/// Runs a node until it is told to stop (SIGTERM or SIGINT). SIGHUP makes it read its certificate
-/// again.
+/// Runs a node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
 ///
 /// # Errors
-/// If it cannot start, or had to stop for a fault; the message says what to do.
+/// Returns an error if the node cannot start or must stop because of a fault. The message includes
+/// the remedy.
 pub async fn serve(start: Start) -> anyhow::Result<()> {
     start.config.check()?;
-    // From now on these signals do not end the process. The first of a container would not heed them at all.
+    // Install the handlers first, so that these signals no longer kill the process. Without a
+    // handler, PID 1 of a container would ignore them.
     let mut stop = Stop::watch()?;
-    let hangups = signal(SignalKind::hangup()).context("SIGHUP cannot be watched")?;
+    let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let running = tokio::select! {
         biased;
         () = stop.asked() => {
-            tracing::info!("stopped before it served");
+            tracing::info!("stopped during startup");
             return Ok(());
         }
         running = Box::pin(Running::start(start, hangups)) => running?,
@@ -106,7 +112,7 @@ pub async fn serve(start: Start) -> anyhow::Result<()> {
     told
 }
 
-/// A node that serves.
+/// A node that has started, with its listeners and its peer connections.
 struct Running {
     node: Arc<Node>,
     servers: Vec<Server>,
@@ -126,14 +132,14 @@ impl Running {
         let former = recall(&config, &secret, &outside, empty).await?;
         let connections = connections(&config)?;
         let seams = open_seams(&config, outside).await?;
-        // From here on the folder is this process's own.
+        // This process now holds the lock on the data directory.
         drawn.map_or(Ok(()), |drawn| drawn.keep(&config.node.data_dir))?;
         if let Some(member) = former {
             re_enter(&seams, &config.node.name, member).await?;
         }
         let certificate = certificates::open(&config)?;
         let mut foundation =
-            Foundation::lay(seams.clone()).await.context("the node cannot start")?;
+            Foundation::lay(seams.clone()).await.context("cannot start the node")?;
         foundation.previous_secret = secret.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
         warn_of_changes(&config.node, &foundation);
         let (transport, gossip) = join(&config, &secret, &foundation).await?;
@@ -144,7 +150,7 @@ impl Running {
             Arc::clone(&gossip) as Arc<dyn Gossip>,
         )
         .await
-        .context("the node cannot start")?;
+        .context("cannot start the node")?;
         if let Some(keeper) = VaultKeeper::of(&config.vault, &node)? {
             node.workers.start([keeper.watcher()]);
             node.catalog.rely_on_keeper(keeper);
@@ -152,7 +158,7 @@ impl Running {
         let control = control(&config, &node, secret, Discovery::start(&config, &node, &gossip))?;
         let servers = listen(&config, &control, certificate.as_ref(), connections).await?;
         if let Some(certificate) = certificate.clone() {
-            // It is set here alone.
+            // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
         }
         let begin = Begin {
@@ -166,11 +172,11 @@ impl Running {
         let renewing = certificates::follow(config, certificate, hangups, doors);
         seams.tasks.spawn("certificate", renewing.boxed()).detach();
         let site = node.coordinator.site();
-        tracing::info!(node = %site.node, boot = site.boot, "the node serves");
+        tracing::info!(node = %site.node, boot = site.boot, "node started");
         Ok(Self { node, servers, transport, gossip })
     }
 
-    /// Resolves when the process is told to stop, or must not go on.
+    /// Waits until the process receives a stop signal or a fatal fault occurs.
     async fn until_told(&self, stop: &mut Stop) -> anyhow::Result<()> {
         let (mut verdict, mut ended) = (self.node.membership.verdict(), self.gossip.ended());
         tokio::select! {
@@ -180,14 +186,14 @@ impl Running {
                 bail!("{}", reason.clone().unwrap_or_default())
             }
             Ok(reason) = ended.wait_for(Option::is_some) => bail!(
-                "gossip has ended, so this node stops ({}); start it again",
+                "the node stopped because gossip ended ({}); restart the node",
                 reason.clone().unwrap_or_default()
             ),
         }
     }
 
     async fn stop(self) {
-        tracing::info!("stopping: requests under way may finish");
+        tracing::info!("shutdown started; waiting for in-flight requests");
         let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
         futures_util::future::join_all(stops).await;
         self.node.stop().await;
@@ -196,7 +202,7 @@ impl Running {
     }
 }
 
-/// The signals that ask a process to end.
+/// The signals that request a graceful shutdown.
 struct Stop {
     terminate: Signal,
     interrupt: Signal,
@@ -205,8 +211,10 @@ struct Stop {
 impl Stop {
     fn watch() -> anyhow::Result<Self> {
         Ok(Self {
-            terminate: signal(SignalKind::terminate()).context("SIGTERM cannot be watched")?,
-            interrupt: signal(SignalKind::interrupt()).context("SIGINT cannot be watched")?,
+            terminate: signal(SignalKind::terminate())
+                .context("cannot install the SIGTERM handler")?,
+            interrupt: signal(SignalKind::interrupt())
+                .context("cannot install the SIGINT handler")?,
         })
     }
 
@@ -218,20 +226,21 @@ impl Stop {
     }
 }
 
-/// How many connections all HTTP ports may have together, so that files can always be opened.
+/// Returns the total connection limit for all HTTP listeners. The limit leaves enough file
+/// descriptors for the node's own files.
 fn connections(config: &Config) -> anyhow::Result<usize> {
     let (files, tcp_with_peers) = (raise_descriptor_limit(), pipes(config));
     let connections = connections_within(files).saturating_sub(tcp_with_peers);
-    tracing::info!(files, connections, tcp_with_peers, "files and connections may be open at once");
+    tracing::info!(files, connections, tcp_with_peers, "computed the file and connection limits");
     ensure!(
         connections >= CONNECTIONS_MIN,
-        "only {files} files may be open at once: raise the limit (LimitNOFILE in a unit of \
-         systemd, else ulimit -n)"
+        "the open-file limit of {files} is too low: raise it with LimitNOFILE in the systemd \
+         unit, or with ulimit -n"
     );
     Ok(connections)
 }
 
-/// How many TCP connections with peers there may be.
+/// Returns the maximum number of bulk TCP connections with peers.
 fn pipes(config: &Config) -> usize {
     if config.has_pipes() { pipes_within(raise_descriptor_limit()) } else { 0 }
 }
@@ -245,7 +254,7 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
     };
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
         super::reserve::see_to(&folder)
-            .with_context(|| format!("the data folder '{}' is unusable", folder.display()))?;
+            .with_context(|| format!("cannot use the data directory '{}'", folder.display()))?;
         let disk = FolderDisk::open(&folder)?;
         let segments = FolderDisk::open(&folder.join("segments"))?;
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
@@ -265,7 +274,7 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
     })
 }
 
-/// Where peers were told that this node is, the last time.
+/// Returns the address that this node advertised in its previous run.
 fn told_before(meta: &dyn MetaStore) -> Option<SocketAddr> {
     let stored = meta.get(Family::Local, ADVERTISED).ok().flatten()?;
     std::str::from_utf8(&stored).ok()?.parse().ok()
@@ -292,13 +301,15 @@ async fn join(
     if before != Some(advertise) {
         let (meta, mut batch) = (Arc::clone(&seams.meta), Batch::new());
         batch.put(Family::Local, ADVERTISED, advertise.to_string().into_bytes());
-        // If it is not kept, the next start may need the DNS.
+        // A failed write is harmless, except that the next start may depend on DNS.
         drop(blocking(&seams.tasks, move || meta.write(&[batch], Durability::Synced)).await);
     }
-    // By name, too: all peers may come back at other addresses before the DNS knows these.
+    // Also pass the names, because all peers may restart with new addresses that DNS does not have
+    // yet.
     let mut seeds: Vec<String> = config.cluster.peers.iter().map(ToString::to_string).collect();
     seeds.extend(found.iter().map(ToString::to_string));
-    // Members that were met before are found even if the configured peers are away.
+    // Previously seen members are seeds too, so the node finds the cluster even if the configured
+    // peers are down.
     seeds.extend(foundation.memory.book.all().iter().map(|known| known.address.to_string()));
     seeds.sort_unstable();
     seeds.dedup();
@@ -360,7 +371,7 @@ fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
     }
 }
 
-/// What the admin API asks.
+/// Creates the backend of the admin API.
 fn control(
     config: &Config,
     node: &Arc<Node>,
@@ -382,8 +393,8 @@ fn control(
     }))
 }
 
-/// Opens the HTTP ports and serves them, those of HTTPS with this certificate, and all together
-/// with so many connections.
+/// Starts all HTTP listeners. The HTTPS listeners use `certificate`, and all listeners share a
+/// budget of `connections`.
 async fn listen(
     config: &Config,
     control: &Arc<Control>,
@@ -416,7 +427,8 @@ async fn listen(
     Ok(ports.servers)
 }
 
-/// Opens the ports of the S3 and the key-value API, and returns the first for the console to call.
+/// Starts the listeners of the S3 and key-value APIs, and returns the S3 handler for the console to
+/// call.
 async fn open_clients_ports(
     ports: &mut Ports,
     config: &Config,
@@ -471,7 +483,7 @@ async fn open_clients_ports(
     Ok(Api::new(s3))
 }
 
-/// The HTTP ports of a node.
+/// The HTTP listeners of a node.
 struct Ports {
     environment: Environment,
     limits: Limits,
@@ -479,7 +491,7 @@ struct Ports {
 }
 
 impl Ports {
-    /// Binds one more and serves it.
+    /// Binds a listener and starts serving `service` on it.
     async fn open<S, F>(
         &mut self,
         name: &'static str,

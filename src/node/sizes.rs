@@ -1,12 +1,13 @@
-//! Sizes that suit the disk, where it is small.
+//! Segment and write buffer sizes, scaled down for small disks.
 //!
-//! A compaction gives a segment's room back once it has copied what lives there, and the tables
-//! write before they delete. Both need room that clients leave: two segments, and twice the write
-//! buffers. On a small disk the usual sizes would leave less for objects than for that, or clients
-//! would take it, and nothing could ever be freed. So segments get a 64th of the disk at most, and
-//! the write buffers a 32nd. Clients then leave less than a tenth (of 128 MiB or more):
+//! Compaction frees a segment only after it has copied the segment's live data, and RocksDB writes
+//! new files before it deletes old ones. Both need headroom that client writes must not use: two
+//! segments plus twice the write buffers. On a small disk, the default sizes would make the
+//! headroom larger than the space for objects, and without the headroom no space could ever be
+//! freed. A segment is therefore limited to 1/64 of the disk, and the write buffers to 1/32. The
+//! headroom is then less than 10% of any disk of at least 128 MiB:
 //!
-//! | disk | segment | write buffers | left by clients |
+//! | disk | segment | write buffers | headroom |
 //! |---|---|---|---|
 //! | 256 MiB | 4 MiB | 8 MiB | 24 MiB |
 //! | 1 GiB | 16 MiB | 32 MiB | 96 MiB |
@@ -15,27 +16,29 @@
 
 use crate::types::ByteCount;
 
-/// A segment gets this part of the disk at most, unless that is less than can be configured.
+/// A segment is limited to the disk size divided by this number, but not to less than
+/// [`SEGMENT_MIN`].
 const SEGMENT_PART: u64 = 64;
 const SEGMENT_MIN: ByteCount = ByteCount::mib(1);
 
-/// The same for the write buffers.
+/// The write buffers are limited to the disk size divided by this number, but not to less than
+/// [`BUFFERS_MIN`].
 const BUFFERS_PART: u64 = 32;
 const BUFFERS_MIN: ByteCount = ByteCount::mib(4);
 
-/// The size of a segment on a disk of `total` bytes.
+/// Returns the segment size for a disk of `total` bytes.
 pub(super) fn segment_size(configured: ByteCount, total: u64) -> ByteCount {
     fitted(configured, total / SEGMENT_PART, SEGMENT_MIN)
 }
 
-/// The write buffers of the tables on a disk of `total` bytes.
+/// Returns the total size of the RocksDB write buffers for a disk of `total` bytes.
 pub(super) fn write_buffers(configured: ByteCount, total: u64) -> ByteCount {
     fitted(configured, total / BUFFERS_PART, BUFFERS_MIN)
 }
 
 fn fitted(configured: ByteCount, part: u64, least: ByteCount) -> ByteCount {
     match part {
-        // The file system does not tell its size.
+        // The file system does not report its size.
         0 => configured,
         _ => configured.min(ByteCount(part).max(least)),
     }

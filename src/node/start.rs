@@ -1,4 +1,5 @@
-//! Builds a node from its settings and its seams. The simulation calls the same functions.
+//! Construction of a node from its settings and its injected dependencies. The simulation calls the
+//! same functions as production.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -35,44 +36,44 @@ use super::handler::Switchboard;
 use super::peers::KnownPeers;
 use super::sizes;
 
-/// Copies of the rows of a bucket that says nothing else.
+/// The default replication factor of a bucket.
 pub(super) const COPIES: usize = 3;
 
-/// What a node is told.
+/// The settings of a node, derived from its configuration.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
-    /// The operator's name for it.
+    /// The node's name, as shown in tables and logs.
     pub name: String,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: Zone,
-    /// What it may hold.
+    /// The node's capacity, which determines its share of the partitions.
     pub capacity: ByteCount,
-    /// Whether it refuses to hold more.
+    /// Whether the node rejects new data once it reaches its capacity.
     pub capacity_is_limit: bool,
-    /// Where it keeps bodies.
+    /// The directories that store object data.
     pub disks: DiskFolders,
-    /// From which keys for stored secrets are derived.
+    /// Key material from which the keys that encrypt stored secrets are derived.
     pub secret: [u8; 32],
-    /// Sizes and bounds of the catalogue.
+    /// Size and concurrency limits of the catalog.
     pub limits: CatalogLimits,
-    /// What all downloads together read before their clients ask for it.
+    /// Total memory that all downloads may use for read-ahead.
     pub read_ahead: ByteCount,
-    /// How long it authorises requests from its own copies of buckets and credentials while it is cut off from
-    /// most members.
+    /// Maximum time for which the node authorizes requests from its local copy of the registry
+    /// while it cannot reach a majority of the members.
     pub auth_stale_max: Duration,
-    /// How long coordinators wait.
+    /// Timeouts of the request coordinator.
     pub patience: Patience,
-    /// The size of a segment file, if the disk is not small.
+    /// Size of a segment file. Small disks use a smaller size.
     pub segment_size: ByteCount,
-    /// How much it keeps for owners that are away.
+    /// Limits on the hints that the node stores for unreachable replicas.
     pub hints: HintLimits,
-    /// How its copies are compared with others.
+    /// Settings of anti-entropy repair.
     pub repair: RepairSettings,
-    /// How thoroughly it looks after its bytes.
+    /// The scrub interval and the rate limit for fetching missing data.
     pub upkeep: UpkeepSettings,
-    /// When it frees bytes that lost their name.
+    /// Settings of garbage collection for unreferenced object data.
     pub collection: CollectionSettings,
-    /// What its configuration says of storage classes.
+    /// The storage class settings from the configuration.
     pub classes: ClassSettings,
 }
 
@@ -87,64 +88,66 @@ impl NodeSettings {
     }
 }
 
-/// The seams that a node needs before it has an identity.
+/// The injected dependencies that a node needs before it has an identity.
 #[derive(Clone)]
 pub struct Seams {
-    /// Clocks.
+    /// The source of wall-clock and monotonic time.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
+    /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
-    /// Tasks.
+    /// The executor for background and blocking tasks.
     pub tasks: Arc<dyn Tasks>,
-    /// Its folder.
+    /// The data directory.
     pub disk: Arc<dyn Disk>,
-    /// Its folder of segments.
+    /// The segment directory inside the data directory.
     pub segments: Arc<dyn Disk>,
-    /// The folders of its other disks.
+    /// Access to the directories in `node.disks`.
     pub mounts: Arc<dyn Mounts>,
-    /// Its tables.
+    /// The store for the metadata tables.
     pub meta: Arc<dyn MetaStore>,
 }
 
-/// Why a node did not start.
+/// An error that prevented a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its disk.
+    /// A disk operation failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Its folder.
+    /// The node's identity could not be read, validated or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Its stored records.
+    /// The stored records could not be loaded.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
-    /// Its keys.
-    #[error("keys cannot be derived from the cluster secret")]
+    /// Key derivation from the cluster secret failed.
+    #[error("cannot derive keys from the cluster secret")]
     Secrets,
 }
 
-/// Who a node is and what it has on disk, before it talks to anybody.
+/// The identity and the stored state of a node, loaded before the node contacts any peer.
 pub struct Foundation {
-    /// Its seams.
+    /// The injected dependencies.
     pub seams: Seams,
-    /// Its identity, this start counted.
+    /// The node's identity, with the boot count already incremented for this start.
     pub identity: Identity,
-    /// Its clock and actors; also what rides in the headers of frames.
+    /// The node context: the HLC, the writer identities, and the state that is sent in frame
+    /// headers.
     pub site: Arc<Site>,
-    /// The layout in force.
+    /// The holder of the current layout.
     pub holder: Arc<LayoutHolder>,
-    /// What it knows from earlier.
+    /// Membership state from earlier runs, such as the address book.
     pub memory: Memory,
     /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster secret.
     pub(super) previous_secret: Option<[u8; 32]>,
 }
 
 impl Foundation {
-    /// Reads or makes the identity and counts this start durably.
+    /// Reads or creates the node's identity, durably increments its boot count, and loads the
+    /// stored layout.
     ///
     /// # Errors
-    /// [`StartError::Identity`] if the folder is damaged, full or read-only, or older than peers
-    /// remember.
+    /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
+    /// than the peers remember.
     pub async fn lay(seams: Seams) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&seams.disk), Arc::clone(&seams.entropy));
         let identity = blocking(&seams.tasks, move || Identity::start(&disk, &*entropy))
@@ -155,7 +158,8 @@ impl Foundation {
             .meta
             .get(Family::Local, HYBRID_TIME_KEY)?
             .and_then(|bytes| Some(HybridTime(u64::from_le_bytes(bytes[..].try_into().ok()?))));
-        // A stamp that was minted and not stored may be minted again: its dot tells them apart.
+        // An HLC timestamp that was assigned but not stored may be assigned again. The dots of the
+        // two writes still differ.
         let floor = highest.unwrap_or_default();
         let site = Site::new(
             identity.node,
@@ -173,38 +177,38 @@ impl Foundation {
 pub struct Node {
     /// Membership and the layout.
     pub membership: Arc<Membership>,
-    /// Buckets and credentials.
+    /// The registry of buckets and credentials.
     pub directory: Directory,
-    /// Objects and values.
+    /// The catalog of objects and key-value entries.
     pub catalog: Catalog,
-    /// Extents.
+    /// The store for extents.
     pub blobs: Blobs,
-    /// Quorum requests.
+    /// The coordinator of quorum requests.
     pub coordinator: Coordinator,
-    /// What it keeps for owners that are away.
+    /// Hinted handoff for unreachable replicas.
     pub hints: Arc<Hints>,
-    /// What compares its copies with others.
+    /// Anti-entropy repair.
     pub repair: Arc<Repair>,
-    /// Members that come and go.
+    /// Membership changes and rebalancing.
     pub topology: Topology,
-    /// Its seams.
+    /// The injected dependencies.
     pub seams: Seams,
-    /// What it was told.
+    /// The settings that the node was started with.
     pub settings: NodeSettings,
-    /// What its HTTPS ports show, once they are open.
+    /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
-    /// Counts degraded, unreadable and lost objects.
+    /// The monitor that counts degraded, unreadable and lost objects.
     pub object_monitor: Arc<ObjectMonitor>,
-    /// What goes on beside requests.
+    /// The background workers.
     pub(super) workers: Workers,
 }
 
 impl Node {
-    /// Recovers what is on disk, wires the parts, and serves peers from then on. Nothing works in the
-    /// background before all is wired.
+    /// Recovers the on-disk state, wires the components together, and starts serving peers. No
+    /// background worker runs until the wiring is complete.
     ///
     /// # Errors
-    /// [`StartError`] if the disk cannot be recovered.
+    /// Returns a [`StartError`] if the on-disk state cannot be recovered.
     pub async fn start(
         settings: NodeSettings,
         foundation: Foundation,
@@ -294,7 +298,7 @@ impl Node {
         }
     }
 
-    /// Publishes who this node is, and starts what runs beside requests.
+    /// Publishes this node's state through gossip and starts its background tasks.
     fn begin_to_speak(self: &Arc<Self>) {
         let gossip = self.membership.gossip();
         let gib = u32::try_from(self.settings.capacity.0.div_ceil(1 << 30)).unwrap_or(u32::MAX);
@@ -307,7 +311,8 @@ impl Node {
             cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
         );
         if self.coordinator.replica().standings().rebuilt.is_under_way() {
-            // At once: until it is known how much there is, that it has nothing yet.
+            // Publish the rebuild immediately, before the partition count is known, so that peers
+            // do not rely on this node's data.
             gossip.publish(crate::membership::facts::REBUILDING, "0/0".to_owned());
         }
         let started = self.seams.clock.wall().0.to_string();
@@ -328,7 +333,8 @@ impl Node {
         self.start_workers();
     }
 
-    /// Lets this node vote once its folder is known to be whole, and no more once it is not.
+    /// Enables voting once the peers confirm that the data directory is current, and disables
+    /// voting if the directory turns out to be rolled back.
     async fn judge_votes(self: Arc<Self>) {
         let (mut confirmed, mut verdict) = (self.membership.confirmed(), self.membership.verdict());
         let standings = Arc::clone(self.coordinator.replica().standings());
@@ -353,18 +359,20 @@ impl Node {
         }
     }
 
-    /// Makes everything durable that is derived, after the listeners were stopped.
+    /// Flushes pending commits and checkpoints the segment logs. Call this after the listeners have
+    /// stopped.
     pub async fn stop(&self) {
         if let Err(error) = self.coordinator.replica().flush().await {
-            tracing::error!(%error, "the last commits failed");
+            tracing::error!(%error, "failed to flush pending commits during shutdown");
         }
         if let Err(error) = self.blobs.segments().checkpoint().await {
-            tracing::error!(%error, "the last checkpoint failed");
+            tracing::error!(%error, "failed to checkpoint the segments during shutdown");
         }
     }
 }
 
-/// What a node holds itself, and what guards and accompanies that, before the node knows of peers.
+/// The node's local storage with its guards and write hooks, which is opened before the node knows
+/// any peer.
 struct OwnCopies {
     replica: Arc<Replica>,
     segments: Disks,
@@ -399,7 +407,8 @@ impl OwnCopies {
                 Arc::clone(&directory) as Arc<dyn Guard>,
                 Arc::clone(&standings) as Arc<dyn Guard>,
                 SmallBodies::beside(&segments),
-                // Last, for it counts what the others let in.
+                // This guard must be last, because it counts the writes that the other guards
+                // accepted.
                 Arc::clone(&kept) as Arc<dyn Guard>,
             ],
             companions,
@@ -410,8 +419,11 @@ impl OwnCopies {
     }
 }
 
-/// How many copies rows of the buckets are to have; a new bucket may have the usual number, and one that this
-/// node has not heard of any. Tombstones of deleted buckets still lie on as many owners as those had.
+/// Returns a function that computes the range of replication factors in use.
+///
+/// The range always includes the default factor, which a new bucket may use. While the registry is
+/// not ready, an unknown bucket could have any factor, so the minimum is 1. The maximum includes
+/// deleted buckets, because their tombstones are still stored on all of their replicas.
 fn copies_in_use(directory: Directory) -> Box<dyn Fn() -> CopiesInUse + Send + Sync> {
     Box::new(move || {
         let living = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();

@@ -1,4 +1,5 @@
-//! What a node does beside requests.
+//! Startup of all background workers, and the workers that checkpoint segments and publish node
+//! statistics.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,14 +11,14 @@ use crate::env::{Next, Step, Worker, blocking};
 use super::figures;
 use super::start::Node;
 
-/// How often the segments' derived rows are made durable, which bounds recovery.
+/// Interval between checkpoints of the segment index. It bounds the recovery time after a crash.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 
-/// How often facts about this node are published.
+/// Interval at which this node publishes its disk usage and updates its metrics.
 const FACTS_EVERY: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Starts everything that goes on beside requests for as long as there is this node.
+    /// Starts every background worker. The workers run for as long as the node exists.
     pub(super) fn start_workers(self: &Arc<Self>) {
         self.workers.start(self.blobs.workers());
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
@@ -37,7 +38,7 @@ impl Node {
             async move {
                 let done = node.upgrade()?.blobs.segments().checkpoint().await;
                 if let Err(error) = &done {
-                    tracing::error!(%error, "the segments' checkpoint failed");
+                    tracing::error!(%error, "failed to checkpoint the segments");
                 }
                 Some(Next::after(CHECKPOINT_EVERY).telling(&done))
             }

@@ -12,7 +12,7 @@ use crate::env::deadline_in;
 
 use super::monitor::ObjectMonitor;
 
-/// A page ends after this many objects, or after this time, whichever comes first.
+/// A page ends after this many objects or after [`PAGE_TIME`], whichever comes first.
 const PAGE_OBJECTS: usize = 1000;
 const PAGE_TIME: Duration = Duration::from_secs(2);
 
@@ -24,7 +24,7 @@ pub struct ListCursor {
     position: ShardCursor,
 }
 
-/// A text that is not a valid [`ListCursor`].
+/// The error for text that is not a valid [`ListCursor`].
 #[derive(Debug, thiserror::Error)]
 #[error("invalid cursor: pass the `next` value of the previous page unchanged")]
 pub struct InvalidCursor;
@@ -51,12 +51,12 @@ impl FromStr for ListCursor {
     }
 }
 
-/// What to list.
+/// The parameters of a listing.
 #[derive(Clone, Debug)]
 pub struct ListQuery {
-    /// The buckets, ordered by name.
+    /// The buckets to list, ordered by name.
     pub buckets: Vec<Arc<BucketRecord>>,
-    /// Only objects with this availability or a worse one are listed.
+    /// The least severe availability state to include.
     pub at_least: Availability,
     /// The position to start at.
     pub cursor: ListCursor,
@@ -65,11 +65,11 @@ pub struct ListQuery {
 /// One page of the listing. It may be empty although more pages follow.
 #[derive(Debug, Default)]
 pub struct ListPage {
-    /// Each object, with the name of its bucket.
+    /// The matching objects, each with the name of its bucket.
     pub objects: Vec<(String, ObjectAtRisk)>,
-    /// Object versions that were examined.
+    /// Number of object versions that were examined.
     pub examined: u64,
-    /// Objects that are unreadable but not lost, and that the query excluded.
+    /// Number of objects that are unreadable but not lost, and that the query excluded.
     pub unreadable_omitted: u64,
     /// Shards that could not be examined, each with the name of its bucket and the cause.
     pub skipped: Vec<(String, u16, InspectError)>,
@@ -90,7 +90,7 @@ impl ListPage {
 }
 
 impl ObjectMonitor {
-    /// Examines objects from the query's cursor on, and returns one page of those that match.
+    /// Examines objects starting at the query's cursor, and returns one page of matching objects.
     pub async fn list(&self, query: ListQuery) -> ListPage {
         let ListQuery { buckets, at_least, cursor: start } = query;
         let deadline = deadline_in(self.clock(), PAGE_TIME);

@@ -1,17 +1,22 @@
 //! Cluster-wide counts of degraded, unreadable and lost objects.
 //!
-//! Each index shard is scanned in the background by the first node of its preference list that is up. `quorate status`
-//! gathers the nodes' counts, together with their records of shards that lost all replicas.
+//! Each index shard is scanned in the background by the first running node in its preference list.
+//! `quorate status` gathers the counts of all nodes, together with their records of shards that
+//! lost all replicas.
 //!
 //! # Invariants
-//! 1. Counts start from object metadata, so bytes that no object refers to are never counted.
-//! 2. Counts of degraded and unreadable objects are discarded when the set of nodes that are down changes.
-//! 3. A result that does not cover every object is marked as incomplete, and its counts are lower bounds.
+//! 1. Scans start from object records, so data that no object refers to is never counted.
+//! 2. Counts of degraded and unreadable objects are discarded whenever a node goes down or returns.
+//! 3. A result that does not cover every object is marked as incomplete, and its counts are lower
+//!    bounds.
 //!
 //! # Failure handling
-//! - *A scan takes hours.* Its counts are reported while it runs, so the first unreadable object makes health critical.
-//! - *A node does not respond, or runs an older release.* Its shards are missing from the result, which is incomplete.
-//! - *The node that recorded a loss fails.* It has forwarded its records to the next member, which does the same.
+//! - *A scan takes hours.* Partial counts are reported while the scan runs, so the first unreadable
+//!   object makes the health critical.
+//! - *A node does not respond, or runs an older release.* Its shards are missing from the result,
+//!   which is marked as incomplete.
+//! - *The node that recorded a loss fails.* The records survive, because each member forwards them
+//!   to the next member.
 
 mod listing;
 mod monitor;

@@ -22,24 +22,24 @@ use crate::types::NodeId;
 use super::scanner::ScanState;
 use super::tally::Tally;
 
-/// Requests about object health.
+/// The id of the RPC service for object health.
 pub const OBJECT_HEALTH_SERVICE: ServiceId = ServiceId(14);
 
-/// How long a request waits for a scan to finish before it reports partial counts.
+/// Maximum time that a request waits for a scan to finish before it reports partial counts.
 pub(super) const SCAN_WAIT: Duration = Duration::from_millis(1500);
 
-/// How long a peer may take to respond.
+/// Timeout for a peer's response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a gathered result serves unauthenticated health probes.
+/// Time for which a gathered result is reused for unauthenticated health probes.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 
-/// What the caller knows about missing bytes from other sources.
+/// Evidence of missing object data that the caller has from other sources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Evidence {
-    /// Nothing suggests that bytes are missing.
+    /// Nothing suggests that data is missing.
     None,
-    /// Anti-entropy reports missing bytes, so a clean result of an earlier scan is out of date.
+    /// Anti-entropy reports missing data, so a clean result from an earlier scan is out of date.
     BytesMissing,
 }
 
@@ -55,26 +55,26 @@ enum Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterObjects {
-    /// Objects by availability.
+    /// Object counts by availability.
     pub tally: Tally,
-    /// Shards that lost all replicas, and what the operator acknowledged.
+    /// The shards that lost all replicas, and the losses that the operator has acknowledged.
     pub losses: LossRecords,
 }
 
-/// Scans this node's shards, and gathers the results of all nodes.
+/// The monitor that scans this node's index shards and gathers the results of all nodes.
 pub struct ObjectMonitor {
     pub(super) catalog: Catalog,
     pub(super) gossip: Arc<dyn Gossip>,
     pub(super) state: Mutex<ScanState>,
-    /// Wakes the scanner for a request.
+    /// Signal that wakes the scanner when a request arrives.
     pub(super) wake: Arc<Notify>,
-    /// The number of the last request that the scanner has served.
+    /// The sequence number of the last request that the scanner has served.
     pub(super) served: watch::Sender<u64>,
     cached: tokio::sync::Mutex<Option<(Monotonic, ClusterObjects)>>,
 }
 
 impl ObjectMonitor {
-    /// A monitor of this catalog. It scans only once its workers run.
+    /// Creates a monitor for `catalog`. Scanning begins when its worker is started.
     #[must_use]
     pub fn new(catalog: Catalog, gossip: Arc<dyn Gossip>) -> Arc<Self> {
         let (state, wake, cached) = <_>::default();
@@ -89,24 +89,26 @@ impl ObjectMonitor {
         self.catalog.coordinator().site().node
     }
 
-    /// The members that are down, as this node sees them.
+    /// Returns the members that this node sees as down.
     pub(super) fn down_members(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let peers = self.catalog.coordinator().peers();
         let members = layout.members().iter().map(|member| member.node);
         members.filter(|node| *node != self.me() && peers.liveness(*node) != Liveness::Up).collect()
     }
 
-    /// The other members that are up, in the layout's order.
+    /// Returns the other members that are up, in layout order.
     pub(super) fn live_peers(&self, layout: &Layout) -> Vec<NodeId> {
         let down = self.down_members(layout);
         let members = layout.members().iter().map(|member| member.node);
         members.filter(|node| *node != self.me() && !down.contains(node)).collect()
     }
 
-    /// The counts and loss records of all members that are up. Small clusters are scanned during the call.
+    /// Gathers the counts and loss records of all members that are up. In a small cluster, the scan
+    /// finishes during the call.
     ///
     /// # Errors
-    /// If the cluster is not initialized, or this node's loss records cannot be read.
+    /// Returns an error if the cluster is not initialized, or if this node's loss records cannot be
+    /// read.
     pub async fn gather(&self, evidence: Evidence) -> Result<ClusterObjects, ReplicationError> {
         let layout = self.catalog.coordinator().layout()?;
         let request = Request::Report { evidence };
@@ -126,10 +128,11 @@ impl ObjectMonitor {
         Ok(total)
     }
 
-    /// As [`ObjectMonitor::gather`], at a bounded rate, for callers that present no credentials.
+    /// Works like [`ObjectMonitor::gather`], but caches the result to limit the load that
+    /// unauthenticated callers can cause.
     ///
     /// # Errors
-    /// As [`ObjectMonitor::gather`].
+    /// Returns the same errors as [`ObjectMonitor::gather`].
     pub async fn gather_cached(&self) -> Result<ClusterObjects, ReplicationError> {
         let mut cached = self.cached.lock().await;
         let now = self.clock().monotonic();
@@ -144,7 +147,7 @@ impl ObjectMonitor {
     /// Acknowledges every loss in `known`, on this node and on all members that are up.
     ///
     /// # Errors
-    /// If this node cannot store the acknowledgement.
+    /// Returns an error if this node cannot store the acknowledgement.
     pub async fn acknowledge(&self, known: &ClusterObjects) -> Result<(), ReplicationError> {
         let mut losses = known.losses.clone();
         losses.acknowledge_shards();
@@ -158,7 +161,7 @@ impl ObjectMonitor {
         Ok(())
     }
 
-    /// Sends loss records to a peer; returns whether it stored them.
+    /// Sends loss records to `peer`, and returns whether the peer stored them.
     pub(super) async fn send_losses(&self, peer: NodeId, losses: LossRecords) -> bool {
         self.call(peer, &Request::StoreLosses { losses }).await.is_some()
     }
@@ -169,8 +172,8 @@ impl ObjectMonitor {
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
         let response = call_at_length(transport, self.clock(), service, message, deadline).await;
-        let response =
-            response.inspect_err(|error| tracing::debug!(%peer, %error, "health request failed"));
+        let response = response
+            .inspect_err(|error| tracing::debug!(%peer, %error, "object health request failed"));
         decode_message(&response.ok()?.body).ok()
     }
 
@@ -192,7 +195,7 @@ impl ObjectMonitor {
     /// Serves a peer's request.
     ///
     /// # Errors
-    /// [`HandlerError`] if the request is malformed or storage fails.
+    /// Returns a [`HandlerError`] if the request is malformed or a storage operation fails.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         let failed = |error: &dyn std::fmt::Display| HandlerError::Failed(error.to_string());
         let request = decode_message(&request.body)

@@ -22,8 +22,9 @@ use super::tally::Tally;
 static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_objects_at_risk",
-        "Object versions that are not at full redundancy, in the index shards that this node scans. The state is \
-         degraded, unreadable or lost. Sum over all nodes.",
+        "Number of object versions without full redundancy in the index shards that this node \
+         scans. The state label is degraded, unreadable or lost. Sum over all nodes for the \
+         cluster total.",
         &["state"],
     )
 });
@@ -31,35 +32,41 @@ static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_lost_shards",
-        "Index shards that lost all their replicas and whose loss is not acknowledged.",
+        "Number of index shards that lost all their replicas and whose loss has not been \
+         acknowledged.",
     )
 });
 
-/// The gossip fact that is not empty while a node fails to fetch extents that objects refer to.
+/// The gossip key whose value is non-empty while a node fails to fetch extents that objects refer
+/// to.
 const UNFETCHABLE_FACT: &str = "unfetchable";
 
-/// How often the scanner checks whether a scan is due. It is also the shortest pause between unrequested scans.
+/// Interval at which the scanner checks whether a scan is due. It is also the shortest pause
+/// between unrequested scans.
 const TICK: Duration = Duration::from_secs(5);
 
 /// After a scan that found problems, the scanner pauses for this many times the scan's duration.
 const PAUSE_FACTOR: u32 = 4;
 
-/// The pause after a clean scan of a stable cluster: at least this long, and this many times the scan's duration.
+/// Minimum pause after a clean scan of a stable cluster. The pause is also at least
+/// [`ROUTINE_PAUSE_FACTOR`] times the scan's duration.
 const ROUTINE_PAUSE: Duration = Duration::from_secs(600);
 const ROUTINE_PAUSE_FACTOR: u32 = 100;
 
-/// A scan runs at full speed for this long. After that it sleeps as long as it works.
+/// Time for which a scan runs at full speed. After that, the scan sleeps for as long as it works.
 const UNTHROTTLED_TIME: Duration = SCAN_WAIT;
 
-/// How often unchanged loss records are forwarded again, in case the receiver was rebuilt.
+/// Interval at which unchanged loss records are forwarded again, in case the receiver was rebuilt.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Signs that bytes may have been lost or restored. They change seldom, and each change starts a scan at once.
+/// Cluster state whose change indicates that data may have been lost or restored. It rarely
+/// changes, and each change starts a scan immediately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Conditions {
-    /// The version that began the last plan, and whether that plan is still running.
+    /// The layout version that started the last plan, and whether that plan is still running.
     plan: (Option<LayoutVersion>, bool),
-    /// For each node: its boot count, and whether it serves, is being rebuilt, and fails to fetch referenced extents.
+    /// For each node: its id, its boot count, and three flags (serving, being rebuilt, failing to
+    /// fetch referenced extents).
     nodes: Vec<(NodeId, u32, [bool; 3])>,
 }
 
@@ -69,14 +76,15 @@ struct FinishedScan {
     duration: Duration,
 }
 
-/// The results of this node's scans, which are valid while exactly the members in `down` are down.
+/// The results of this node's scans. They are valid only while the set of members that are down
+/// equals `down`.
 pub(super) struct ScanState {
     down: BTreeSet<NodeId>,
     /// Incremented whenever `down` changes, which aborts the running scan.
     generation: u64,
     result: Tally,
     finished: Option<FinishedScan>,
-    /// The start and the counts of the scan in progress.
+    /// The start time and the partial counts of the scan in progress.
     running: Option<(Monotonic, Tally)>,
     requests: u64,
     evidence: Evidence,
@@ -106,7 +114,8 @@ impl ScanState {
         }
     }
 
-    /// Registers a request. Returns its number, and whether scans take too long for it to wait.
+    /// Registers a request. Returns its sequence number, and whether scans take too long for the
+    /// request to wait for one.
     pub(super) fn request(
         &mut self,
         down: &BTreeSet<NodeId>,
@@ -123,7 +132,7 @@ impl ScanState {
         (self.requests, running.max(finished).is_some_and(|duration| duration > SCAN_WAIT))
     }
 
-    /// The best counts so far.
+    /// Returns the last result, raised to the counts of the scan in progress.
     pub(super) fn tally(&self) -> Tally {
         let mut tally = self.result.clone();
         if let Some((_, running)) = &self.running {
@@ -132,7 +141,8 @@ impl ScanState {
         tally
     }
 
-    /// Whether a scan should start. After a scan with problems the pause is at least `least_pause`.
+    /// Returns whether a scan should start. After a scan that found problems, the pause is at least
+    /// `least_pause`.
     fn is_due(&self, conditions: &Conditions, least_pause: Duration, now: Monotonic) -> bool {
         let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
             return true;
@@ -152,7 +162,7 @@ struct Scanner {
     monitor: Arc<ObjectMonitor>,
     /// Whether [`UNFETCHABLE_FACT`] is set.
     has_unfetchable: bool,
-    /// The loss records that were last forwarded, their receiver and the time.
+    /// The loss records that were last forwarded, with their receiver and the time of sending.
     forwarded: Option<(LossRecords, NodeId, Monotonic)>,
 }
 
@@ -179,7 +189,8 @@ impl Scanner {
         }
     }
 
-    /// Forwards the loss records to the next member that is up, so that they travel around all members.
+    /// Forwards the loss records to the next member that is up, so that they eventually reach every
+    /// member.
     async fn forward_losses(&mut self, layout: &Layout) -> Result<(), ReplicationError> {
         let monitor = &self.monitor;
         let directory = monitor.catalog.directory();
@@ -204,7 +215,7 @@ impl Scanner {
 }
 
 impl ObjectMonitor {
-    /// The worker that scans this node's shards.
+    /// Returns the worker that scans this node's index shards.
     #[must_use]
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
@@ -266,7 +277,7 @@ impl ObjectMonitor {
         if tally.lost() > state.result.lost() {
             tracing::error!(
                 objects = tally.lost(),
-                "objects with lost bytes were found; run quorate object list --lost"
+                "found objects whose data is lost; run 'quorate object list --lost'"
             );
         }
         (state.result, state.finished) = (tally, Some(finished));
@@ -321,7 +332,8 @@ impl ObjectMonitor {
         true
     }
 
-    /// Slows a long scan down, further while clients wait, and exports its counts so far.
+    /// Throttles a long scan and exports its partial counts. The pause is longer while client
+    /// requests are waiting.
     async fn throttle(&self, scan_started: Monotonic, page_started: Monotonic) {
         let now = self.clock().monotonic();
         if now.since(scan_started) > UNTHROTTLED_TIME {
@@ -332,14 +344,15 @@ impl ObjectMonitor {
         }
     }
 
-    /// Forgets the acknowledgement of lost objects that were restored or deleted, so that a later loss is reported.
+    /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
+    /// loss is reported again.
     async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
         let directory = self.catalog.directory();
         if directory.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
             let lower =
                 |losses: &mut LossRecords| losses.set_acknowledged_objects(shard, unreadable);
             if let Err(error) = directory.update_losses(lower).await {
-                tracing::warn!(%error, "loss records could not be updated");
+                tracing::warn!(%error, "failed to update the loss records");
             }
         }
     }

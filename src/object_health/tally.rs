@@ -1,4 +1,5 @@
-//! Counts of objects by availability, and how partial counts combine (pure).
+//! Object counts by availability, and the rules for merging partial counts. This module performs no
+//! I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +10,14 @@ use crate::catalog::InspectedPage;
 use crate::directory::ShardId;
 use crate::ring::Partition;
 
-/// The objects of one index shard that clients cannot read.
+/// Counts of the objects in one index shard that clients cannot read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShardTally {
-    /// Object versions that nodes or disks which are down may still hold.
+    /// Number of unreadable object versions whose data may still exist on nodes or disks that are
+    /// down.
     pub unreadable: u64,
-    /// Object versions whose bytes are lost.
+    /// Number of object versions whose data is lost.
     pub lost: u64,
     /// Whether every replica of the shard is down, so that its objects cannot be counted.
     pub is_offline: bool,
@@ -25,38 +27,38 @@ pub struct ShardTally {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tally {
-    /// Object versions that were examined.
+    /// Number of object versions that were examined.
     pub examined: u64,
-    /// Object versions that are readable with reduced redundancy.
+    /// Number of object versions that are readable with reduced redundancy.
     pub degraded: u64,
-    /// The shards that have objects which clients cannot read.
+    /// The shards that contain unreadable or lost objects.
     pub shards: BTreeMap<ShardId, ShardTally>,
-    /// Partitions in which referenced bytes would be missing even with every node up.
+    /// Partitions in which referenced data would be missing even if every node were up.
     pub incomplete_partitions: BTreeSet<Partition>,
-    /// Whether some shards were not scanned to their end.
+    /// Whether some shards were not scanned completely.
     pub is_partial: bool,
 }
 
 impl Tally {
-    /// A tally of shards that were not scanned.
+    /// Returns an empty tally that is marked as incomplete.
     #[must_use]
     pub fn unknown() -> Self {
         Self { is_partial: true, ..Self::default() }
     }
 
-    /// Object versions that are unreadable and not known to be lost.
+    /// Returns the number of object versions that are unreadable but not known to be lost.
     #[must_use]
     pub fn unreadable(&self) -> u64 {
         self.shards.values().map(|shard| shard.unreadable).fold(0, u64::saturating_add)
     }
 
-    /// Object versions whose bytes are lost.
+    /// Returns the number of object versions whose data is lost.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.shards.values().map(|shard| shard.lost).fold(0, u64::saturating_add)
     }
 
-    /// Whether every object was examined and is at full redundancy.
+    /// Returns whether every object was examined and has full redundancy.
     pub(super) fn is_clean(&self) -> bool {
         self.degraded == 0 && self.shards.is_empty() && !self.is_partial
     }
@@ -74,7 +76,8 @@ impl Tally {
         }
     }
 
-    /// Adds another node's tally. Two nodes that disagree on who is down may both have scanned a shard.
+    /// Adds another node's tally. Two nodes that disagree about which members are down may both
+    /// have scanned the same shard.
     pub(super) fn add_node(&mut self, other: &Self) {
         self.examined = self.examined.saturating_add(other.examined);
         self.degraded = self.degraded.saturating_add(other.degraded);
@@ -82,7 +85,7 @@ impl Tally {
         self.merge_details(other);
     }
 
-    /// Raises this tally to what an unfinished scan of the same shards has found so far.
+    /// Raises each count to the value that an unfinished scan of the same shards has reached.
     pub(super) fn raise_to(&mut self, running: &Self) {
         self.examined = self.examined.max(running.examined);
         self.degraded = self.degraded.max(running.degraded);
@@ -93,7 +96,8 @@ impl Tally {
         self.incomplete_partitions.extend(&other.incomplete_partitions);
         for (shard, theirs) in &other.shards {
             let mine = self.shards.entry(*shard).or_default();
-            // An object that one scan found unreadable and the other lost is one object.
+            // An object that one scan found unreadable and the other found lost must be counted
+            // only once.
             let total = |it: &ShardTally| it.unreadable.saturating_add(it.lost);
             let affected = total(mine).max(total(theirs));
             mine.lost = mine.lost.max(theirs.lost);
@@ -102,7 +106,8 @@ impl Tally {
         }
     }
 
-    /// The part that still holds after nodes went down or returned: lost objects stay lost.
+    /// Returns only the lost objects, which is the part of the tally that stays valid after nodes
+    /// go down or return.
     pub(super) fn only_lost(&self) -> Self {
         let lost = self.shards.iter().filter(|(_, shard)| shard.lost > 0);
         let shards = lost.map(|(id, it)| (*id, ShardTally { lost: it.lost, ..<_>::default() }));

@@ -1,5 +1,5 @@
-//! The client of HashiCorp Vault or OpenBao: the transit engine's encrypt and decrypt calls, the classification of
-//! their failures, and the worker that keeps the token alive and detects recovery.
+//! The HTTP client for HashiCorp Vault and OpenBao. It calls the transit engine to encrypt and
+//! decrypt, classifies failures, and runs a worker that renews the token and detects recovery.
 
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::node::start::Node;
 use super::health::{Operation, VaultHealth, outcome_label};
 use super::token::{Lease, VaultToken};
 
-/// How long one request may take.
+/// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time between two checks of the token.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,7 +36,8 @@ const RENEW_SELF: &str = "auth/token/renew-self";
 static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_vault_requests_total",
-        "Vault operations by kind (encrypt, decrypt, token) and outcome (ok, or the kind of failure).",
+        "Number of Vault operations. The operation label is encrypt, decrypt or token; outcome \
+         is ok or the kind of failure.",
         &["operation", "outcome"],
     )
 });
@@ -57,12 +58,15 @@ pub(in crate::node) struct VaultKeeper {
     health: VaultHealth,
 }
 
-/// The error that a response other than 200 stands for.
+/// Converts a response with a status other than 200 into an error.
 fn classify(path: &str, status: StatusCode, body: &[u8]) -> KeeperError {
     let document: Value = serde_json::from_slice(body).unwrap_or_default();
     let Some(errors) = document["errors"].as_array() else {
-        // A proxy or some other server responded, so this is not a verdict on the token or the key.
-        return KeeperError::Unavailable(format!("the response ({status}) is not Vault's"));
+        // A proxy or another server responded, so the status says nothing about the token or the
+        // key.
+        return KeeperError::Unavailable(format!(
+            "the response ({status}) did not come from Vault"
+        ));
     };
     let words = errors.iter().filter_map(Value::as_str).flat_map(str::split_whitespace);
     let message = words.collect::<Vec<_>>().join(" ");
@@ -79,25 +83,32 @@ fn classify(path: &str, status: StatusCode, body: &[u8]) -> KeeperError {
     }
 }
 
-/// A string field of a transit response.
+/// Returns a string field of a transit response.
 fn data_field<'a>(response: &'a Value, name: &str) -> Result<&'a str, KeeperError> {
     let field = response["data"][name].as_str().filter(|field| !field.is_empty());
     field.ok_or_else(|| KeeperError::Unavailable(format!("the response has no {name}")))
 }
 
 impl VaultKeeper {
-    /// The configured client; `None` without `vault.url`.
+    /// Creates the configured client, or returns `None` if `vault.url` is not set.
     ///
     /// # Errors
-    /// If the configuration is invalid.
+    /// Returns an error if the configuration is invalid.
     pub(in crate::node) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(url) = &vault.url else { return Ok(None) };
-        let uri: Uri = url.parse().with_context(|| format!("vault.url '{url}' is no URL"))?;
+        let uri: Uri =
+            url.parse().with_context(|| format!("vault.url '{url}' is not a valid URL"))?;
         let Some(endpoint) = Endpoint::of(&uri) else {
-            bail!("vault.url '{url}' is no URL: write for instance https://vault.example.org:8200");
+            bail!(
+                "vault.url '{url}' is not a valid URL: expected a value such as \
+                 https://vault.example.org:8200"
+            );
         };
         let Some(token) = &vault.token else {
-            bail!("vault.url needs vault.token_file: a token that may encrypt and decrypt");
+            bail!(
+                "vault.url is set without a token: set vault.token_file to a file with a token \
+                 that is allowed to encrypt and decrypt"
+            );
         };
         let trust = match (&vault.ca_file, endpoint.is_encrypted()) {
             (Some(file), _) => Trust::File(file.clone()),
@@ -152,8 +163,8 @@ impl VaultKeeper {
         if path == LOOKUP_SELF && result.is_ok() {
             self.token.note_lookup(&token);
         }
-        // Some servers respond to an expired token exactly as to a missing permission. A token that could look itself
-        // up earlier and no longer can has expired.
+        // Some servers return the same response for an expired token as for a missing permission.
+        // If the token's self-lookup succeeded earlier and is now denied, the token has expired.
         let is_denied =
             |result: &Result<_, _>| matches!(result, Err(KeeperError::PermissionDenied { .. }));
         if is_denied(&result)
@@ -171,7 +182,8 @@ impl VaultKeeper {
     }
 
     async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
-        // With the `create` capability, encrypting would create a key of any name that a client sends.
+        // Check that the key exists first. If the token has the `create` capability, an encrypt
+        // call would create a key with any name that a client sends.
         self.request(&self.transit_path("keys", name), None).await?;
         let body = json!({ "plaintext": STANDARD.encode(text) });
         let response = self.request(&self.transit_path("encrypt", name), Some(&body)).await?;
@@ -190,11 +202,12 @@ impl VaultKeeper {
         self.token.reload().await;
         let mut lease = Lease::of_lookup(&self.request(LOOKUP_SELF, None).await?);
         if lease.is_renewal_due() {
-            // Without an increment, Vault repeats that of the last renewal, which may have been shorter.
+            // Without an explicit increment, Vault reuses the increment of the last renewal, which
+            // may have been shorter.
             let body = json!({ "increment": lease.full.as_secs() });
             match self.request(RENEW_SELF, Some(&body)).await {
                 Ok(response) => lease = lease.after_renewal(&response),
-                // The token is at its maximum lifetime, and works until then.
+                // The token has reached its maximum lifetime, and stays valid until it expires.
                 Err(KeeperError::KeyUnusable(reason)) => {
                     tracing::warn!(reason, "Vault did not renew the token");
                 }
@@ -211,7 +224,8 @@ impl VaultKeeper {
         self.health.record(operation, error);
     }
 
-    /// One step of the worker: maintains the token, and repeats an operation that failed to see whether it works now.
+    /// Runs one step of the worker: maintains the token, and retries one failed operation to detect
+    /// recovery.
     async fn check(&self) -> Next {
         let lease = self.keep_token_alive().await;
         self.record(Operation::Token, &lease);
@@ -223,7 +237,8 @@ impl VaultKeeper {
                 }
                 Operation::Token => Ok(()),
             };
-            // Vault's verdict on the operation has changed only if it succeeded, or if the key is gone.
+            // Clear the fault only if the retry succeeded, or if the key of a failed write no
+            // longer exists.
             if result.is_ok() || result == Err(KeeperError::NoSuchKey) && !operation.is_read() {
                 self.health.record(operation, None);
             }
@@ -233,7 +248,7 @@ impl VaultKeeper {
         Next::called(&self.health.fault_began).within(pause).telling(&lease)
     }
 
-    /// The worker that re-reads and renews the token, and keeps the health finding current.
+    /// Returns the worker that reloads and renews the token and keeps the health finding current.
     pub(in crate::node) fn watcher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> =
             |keeper| async move { Some(keeper.upgrade()?.check().await) }.boxed();

@@ -1,9 +1,9 @@
-//! The health of this node's connection to Vault: its faults, their log lines and metric, and the findings that every
-//! node derives from gossip.
+//! Health tracking for this node's connection to Vault. Faults are logged, exported as a metric,
+//! and published through gossip, from which every node derives the findings.
 //!
-//! An outage or a rejected token affects every operation, and ends with the next response that shows otherwise. Other
-//! faults belong to one operation on one key. They end when that operation succeeds, or when clients have not
-//! attempted it for a while.
+//! An outage or a rejected token affects every operation, and ends with the next response that does
+//! not show the fault. Any other fault belongs to one operation on one key. Such a fault ends when
+//! that operation succeeds, or expires when clients stop attempting it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -21,18 +21,22 @@ use crate::membership::{Gossip, Liveness, PeerState};
 use crate::node::admin::health::codes::HealthCode;
 use crate::node::admin::status::name_of;
 
-/// The gossip fact: `LEVEL KIND MESSAGE` of the node's worst fault, or empty.
+/// The gossip key for the node's worst fault. The value is `LEVEL KIND MESSAGE`, or empty if there
+/// is no fault.
 const FACT: &str = "vault";
-/// The most bytes of a message in the fact.
+/// Maximum length in bytes of the message in the gossip value.
 const MESSAGE_BYTES_MAX: usize = 200;
-/// The most faults of single operations that are tracked. Clients choose key names, so there must be a bound.
+/// Maximum number of per-operation faults that are tracked. The bound is necessary because clients
+/// choose the key names.
 const FAULTS_MAX: usize = 64;
-/// How long a failed read is reported after the last attempt. The objects may have been deleted since.
+/// Time for which a failed read is reported after its last attempt. The fault expires because the
+/// objects may have been deleted since.
 const READ_FAULT_LIFETIME: Duration = Duration::from_secs(3_600);
-/// The same for other operations. A client may have misspelled a key's name.
+/// Time for which any other failed operation is reported. It is shorter because a client may simply
+/// have misspelled a key name.
 const FAULT_LIFETIME: Duration = Duration::from_secs(600);
 
-/// A kind of fault, as operators see it.
+/// A kind of fault, with its health code and its remedy.
 struct Kind {
     /// The metric label and the name in gossip.
     label: &'static str,
@@ -58,7 +62,8 @@ const TOKEN_REJECTED: Kind = Kind {
 const PERMISSION_DENIED: Kind = Kind {
     label: "permission_denied",
     code: HealthCode::VaultPermissionDenied,
-    remedy: "give the token the policy from docs/encryption.md (vault policy write), and check vault.mount",
+    remedy: "grant the token the policy from docs/encryption.md (vault policy write), and check \
+             vault.mount",
 };
 const KEY_UNUSABLE: Kind = Kind {
     label: "key_unusable",
@@ -71,7 +76,8 @@ const KINDS: [Kind; 5] = [UNREACHABLE, SEALED, TOKEN_REJECTED, PERMISSION_DENIED
 static FAULT: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_vault_fault",
-        "1 while this node has a Vault fault of the given kind, otherwise 0.",
+        "1 while this node has a Vault fault, otherwise 0. The kind label is unreachable, \
+         sealed, token_rejected, permission_denied or key_unusable.",
         &["kind"],
     )
 });
@@ -86,7 +92,7 @@ const fn kind_of(error: &KeeperError) -> Kind {
     }
 }
 
-/// The `outcome` label of a failed request.
+/// Returns the `outcome` label of a failed request.
 pub(super) const fn outcome_label(error: &KeeperError) -> &'static str {
     match error {
         KeeperError::NoSuchKey => "no_such_key",
@@ -118,7 +124,8 @@ impl Operation {
         matches!(self, Self::Decrypt(..))
     }
 
-    /// Describes the operation. Operations with the same description succeed or fail alike.
+    /// Describes the operation. Operations with the same description are expected to have the same
+    /// outcome.
     fn description(&self) -> String {
         match self {
             Self::Token => "maintain the token".to_owned(),
@@ -141,7 +148,7 @@ struct Fault {
 struct State {
     /// The fault that affects every operation.
     general: Option<KeeperError>,
-    /// The faults of single operations, by their descriptions.
+    /// The per-operation faults, keyed by the operation's description.
     faults: BTreeMap<String, Fault>,
     /// Whether this node has read or written an object under a Vault key since it started.
     is_in_use: bool,
@@ -167,7 +174,7 @@ impl State {
         self.general = general.cloned();
         match error {
             _ if general.is_some() => {}
-            // A write that names a key that does not exist is the client's mistake.
+            // A write that names a nonexistent key is a client error, not a fault.
             Some(error) if !(is_write && *error == KeeperError::NoSuchKey) => {
                 self.add_fault(operation, error, now);
             }
@@ -195,7 +202,8 @@ impl State {
             .insert(description, Fault { operation, error: error.clone(), expires, retried });
     }
 
-    /// The worst fault in the form of [`FACT`]. It is critical if stored objects cannot be read.
+    /// Formats the worst fault as the value of [`FACT`]. A fault is critical if stored objects
+    /// cannot be read.
     fn fact(&self) -> String {
         let worst = self.faults.iter().max_by_key(|(_, fault)| fault.operation.is_read());
         let (is_critical, error, mut message) = match (&self.general, worst) {
@@ -221,12 +229,12 @@ fn log(operation: &str, error: &KeeperError) {
     tracing::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
 }
 
-/// Tracks this node's Vault faults and publishes them.
+/// The tracker that records and publishes this node's Vault faults.
 pub(super) struct VaultHealth {
     state: Mutex<State>,
     gossip: Arc<dyn Gossip>,
     clock: Arc<dyn Clock>,
-    /// Wakes the worker, so that it starts to retry.
+    /// Signal that wakes the worker when a fault begins, so that the worker starts retrying.
     pub(super) fault_began: Arc<Notify>,
 }
 
@@ -259,7 +267,8 @@ impl VaultHealth {
         !self.state.lock().published.is_empty()
     }
 
-    /// The failed key operation that has waited longest for a retry; `None` while every operation would fail.
+    /// Returns the failed key operation that has waited longest for a retry. Returns `None` during
+    /// a fault that affects every operation.
     pub(super) fn next_to_retry(&self) -> Option<Operation> {
         let mut state = self.state.lock();
         if state.general.is_some() {
@@ -273,7 +282,8 @@ impl VaultHealth {
     }
 }
 
-/// One finding for each kind of fault that nodes report, with the message of the worst report.
+/// Returns one finding for each kind of fault that the nodes report, with the message of the most
+/// severe report.
 pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |kind: Kind| {
         let report_of = |peer: &PeerState| {

@@ -1,4 +1,4 @@
-//! The Vault token: its current value, its file, and when to renew it.
+//! The Vault token: its current value, reloading from its file, and its renewal schedule.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,9 +16,10 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 struct State {
     token: Secret,
-    /// Whether Vault has ever let this token look itself up.
+    /// Whether a self-lookup with this token has ever succeeded.
     was_looked_up: bool,
-    /// Whether the last read of the file failed, so that the failure is logged once.
+    /// Whether the last read of the file failed. This ensures that a persistent failure is logged
+    /// only once.
     is_file_unusable: bool,
 }
 
@@ -83,9 +84,9 @@ impl VaultToken {
 /// The lifetime of a token.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lease {
-    /// The time until it expires, rounded down to seconds; zero if it never expires.
+    /// The time until the token expires, rounded down to seconds. Zero if the token never expires.
     pub(super) remaining: Duration,
-    /// The lifetime that a renewal is expected to restore; zero if it never expires.
+    /// The lifetime that a renewal is expected to restore. Zero if the token never expires.
     pub(super) full: Duration,
     is_renewable: bool,
 }
@@ -95,7 +96,7 @@ fn seconds(field: &Value) -> Duration {
 }
 
 impl Lease {
-    /// The lease in a response of `auth/token/lookup-self`.
+    /// Parses the lease from a response of `auth/token/lookup-self`.
     pub(super) fn of_lookup(response: &Value) -> Self {
         let data = &response["data"];
         Self {
@@ -105,17 +106,18 @@ impl Lease {
         }
     }
 
-    /// The lease after this response of `auth/token/renew-self`.
+    /// Returns the lease updated with a response of `auth/token/renew-self`.
     pub(super) fn after_renewal(self, response: &Value) -> Self {
         Self { remaining: seconds(&response["auth"]["lease_duration"]), ..self }
     }
 
-    /// Renewal is due after a third of the lifetime, so that the token survives a Vault outage of the other two.
+    /// Returns whether a third of the lifetime has passed. Renewing that early lets the token
+    /// survive a Vault outage that lasts for the remaining two thirds.
     pub(super) fn is_renewal_due(&self) -> bool {
         self.is_renewable && self.remaining <= self.full - self.full / 3
     }
 
-    /// The time until the next check, at most `interval`.
+    /// Returns the time until the next check, which is at most `interval`.
     pub(super) fn next_check(&self, interval: Duration) -> Duration {
         match self.is_renewable {
             true => (self.remaining / 4).max(CHECK_INTERVAL_MIN).min(interval),
