@@ -1,4 +1,4 @@
-# Three nodes on one machine, which found a cluster by themselves. In the folder of this file type once:
+# A three-node cluster on one machine, which initializes itself. Run this command once in the directory of this file:
 #
 #     umask 077; cat > .env <<END
 #     QUORATE_CLUSTER__SECRET=$(openssl rand -hex 32)
@@ -6,7 +6,7 @@
 #     QUORATE_ROOT_SECRET_ACCESS_KEY=$(openssl rand -hex 20)
 #     END
 #
-# then `docker compose up --detach`. S3 is at the ports 9000, 9010 and 9020.
+# Then run `docker compose up --detach`. The S3 API listens on ports 9000, 9010 and 9020.
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate}
@@ -14,7 +14,7 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # Requests under way have 10 s, then comes the last sync.
+  # Shutdown waits up to 10 s for in-flight requests, and then performs a final fsync.
   stop_grace_period: 90s
   environment:
     QUORATE_CLUSTER__EXPECT: "3"

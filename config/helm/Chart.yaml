@@ -1,6 +1,6 @@
 apiVersion: v2
 name: quorate
-description: A leaderless object store with Amazon's S3 API
+description: A leaderless object store with an S3-compatible API
 type: application
 version: 0.2.0-dev
 appVersion: 0.2.0-dev

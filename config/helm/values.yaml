@@ -5,36 +5,37 @@
 nodes: 3
 
 image:
-  # The registry's name of the image, for instance ghcr.io/OWNER/quorate.
+  # The image repository, for example ghcr.io/OWNER/quorate.
   repository: quorate
-  # The chart's own release, if it is empty.
+  # The image tag. If it is empty, the chart's appVersion is used.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
 secrets:
-  # A secret that you made, with the keys cluster-secret, root-access-key-id and root-secret-access-key. Or leave it
-  # empty, and give all three here; none has a default. Make one with: openssl rand -hex 32
+  # The name of an existing Secret with the keys cluster-secret, root-access-key-id and root-secret-access-key.
+  # Alternatively, leave it empty and set the three values below, which have no defaults.
+  # Generate a secret with: openssl rand -hex 32
   existing: ""
   clusterSecret: ""
   rootAccessKeyId: ""
   rootSecretAccessKey: ""
-  # The old cluster secret, only during a rotation. In your own secret, its key is previous-cluster-secret.
+  # The old cluster secret during a rotation. In an existing Secret, use the key previous-cluster-secret.
   previousClusterSecret: ""
 
-# Each node's disk. Its size is also the node's capacity, unless `environment` says another.
+# The volume of each node. Its size is also the node's capacity, unless `environment` sets QUORATE_NODE__CAPACITY.
 disk:
   size: 100Gi
   storageClass: ""
 
-# Variables of the nodes, QUORATE_SECTION__KEY: see config/quorate.toml.
+# Environment variables for the nodes, in the form QUORATE_SECTION__KEY. config/quorate.toml documents the keys.
 environment: {}
 
-# Further entries for the container's `env` and `envFrom`, for values that come from a Secret or a ConfigMap.
+# Additional entries for the container's `env` and `envFrom`, for values that come from a Secret or a ConfigMap.
 extraEnv: []
 extraEnvFrom: []
 
-# Further volumes of the pod and their mounts, for files such as Vault's token, a CA or a TLS certificate.
+# Additional pod volumes and their mounts, for files such as Vault's token, a CA or a TLS certificate.
 extraVolumes: []
 extraVolumeMounts: []
 
@@ -45,16 +46,16 @@ service:
   type: ClusterIP
   annotations: {}
 
-# S3 for clients outside.
+# An Ingress that exposes the S3 API outside the Kubernetes cluster.
 ingress:
   enabled: false
   className: ""
   annotations: {}
   host: ""
-  # A secret with a certificate.
+  # The name of the Secret that holds the TLS certificate.
   tlsSecret: ""
 
-# Whether two nodes may run on one machine if there are too few: `soft` or `hard`.
+# Pod anti-affinity. `soft` lets two pods share a machine if there are too few machines, and `hard` never does.
 antiAffinity: soft
 
 resources:
@@ -65,7 +66,7 @@ resources:
 nodeSelector: {}
 tolerations: []
 
-# OpenShift gives each project users of its own: set this to {} there.
+# On OpenShift, set this to {}, because OpenShift assigns user ids per project.
 podSecurityContext:
   runAsUser: 10001
   runAsGroup: 0

@@ -17,14 +17,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Values.secrets.existing | default (include "quorate.name" .) }}
 {{- end }}
 
-{{- /* A variable from the secret: name, secret, key. */ -}}
+{{- /* Renders an environment variable that is read from a Secret. Arguments: name, secret, key. */ -}}
 {{- define "quorate.secretVariable" -}}
 - name: {{ .name }}
   valueFrom:
     secretKeyRef: { name: {{ .secret }}, key: {{ .key }} }
 {{- end }}
 
-{{- /* A value as the text of a variable. Helm reads every number as a float, and would print 1000000 as 1e+06. */ -}}
+{{- /* Formats a value for an environment variable. Helm reads every number as a float, and would print 1000000 as 1e+06. */ -}}
 {{- define "quorate.text" -}}
 {{- if kindIs "slice" . }}{{ join "," . }}
 {{- else if and (kindIs "float64" .) (eq (floor .) (float64 .)) }}{{ int64 . }}

@@ -12,7 +12,7 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.nodes }}
-  # They found the cluster together, so none waits for another to be ready. Updates go one by one all the same.
+  # The pods initialize the cluster together, so they must start in parallel. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "quorate.selector" . | nindent 6 }}
@@ -25,7 +25,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Requests under way have 10 s, then comes the last sync.
+      # Shutdown waits up to 10 s for in-flight requests, and then performs a final fsync.
       terminationGracePeriodSeconds: 90
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -84,7 +84,7 @@ spec:
           readinessProbe:
             httpGet: { path: /health/ready, port: admin }
             periodSeconds: 5
-          # A node that reads much before it serves is not ended meanwhile.
+          # The startup probe allows 10 minutes, so that a node with a long recovery is not killed.
           startupProbe:
             httpGet: { path: /health/live, port: admin }
             periodSeconds: 5

@@ -1,5 +1,5 @@
 {{- $name := include "quorate.name" . }}
-# For clients: any node that is ready.
+# The service for clients, which routes to any ready node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +15,7 @@ spec:
     - { name: s3, port: 9000, targetPort: s3 }
     - { name: kv, port: 9004, targetPort: kv }
 ---
-# For the nodes: they look for one another before they are ready.
+# The headless service for peer discovery. It includes unready pods, because nodes must find each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
