@@ -138,7 +138,7 @@ wait_live() {
 # Whether node $1 is up and no member of the cluster.
 is_beside() {
     curl --noproxy '*' -sS -m 2 "http://127.0.0.1:$(port "$1" 1)/health/ready" 2>/dev/null |
-        grep -q 'no member of the cluster'
+        grep -q 'member of the cluster'
 }
 
 wait_healthy() {
