@@ -27,8 +27,8 @@ struct Known {
     round_trip_micros: u64,
     takes_writes: bool,
     is_idle: bool,
-    /// Whether the peer publishes the `facts::KEPT` feature flag. `None` while the peer is starting
-    /// and has not published its state.
+    /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
+    /// while the peer is starting and has not published its state.
     knows_kept: Option<bool>,
     /// The peer's feature revision. `None` while the peer is starting.
     revision: Option<u32>,
