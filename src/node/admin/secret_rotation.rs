@@ -53,7 +53,10 @@ fn report_of(
     let stage = stage_of(&nodes, previous_root.as_deref());
     let root = previous_root.as_deref().unwrap_or_default();
     let (summary, next) = match stage {
-        RotationStage::Idle => ("All members have the same secret. No rotation is in progress.".to_owned(), String::new()),
+        RotationStage::Idle => (
+            "All members have the same secret. No rotation is in progress.".to_owned(),
+            String::new(),
+        ),
         RotationStage::Unknown => (
             format!("{KEEP}: {} did not respond.", names_where(&nodes, |state| state.is_none())),
             "start or upgrade these nodes, or remove them from the cluster; 'quorate status' shows wrong secrets"

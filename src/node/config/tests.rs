@@ -215,7 +215,7 @@ fn files_that_windows_saved_are_read() {
     }
     std::fs::write(&path, b"[s3]\n# gr\xf6\xdfe\n").unwrap();
     let error = Config::load(Some(&path), std::iter::empty()).unwrap_err().to_string();
-    assert!(error.ends_with("line 2 is no UTF-8: save the file as UTF-8"), "{error}");
+    assert!(error.ends_with("line 2 is not valid UTF-8: save the file as UTF-8"), "{error}");
 }
 
 #[test]
