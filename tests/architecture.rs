@@ -401,7 +401,8 @@ fn imports(source: &Source) -> Vec<String> {
     };
     let mut found = Vec::new();
     for (at, target) in imported(&source.code) {
-        if target == folder {
+        // `generated` is the test-only module that checks generated reference pages.
+        if target == folder || target == "generated" {
             continue;
         }
         match floor(&target) {
