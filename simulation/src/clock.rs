@@ -1,6 +1,9 @@
 //! Simulated clocks: Tokio's paused clock provides monotonic time, and each machine has a wall
 //! clock that can be skewed.
-#![expect(clippy::disallowed_methods, reason = "this file implements the clock that other code must use")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this file implements the clock that other code must use"
+)]
 
 use std::cell::Cell;
 use std::sync::Arc;

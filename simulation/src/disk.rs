@@ -342,7 +342,7 @@ impl Disk for SimDisk {
 
     fn sync_folder(&self) -> Result<(), StoreError> {
         let mut state = self.state.lock();
-        survived(self.step(&state, "disk: sync folder")?)?;
+        survived(self.step(&state, "disk: sync directory")?)?;
         state.check_folder_sync()?;
         state.names_unsynced.clear();
         state.names_synced = state.names.clone();
@@ -376,7 +376,8 @@ impl DiskFile for SimFile {
         let mut state = self.disk.state.lock();
         let step = self.disk.step(&state, "disk: write")?;
         let room = state.room();
-        let position = usize::try_from(position).map_err(|_| missing("write", "far away"))?;
+        let position =
+            usize::try_from(position).map_err(|_| missing("write", "an out-of-range offset"))?;
         let mut bytes = buffers.concat();
         let wanted = bytes.len();
         self.with(&mut state, |file| {

@@ -504,7 +504,9 @@ fn noticed(ran: anyhow::Result<Report>) -> Option<String> {
 /// Returns an error if no bug has this name.
 pub fn find(name: &str) -> anyhow::Result<Mutation> {
     let found = Mutation::ALL.iter().find(|mutation| mutation.name() == name);
-    found.copied().with_context(|| format!("unknown mutation '{name}'; run 'mutations --list' to list the mutations"))
+    found.copied().with_context(|| {
+        format!("unknown mutation '{name}'; run 'mutations --list' to list the mutations")
+    })
 }
 
 /// Looks up a scenario by name.
@@ -512,5 +514,6 @@ pub fn find(name: &str) -> anyhow::Result<Mutation> {
 /// # Errors
 /// Returns an error if no scenario has this name.
 pub fn scenario_of(name: &str) -> anyhow::Result<Scenario> {
-    scenario::find(name).with_context(|| format!("unknown scenario '{name}'; use --list to list the scenarios"))
+    scenario::find(name)
+        .with_context(|| format!("unknown scenario '{name}'; use --list to list the scenarios"))
 }

@@ -1,6 +1,9 @@
 //! Simulated task scheduler: runs tasks on one thread in a seeded start order, and can stop all
 //! tasks of a node.
-#![expect(clippy::disallowed_methods, reason = "this file implements the task spawner that other code must use")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this file implements the task spawner that other code must use"
+)]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -76,6 +76,9 @@ fn the_seeds_reach_every_kind_of_operation_outcome_and_fault() {
         "slow link",
         "split",
     ] {
-        assert!(REPORTS.iter().any(|report| report.faults().contains_key(fault)), "no seed injected the fault '{fault}'");
+        assert!(
+            REPORTS.iter().any(|report| report.faults().contains_key(fault)),
+            "no seed injected the fault '{fault}'"
+        );
     }
 }

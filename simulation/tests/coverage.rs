@@ -37,7 +37,11 @@ fn assert_lists(call: &str, listed: &[&str]) {
     let found = literals(call);
     let distinct: BTreeSet<&str> = found.iter().map(String::as_str).collect();
 
-    assert_eq!(found.len(), distinct.len(), "each name must be used at only one call site: {found:?}");
+    assert_eq!(
+        found.len(),
+        distinct.len(),
+        "each name must be used at only one call site: {found:?}"
+    );
     assert_eq!(distinct, listed.iter().copied().collect::<BTreeSet<_>>(), "{call}");
     assert!(listed.is_sorted(), "{call}");
 }

@@ -427,7 +427,11 @@ fn what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks() {
             };
 
             node.blobs.segments().note_unflagged(1).await.unwrap();
-            assert_eq!(missing().await, 8, "every partition must count as incomplete until the lost extents are identified");
+            assert_eq!(
+                missing().await,
+                8,
+                "every partition must count as incomplete until the lost extents are identified"
+            );
 
             faults::cut_off(&world, &[unlucky]);
             cluster.strike(Fault::at(Kind::BayLost, unlucky));

@@ -77,7 +77,11 @@ fn an_old_folder_is_found_out_after_ten_starts_alone() {
         for _ in 0..10 {
             let alone = lab.start(3).await;
             lab.pause(4).await;
-            assert_eq!(*alone.membership.verdict().borrow(), None, "no peer is running that could detect the rollback");
+            assert_eq!(
+                *alone.membership.verdict().borrow(),
+                None,
+                "no peer is running that could detect the rollback"
+            );
         }
 
         let old = lab.cluster.node(id(3)).unwrap();

@@ -208,15 +208,25 @@ impl Lab {
                 "false alarm: {context}"
             );
         } else {
-            assert_eq!(status.health.level, HealthLevel::Critical, "the status is not critical although reads fail: {context}");
+            assert_eq!(
+                status.health.level,
+                HealthLevel::Critical,
+                "the status is not critical although reads fail: {context}"
+            );
         }
         assert!(
             failures.not_found.is_empty() || names_lost_partitions(&status),
             "objects return 404 but no lost partition is reported: {context}"
         );
         let (listed, is_complete) = self.listed(Availability::Unreadable).await;
-        assert!(listed.is_subset(&failures.errors), "{listed:?} are listed as unreadable, but not all of them fail: {context}");
-        assert!(!is_complete || listed == failures.errors, "some unreadable objects are missing from {listed:?}: {context}");
+        assert!(
+            listed.is_subset(&failures.errors),
+            "{listed:?} are listed as unreadable, but not all of them fail: {context}"
+        );
+        assert!(
+            !is_complete || listed == failures.errors,
+            "some unreadable objects are missing from {listed:?}: {context}"
+        );
         (failures, status)
     }
 
@@ -296,7 +306,10 @@ fn a_loss_is_reported_across_restarts_until_it_is_acknowledged() {
         assert_eq!(lab.status().await.health.findings, []);
 
         lab.wipe(&[2]).await;
-        assert!(names_lost_partitions(&lab.status().await), "a second loss must be reported after the first was acknowledged");
+        assert!(
+            names_lost_partitions(&lab.status().await),
+            "a second loss must be reported after the first was acknowledged"
+        );
         lab.end();
     }))
     .unwrap();

@@ -96,7 +96,10 @@ impl Lab {
             self.sleep(1).await;
         }
         let lengths = self.copies().into_iter().map(|copy| copy.map_or(0, |copy| copy.len()));
-        panic!("the replicas did not converge; their row sizes are {:?} bytes", lengths.collect::<Vec<_>>());
+        panic!(
+            "the replicas did not converge; their row sizes are {:?} bytes",
+            lengths.collect::<Vec<_>>()
+        );
     }
 
     /// Isolates all replicas, writes the maximum number of siblings to each, and heals the network.

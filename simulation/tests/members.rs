@@ -251,8 +251,11 @@ fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
 
         let seconds = lab.change(1, vec![Wish::Add { node: id(2) }]).await;
 
-        assert!(seconds > 20, "the rebalance took {seconds} s, but the rate limit must also apply without client \
-             traffic");
+        assert!(
+            seconds > 20,
+            "the rebalance took {seconds} s, but the rate limit must also apply without client \
+             traffic"
+        );
         let extents = |number| lab.rows_in(number, Family::Extents);
         assert!(extents(1) > 0);
         assert_eq!((extents(2), lab.rows_in(2, Family::Fetches)), (extents(1), 0));
@@ -353,9 +356,10 @@ fn members_change_while_everything_fails_that_may() {
         let options = RunOptions { span: Duration::from_secs(20), text: TextLog::Off };
         for seed in SEEDS {
             let report = find("members").unwrap().run_seed(Seed(seed), options).unwrap();
-            let again =
-                format!("to reproduce: quorate-simulation --scenario members --seed {seed} --seconds \
-                     20");
+            let again = format!(
+                "to reproduce: quorate-simulation --scenario members --seed {seed} --seconds \
+                     20"
+            );
             assert!(report.violations.is_empty(), "{again}\n{}", report.violations.join("\n"));
         }
     };

@@ -430,7 +430,10 @@ fn bytes_that_nobody_has_keep_no_emptied_member_from_counting_and_are_freed() {
         lab.cluster.wipe(Lab::id(1)).unwrap();
         lab.cluster.start(Lab::id(1));
         lab.sleep(1).await;
-        assert!(wanted(2) == 1 && wanted(3) == 1, "the extent must have existed only on the wiped node");
+        assert!(
+            wanted(2) == 1 && wanted(3) == 1,
+            "the extent must have existed only on the wiped node"
+        );
 
         lab.until(60, "the node is rebuilt", || {
             let node = lab.cluster.node(Lab::id(1));
@@ -576,7 +579,11 @@ fn a_replica_that_was_dead_since_before_the_delete_brings_nothing_back() {
             lab.delete(1, number).await;
         }
         lab.sleep(300).await;
-        assert_eq!((lab.tombstones(1), lab.tombstones(2)), (10, 10), "a down replica must block purging");
+        assert_eq!(
+            (lab.tombstones(1), lab.tombstones(2)),
+            (10, 10),
+            "a down replica must block purging"
+        );
         let blocked = lab.inventory(Command::Tell).await.nodes;
         assert!(blocked.values().any(|node| node.purge_blocked.is_some()), "{blocked:?}");
 
@@ -907,7 +914,10 @@ fn whoever_keeps_hints_says_so_until_the_last_is_delivered() {
             put.await.unwrap();
         }
         lab.sleep(2).await;
-        assert!(keepers.iter().any(|number| hints(*number) > 11), "the hints must not fit in one message");
+        assert!(
+            keepers.iter().any(|number| hints(*number) > 11),
+            "the hints must not fit in one message"
+        );
 
         lab.cluster.start(Lab::id(3));
 

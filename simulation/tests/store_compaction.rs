@@ -181,7 +181,9 @@ async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
                 assert_eq!((found.chunks, &found.record), (*count, &record(*number)), "{context}");
                 *count
             }
-            (expected, found) => panic!("extent {number} is {found:?}, expected {expected:?}: {context}"),
+            (expected, found) => {
+                panic!("extent {number} is {found:?}, expected {expected:?}: {context}")
+            }
         };
         let verified = log.verify(extent(*number), 0).await.unwrap().unwrap();
         assert_eq!(verified.chunks, count, "{context}");
@@ -191,7 +193,9 @@ async fn verify(log: &SegmentLog, expected: &Expectations, context: &str) {
                 Err(StoreError::Damaged { .. }) if matches!(expected, Expected::Either(_)) => {
                     assert!(verified.damaged.contains(&index), "{context}");
                 }
-                Err(error) => panic!("cannot read chunk {index} of extent {number}: {error}: {context}"),
+                Err(error) => {
+                    panic!("cannot read chunk {index} of extent {number}: {error}: {context}")
+                }
             }
         }
     }
@@ -424,7 +428,7 @@ async fn nothing_is_lost_or_brought_back_by_a_power_cut_at_any_step() {
         "disk: create",
         "disk: remove",
         "disk: sync",
-        "disk: sync folder",
+        "disk: sync directory",
         "disk: truncate",
         "disk: write",
         "rows: derived write",
@@ -450,7 +454,9 @@ async fn nothing_is_lost_or_brought_back_if_the_restart_is_cut_too() {
             let (disk, meta) = crash(&disk, &meta, seed + 1, &Power::steady());
             let (log, _) = open(&disk, &meta).await.unwrap();
 
-            let context = format!("power failed at step {steps} ({at:?}) and then at step {again}, seed {seed}");
+            let context = format!(
+                "power failed at step {steps} ({at:?}) and then at step {again}, seed {seed}"
+            );
             verify(&log, &expected, &context).await;
             compact_and_verify(&log, &expected, &context).await;
             if !power.is_off() {
@@ -749,7 +755,10 @@ async fn an_extent_that_is_being_forgotten_keeps_its_bytes_until_the_batch_is_wr
     drop(copy);
     compact_all(&log).await.unwrap();
     verify(&log, &expected, "one clone of the batch was dropped").await;
-    assert!(disk.list().unwrap().contains(&"0000000001.seg".to_owned()), "the extent's segment must remain");
+    assert!(
+        disk.list().unwrap().contains(&"0000000001.seg".to_owned()),
+        "the extent's segment must remain"
+    );
 
     rows_of(&meta).commit(batch).await.unwrap();
     expected.insert(4, Expected::Gone);
@@ -821,7 +830,11 @@ async fn a_damaged_chunk_stays_damaged_until_the_extent_is_written_again() {
     assert!(matches!(log.read(extent(3), 0, 0).await, Err(StoreError::Damaged { .. })));
     assert_eq!(log.read(extent(3), 0, 1).await.unwrap(), Some(chunk(3, 1)));
     assert_eq!(log.verify(extent(3), 0).await.unwrap().unwrap().damaged, [0]);
-    assert_eq!(compact_all(&log).await.unwrap(), CompactionReport::default(), "the segment must be skipped");
+    assert_eq!(
+        compact_all(&log).await.unwrap(),
+        CompactionReport::default(),
+        "the segment must be skipped"
+    );
     assert!(disk.list().unwrap().contains(&segment.to_owned()));
     verify(&log, &expected, "the other extents were moved").await;
     let (disk, meta) = crash(&disk, &meta, 1, &Power::steady());
@@ -832,7 +845,10 @@ async fn a_damaged_chunk_stays_damaged_until_the_extent_is_written_again() {
     expected.insert(3, third);
     compact_all(&log).await.unwrap();
 
-    assert!(!disk.list().unwrap().contains(&segment.to_owned()), "the segment must be freed after the repair");
+    assert!(
+        !disk.list().unwrap().contains(&segment.to_owned()),
+        "the segment must be freed after the repair"
+    );
     verify(&log, &expected, "repaired").await;
 }
 

@@ -1,5 +1,6 @@
-//! Power is cut at every step that a commit and a recovery take; what was acknowledged stays.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+//! Crash tests for local storage: power fails at every step of a commit and of recovery, and
+//! acknowledged writes must survive.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -19,7 +20,7 @@ use quorate_simulation::disk::SimDisk;
 use quorate_simulation::meta::MemMeta;
 use quorate_simulation::power::Power;
 
-/// Tasks on this thread, blocking work in place.
+/// A scheduler that runs tasks on this thread and blocking operations inline.
 struct InlineTasks(TokioTasks);
 
 impl Tasks for InlineTasks {
@@ -45,7 +46,7 @@ const SEGMENT: &str = "0000000001.seg";
 const HEADER: usize = 40;
 
 fn options() -> SegmentOptions {
-    // Small segments, so that every run rolls a few times.
+    // Segments are small so that every run rolls over several times.
     SegmentOptions { segment_size: ByteCount(6000), ..SegmentOptions::new(DISK) }
 }
 
@@ -88,11 +89,12 @@ fn known(result: &Result<(), StoreError>) -> Outcome {
 
 async fn append(log: &SegmentLog, number: u8, index: u32) {
     let (crc, bytes) = chunk(number, index);
-    // A stopped log says so at the seal.
+    // If the log has stopped, the later seal returns the error.
     drop(log.append(extent(number), 0, index, crc, bytes).await);
 }
 
-/// Small puts, interleaved streams, rolls, a checkpoint, an abandoned and an unsealed extent.
+/// Runs small writes, interleaved streams, segment rollovers, a checkpoint, an abandoned extent and
+/// an unsealed extent.
 async fn scenario(log: &SegmentLog) -> Outcomes {
     let mut outcomes = Vec::new();
     whole(log, 1, 3, &mut outcomes).await;
@@ -119,7 +121,8 @@ async fn verify(log: &SegmentLog, report: &RecoveryReport, outcomes: &Outcomes, 
         let found = log.find(extent(*number), 0);
         match (outcome, found) {
             (Outcome::Acknowledged, found) => {
-                let found = found.unwrap().unwrap_or_else(|| panic!("{number} is lost: {context}"));
+                let found =
+                    found.unwrap().unwrap_or_else(|| panic!("extent {number} is lost: {context}"));
                 assert_eq!((found.chunks, found.record), (*chunks, record(*number)), "{context}");
                 for index in 0..*chunks {
                     let read = log.read(extent(*number), 0, index).await.unwrap();
@@ -143,12 +146,13 @@ async fn verify(log: &SegmentLog, report: &RecoveryReport, outcomes: &Outcomes, 
             (Outcome::Unknown | Outcome::NeverSealed, Err(StoreError::Damaged { .. })) => {
                 assert!(report.damage_count > 0, "{context}");
             }
-            (_, found) => panic!("{number} was never sealed, and is {found:?}: {context}"),
+            (_, found) => panic!("extent {number} was never sealed but is {found:?}: {context}"),
         }
     }
 }
 
-/// Runs the scenario with power cut at step `steps`; `None` if it went through.
+/// Runs the scenario with a power failure at step `steps`. The returned step name is `None` if the
+/// scenario finished first.
 async fn run_until(steps: u64) -> (SimDisk, MemMeta, Outcomes, Option<&'static str>) {
     let power = Power::cut_after(steps);
     let (disk, meta) = (SimDisk::new(power.clone()), MemMeta::new(power.clone()));
@@ -174,7 +178,7 @@ async fn what_was_acknowledged_survives_a_power_cut_at_every_step() {
             let (disk, meta, outcomes, at) = run_until(steps).await;
             cut = at;
             let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
-            let context = format!("cut at step {steps} ({at:?}), seed {seed}");
+            let context = format!("power failed at step {steps} ({at:?}), seed {seed}");
 
             let (log, report) = open(&disk, &meta).await.unwrap();
 
@@ -191,16 +195,17 @@ async fn what_was_acknowledged_survives_a_power_cut_at_every_step() {
     let all = [
         "disk: create",
         "disk: sync",
-        "disk: sync folder",
+        "disk: sync directory",
         "disk: truncate",
         "disk: write",
         "rows: derived write",
         "rows: sync",
     ];
-    assert_eq!(points, BTreeSet::from(all), "each kind of step was interrupted");
+    assert_eq!(points, BTreeSet::from(all), "every kind of step must be interrupted");
 }
 
-/// Cuts the scenario at `steps` and its recovery at every step; returns where recovery was cut.
+/// Interrupts the scenario at `steps`, and then interrupts its recovery at every step. Returns the
+/// names of the interrupted steps.
 async fn recover_with_cuts(
     steps: u64,
     seed: u64,
@@ -216,9 +221,11 @@ async fn recover_with_cuts(
         let (disk, meta) = crash(&disk, &meta, seed + 1, &Power::steady());
         let (log, report) = open(&disk, &meta).await.unwrap();
 
-        // Damage may have been reported by the recovery that was cut.
+        // The interrupted recovery may already have reported the corruption.
         let damaged = RecoveryReport { damage_count: 1, ..report };
-        let context = format!("cut at {steps} ({at:?}), then at {recovery_steps}, seed {seed}");
+        let context = format!(
+            "power failed at step {steps} ({at:?}) and then at step {recovery_steps}, seed {seed}"
+        );
         verify(&log, &damaged, &outcomes, &context).await;
         if went_through {
             return (at, points);
@@ -241,12 +248,12 @@ async fn a_recovery_that_is_cut_at_any_step_can_be_repeated() {
     let all = [
         "disk: remove",
         "disk: sync",
-        "disk: sync folder",
+        "disk: sync directory",
         "disk: truncate",
         "disk: write",
         "rows: synced write",
     ];
-    assert_eq!(points, BTreeSet::from(all), "each kind of step was interrupted");
+    assert_eq!(points, BTreeSet::from(all), "every kind of step must be interrupted");
 }
 
 #[tokio::test]
@@ -264,7 +271,13 @@ async fn what_a_restart_has_shown_survives_a_power_cut_after_it() {
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
         let (log, report) = open(&disk, &meta).await.unwrap();
 
-        verify(&log, &report, &shown, &format!("cut at {steps} ({at:?}), seed {seed}")).await;
+        verify(
+            &log,
+            &report,
+            &shown,
+            &format!("power failed at step {steps} ({at:?}), seed {seed}"),
+        )
+        .await;
         if at.is_none() {
             break;
         }
@@ -330,7 +343,7 @@ async fn every_flipped_byte_is_damage_and_never_absence() {
                 }
             }
         }
-        assert!(damaged <= 1, "one byte damages one chunk at most, at {position}");
+        assert!(damaged <= 1, "a flipped byte at offset {position} corrupted more than one chunk");
     }
 }
 
@@ -437,11 +450,11 @@ async fn a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room() {
     let mut outcomes = vec![(5, 1, Outcome::NeverSealed), (6, 6, Outcome::NeverSealed)];
     whole(&log, 7, 3, &mut outcomes).await;
 
-    verify(&log, &report, &outcomes, "room again").await;
+    verify(&log, &report, &outcomes, "space is available again").await;
     let (log, report) =
         open(&disk.crash(3, Power::steady()), &MemMeta::new(Power::steady())).await.unwrap();
     assert_eq!(report.damage_count, 0);
-    verify(&log, &report, &outcomes, "room again, and a crash").await;
+    verify(&log, &report, &outcomes, "space is available again, after a crash").await;
 }
 
 #[tokio::test]
@@ -466,7 +479,10 @@ async fn what_a_full_disk_took_of_a_failed_group_is_gone() {
     let small = log.put_whole(extent(5), 0, vec![chunk(5, 0)], record(5));
     let large = log.put_whole(extent(6), 0, vec![chunk(6, 0), chunk(6, 1)], record(6));
     let (small, large) = tokio::join!(small, large);
-    assert!(small.is_err() && large.is_err(), "they share one write: {small:?} {large:?}");
+    assert!(
+        small.is_err() && large.is_err(),
+        "both extents share one write, so both must fail: {small:?} {large:?}"
+    );
     disk.set_capacity(1 << 30);
     let mut outcomes = Vec::new();
     whole(&log, 7, 0, &mut outcomes).await;
@@ -526,7 +542,7 @@ async fn what_a_restart_shows_after_a_failed_sync_survives_a_power_cut() {
 
         let (disk, meta) = (disk.kill(Power::steady()), meta.kill(Power::steady()));
         let (log, report) = open(&disk, &meta).await.unwrap();
-        assert_eq!(report.replayed_seals, 1, "the system remembers what the disk never got");
+        assert_eq!(report.replayed_seals, 1, "the page cache must still hold the unsynced seal");
         whole(&log, 8, 2, &mut outcomes).await;
 
         let (disk, meta) = crash(&disk, &meta, seed, &Power::steady());
@@ -577,7 +593,7 @@ async fn a_want_of_descriptors_fails_only_what_needs_one() {
 #[tokio::test]
 async fn a_chunk_whose_file_cannot_be_opened_is_not_taken_for_damaged() {
     let (disk, meta) = (SimDisk::new(Power::steady()), MemMeta::new(Power::steady()));
-    // Every record begins a segment, and there are more of them than are kept open.
+    // Every record starts a new segment, so there are more segments than cached file handles.
     let options = SegmentOptions { segment_size: ByteCount(1), ..options() };
     let (log, _) =
         SegmentLog::open(Arc::new(disk.clone()), Arc::new(meta), tasks(), options).await.unwrap();
@@ -650,7 +666,7 @@ async fn whoever_saw_a_pending_row_fails_with_it() {
     let (write, look) = tokio::join!(
         rows.update(Family::Objects, key.clone(), |seen| increment(seen, &key)),
         rows.update(Family::Objects, key.clone(), |seen| {
-            assert!(seen.is_some(), "the pending value is shown");
+            assert!(seen.is_some(), "the pending value must be visible");
             Err::<Decided<()>, &str>("condition failed")
         }),
     );
@@ -659,7 +675,7 @@ async fn whoever_saw_a_pending_row_fails_with_it() {
 
     meta.fail_writes(None);
     let after = rows.update(Family::Objects, key.clone(), |seen| increment(seen, &key)).await;
-    assert_eq!(after.unwrap(), Ok(1), "the failed value is gone");
+    assert_eq!(after.unwrap(), Ok(1), "the failed write must be rolled back");
     meta.fail_writes(Some(StoreError::Stopped { path: "meta".into(), reason: "sync".into() }));
     assert!(rows.commit(one_row()).await.is_err());
     meta.fail_writes(None);

@@ -1,5 +1,6 @@
-//! Measures local storage: `cargo test --release -p quorate-simulation --test store_speed -- --ignored --nocapture --test-threads=1`.
-#![expect(clippy::unwrap_used, reason = "a measurement that cannot go on fails")]
+//! Benchmarks for local storage. Run them with `cargo test --release -p quorate-simulation --test
+//! store_speed -- --ignored --nocapture --test-threads=1`.
+#![expect(clippy::unwrap_used, reason = "benchmark helpers may panic")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use quorate_simulation::chunks::ReadChunk;
 
 const CHUNK: usize = 256 << 10;
 
-/// CPU time of this process, kernel included, in steps of 10 ms.
+/// Returns the user and kernel CPU time of this process, with a resolution of 10 ms.
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap().split_whitespace().collect();
@@ -68,7 +69,7 @@ async fn update(rows: Rows, writer: u32, times: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 async fn commits() {
     let folder = tempfile::tempdir().unwrap();
     let meta = Arc::new(RocksMeta::open(folder.path(), MetaOptions::default()).unwrap());
@@ -114,7 +115,7 @@ async fn stream(log: SegmentLog, chunk: Bytes, number: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
+#[ignore = "benchmark"]
 async fn chunks() {
     let (_folder, disk, meta) = open_disk();
     let options = SegmentOptions::new(DiskId::from_bytes([1; 16]));

@@ -1,7 +1,7 @@
-//! Versions of objects on real nodes over simulated seams: whatever races and whoever dies, each
-//! acknowledged version stays until it is deleted, and no deleted one comes back.
+//! Object versioning tests. Despite races and crashes, an acknowledged version remains until it is
+//! deleted, and a deleted version never reappears.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -27,7 +27,7 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-/// Three nodes that are up, and a strong bucket whose objects have versions.
+/// A running three-node cluster with a versioned strong bucket.
 struct Rig {
     cluster: Arc<Cluster>,
     bucket: Arc<BucketRecord>,
@@ -53,7 +53,7 @@ impl Rig {
         }
     }
 
-    /// Puts a version that is told from others by its size.
+    /// Writes a version. Tests identify versions by their size.
     async fn put(&self, node: usize, name: &str, size: usize) -> Result<VersionId, CatalogError> {
         let node = self.node(node);
         let mut body = ReadyBody::new(vec![7; size]);
@@ -73,7 +73,7 @@ impl Rig {
         node.catalog.delete_object(&self.bucket, &key(name), deletion).await.map(drop)
     }
 
-    /// All versions, newest first, in pages of three.
+    /// Lists all versions, newest first, in pages of three.
     async fn versions(&self, node: usize) -> Vec<ListedVersion> {
         let mut request = ListVersions { max: 3, ..ListVersions::default() };
         let mut versions = Vec::new();
@@ -81,7 +81,7 @@ impl Rig {
             let page = self.node(node).catalog.list_versions(&self.bucket, &request).await.unwrap();
             for entry in page.entries {
                 let VersionEntry::Version(version) = entry else {
-                    panic!("no delimiter was given")
+                    panic!("a listing without a delimiter returned a common prefix")
                 };
                 versions.push(*version);
             }
@@ -94,7 +94,7 @@ impl Rig {
         }
     }
 
-    /// Reads every byte of a version, or of the current one; tells how many there were.
+    /// Reads version `id`, or the current version, and returns its size in bytes.
     async fn size(&self, node: usize, name: &str, id: Option<VersionId>) -> Option<usize> {
         let read = self.node(node).catalog.get_object(&self.bucket, &key(name), id).await;
         let reader = match read {
@@ -109,7 +109,8 @@ impl Rig {
         Some(pieces.into_iter().map(|piece| piece.unwrap().len()).sum())
     }
 
-    /// What is listed can be read, and the newest is what stands.
+    /// Checks that every listed version is readable and that the newest version is current. Returns
+    /// the size of each version by ID.
     async fn check_listing(&self) -> BTreeMap<String, usize> {
         let versions = self.versions(0).await;
         let mut sizes = BTreeMap::new();
@@ -123,7 +124,10 @@ impl Rig {
             if is_first {
                 assert_eq!(self.size(2, &name, None).await, size, "{name}");
             }
-            assert!(sizes.insert(id.to_string(), size.unwrap_or_default()).is_none(), "{id} twice");
+            assert!(
+                sizes.insert(id.to_string(), size.unwrap_or_default()).is_none(),
+                "version {id} is listed twice"
+            );
         }
         sizes
     }
@@ -159,7 +163,7 @@ fn with_versions<F: Future<Output = ()>>(seed: u64, test: impl FnOnce(Arc<Rig>) 
     simulate(Box::pin(run)).unwrap();
 }
 
-/// Bodies beside the head, in the logs of its owners, and in extents of their own.
+/// Object sizes that select inline, attached and extent storage.
 const SIZES: [usize; 3] = [100, 2_000, 30_000];
 
 #[test]
@@ -234,16 +238,16 @@ fn the_newest_version_that_is_left_becomes_current() {
     });
 }
 
-/// What is known of a version.
+/// The expected state of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     There,
     Deleted,
-    /// Who deleted it did not come to the end.
+    /// A deletion did not complete, so the version may or may not exist.
     Perhaps,
 }
 
-/// Runs `work` until it is done or its client is cut off.
+/// Runs `work` until it completes or the client disconnects after `patience` milliseconds.
 async fn cut_off<T>(
     rig: &Rig,
     patience: Option<u64>,
@@ -256,10 +260,10 @@ async fn cut_off<T>(
     }
 }
 
-/// What became of each version that somebody was told of.
+/// The expected state of each acknowledged version.
 type Fates = BTreeMap<String, (VersionId, Fate)>;
 
-/// One put through a node, and one deletion: the client may be cut off.
+/// Writes one version through a node. The client may disconnect after `after` milliseconds.
 async fn put_or_go(
     rig: Arc<Rig>,
     number: usize,
@@ -279,11 +283,11 @@ async fn delete_or_go(
     (id, if done.is_some() { Fate::Deleted } else { Fate::Perhaps })
 }
 
-/// Four puts at once, while what is there is deleted, some of it.
+/// Runs four concurrent PUTs while deleting existing versions.
 async fn race(rig: &Arc<Rig>, fates: &mut Fates, (seed, round): (u64, usize)) {
     let there = fates.values().filter(|(_, fate)| *fate == Fate::There);
     let victims: Vec<VersionId> = there.map(|(id, _)| *id).collect();
-    // Some clients are cut off while their request is under way.
+    // Some clients disconnect while their request is in flight.
     let patience =
         |number: usize| (number % 3 == 2).then(|| (seed + 7 * number as u64 + round as u64) % 23);
     let puts = (0..4).map(|number| {
@@ -315,7 +319,7 @@ fn no_interleaving_of_puts_and_deletions_loses_a_version_or_brings_one_back() {
                 match fate {
                     Fate::There => assert!(listed.contains_key(name), "{name} was lost"),
                     Fate::Deleted => {
-                        assert!(!listed.contains_key(name), "{name} came back");
+                        assert!(!listed.contains_key(name), "{name} reappeared");
                         assert_eq!(rig.size(0, "k", Some(*id)).await, None, "{name}");
                     }
                     Fate::Perhaps => {}
@@ -376,7 +380,7 @@ fn no_interleaving_deletes_a_version_that_is_held() {
         let fates = *fates.lock();
         (kept, gone) = (kept + fates.0, gone + fates.1);
     }
-    assert!(kept > 20 && gone > 20, "{kept} were held first, {gone} were deleted first");
+    assert!(kept > 20 && gone > 20, "the hold won {kept} races and the deletion won {gone}");
 }
 
 #[test]
@@ -384,18 +388,22 @@ fn versions_are_deleted_where_no_disk_takes_new_bodies() {
     with_versions(30, |rig| async move {
         let first = rig.put(0, "k", 100).await.unwrap();
         let second = rig.put(0, "k", 200).await.unwrap();
-        // The reserve is a part of what the disk holds.
+        // The reserved space is a fraction of the disk's size, so the disk needs some content.
         rig.put(0, "ballast", 60_000).await.unwrap();
         rig.pause(Duration::from_secs(5)).await;
         (0..3).for_each(|number| rig.cluster.leave_reserve(Rig::id(number)));
-        // Until the nodes have looked at their disks.
+        // Waits until the nodes have measured their free space.
         rig.pause(Duration::from_secs(15)).await;
 
         let refused = rig.put(0, "new", 100).await;
         assert!(matches!(refused, Err(CatalogError::Full { .. })), "{refused:?}");
 
         rig.delete(1, "k", second).await.unwrap();
-        assert_eq!(rig.size(2, "k", None).await, Some(100), "the older one is current again");
+        assert_eq!(
+            rig.size(2, "k", None).await,
+            Some(100),
+            "the older version must be current again"
+        );
         let catalog = rig.node(0).catalog.clone();
         let marked =
             catalog.delete_object(&rig.bucket, &key("k"), Deletion::default()).await.unwrap();
@@ -414,7 +422,7 @@ fn bytes_of_versions_are_kept_until_their_version_is_deleted() {
         }
         rig.delete(0, "k", ids[1].0).await.unwrap();
 
-        // The read grace, and the time after which tombstones are purged, are over many times.
+        // Waits for many multiples of the read grace period and the tombstone purge lag.
         rig.pause(Duration::from_secs(4 * 3_600)).await;
 
         for (index, (id, size)) in ids.iter().enumerate() {
@@ -431,7 +439,7 @@ fn while_versioning_is_suspended_there_is_one_version_without_an_id() {
         let kept = rig.put(0, "k", 100).await.unwrap();
         let (catalog, bucket) = (rig.node(0).catalog.clone(), &rig.bucket);
         let suspended = catalog.directory().set_versioning(bucket, Versioning::Suspended).await;
-        // This gateway does not know of it, and begins again when it is refused.
+        // This request uses the stale bucket settings, so it is rejected and retried.
         assert_eq!(rig.put(1, "k", 200).await.unwrap(), VersionId::Null);
         assert_eq!(rig.put(2, "k", 300).await.unwrap(), VersionId::Null);
         let bucket = suspended.unwrap();
@@ -466,13 +474,15 @@ fn a_lifecycle_rule_ends_only_what_stands_as_it_stood_when_it_was_judged() {
         let failed = |removed| matches!(removed, Err(CatalogError::ConditionFailed));
         let old = Rank::Noncurrent { since: UnixMillis(0), newer: 0 };
 
-        // An old version that is current again.
+        // Case 1: a noncurrent version becomes current again.
         rig.put(0, "restored", SIZES[2]).await.unwrap();
         let marker = catalog
             .delete_object(&rig.bucket, &key("restored"), Deletion::default())
             .await
             .unwrap();
-        let [_, below] = &rig.versions(1).await[..] else { panic!("a marker and a version") };
+        let [_, below] = &rig.versions(1).await[..] else {
+            panic!("expected a delete marker and a version")
+        };
         rig.delete(0, "restored", marker.version.unwrap()).await.unwrap();
         assert!(failed(expire("restored", below, old).await));
         assert_eq!(rig.size(1, "restored", None).await, Some(SIZES[2]));
@@ -480,7 +490,7 @@ fn a_lifecycle_rule_ends_only_what_stands_as_it_stood_when_it_was_judged() {
         expire("restored", below, old).await.unwrap();
         assert_eq!(rig.check_listing().await.len(), 1);
 
-        // A new object that is called `null` as the delete marker was.
+        // Case 2: a new object has the same `null` version ID as the delete marker.
         catalog.directory().set_versioning(&rig.bucket, Versioning::Suspended).await.unwrap();
         catalog.delete_object(&rig.bucket, &key("anew"), Deletion::default()).await.unwrap();
         let marker = &rig.versions(1).await[0];
@@ -489,10 +499,10 @@ fn a_lifecycle_rule_ends_only_what_stands_as_it_stood_when_it_was_judged() {
         assert!(failed(expire("anew", marker, Rank::LoneMarker).await));
         assert_eq!(rig.size(2, "anew", None).await, Some(100));
 
-        // A delete marker that hides something, and one that does not.
+        // Case 3: a delete marker first hides a version and later does not.
         catalog.directory().set_versioning(&rig.bucket, Versioning::Enabled).await.unwrap();
         catalog.delete_object(&rig.bucket, &key("anew"), Deletion::default()).await.unwrap();
-        let [marker, ..] = &rig.versions(1).await[..] else { panic!("a marker") };
+        let [marker, ..] = &rig.versions(1).await[..] else { panic!("expected a delete marker") };
         assert!(failed(expire("anew", marker, Rank::LoneMarker).await));
         rig.delete(0, "anew", VersionId::Null).await.unwrap();
         expire("anew", marker, Rank::LoneMarker).await.unwrap();
@@ -515,7 +525,7 @@ fn changes_that_keep_an_objects_bytes_make_no_second_version_of_them() {
         let bucket =
             catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
-        // As a gateway does that has not heard of it yet.
+        // Uses the old bucket settings, as a gateway that missed the change would.
         let tags = Tags::new([("a".into(), "b".into())], 10).unwrap();
         let change = Arc::new(move |old: &ObjectSettings| {
             Ok(ObjectSettings { tags: tags.clone(), ..old.clone() })
@@ -527,7 +537,7 @@ fn changes_that_keep_an_objects_bytes_make_no_second_version_of_them() {
         assert_eq!(tagged.unwrap().head.version, Some(VersionId::Null));
         assert!(matches!(copied, Err(CatalogError::BucketChanging)));
         let rig = Rig { cluster: Arc::clone(&rig.cluster), bucket };
-        let [only] = &rig.versions(1).await[..] else { panic!("one version") };
+        let [only] = &rig.versions(1).await[..] else { panic!("expected exactly one version") };
         assert_eq!((only.id, only.head.settings.tags.len()), (VersionId::Null, 1));
         assert_eq!(rig.size(1, "k", None).await, Some(SIZES[2]));
     });
@@ -538,7 +548,7 @@ fn each_folder_is_listed_once_among_versions() {
     with_versions(9, |rig| async move {
         let name = |number: usize| format!("{:03}/{}", number % 200, number / 200);
         let names: Vec<String> = (0..2_000).map(name).collect();
-        // No more bodies at once than a node takes.
+        // Stays below a node's limit on concurrent bodies.
         for some in names.chunks(50) {
             let puts = some.iter().enumerate().map(|(node, name)| rig.put(node, name, 1));
             for put in join_all(puts).await {
@@ -552,7 +562,9 @@ fn each_folder_is_listed_once_among_versions() {
 
         let folder = |entry| match entry {
             VersionEntry::CommonPrefix(prefix) => prefix,
-            VersionEntry::Version(version) => panic!("{version:?} is in a folder"),
+            VersionEntry::Version(version) => {
+                panic!("{version:?} should be grouped under a common prefix")
+            }
         };
         let folders: Vec<Bytes> = page.entries.into_iter().map(folder).collect();
         let expected = (0..200).map(|number: usize| Bytes::from(format!("{number:03}/")));

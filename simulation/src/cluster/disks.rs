@@ -81,7 +81,10 @@ impl Cluster {
                 if is_late {
                     let mut left = disks.facts();
                     left.retain(|disk| disk.condition > DiskCondition::Retired);
-                    bail!("after {patience:?}, {} has not drained these disks: {left:?}", node.settings.name);
+                    bail!(
+                        "after {patience:?}, {} has not drained these disks: {left:?}",
+                        node.settings.name
+                    );
                 }
                 self.world.time().sleep(LOOK_AGAIN * 10).await;
             }

@@ -156,7 +156,8 @@ impl Cluster {
             }
             if now >= until {
                 let mut members = self.members().into_iter();
-                let node = members.find_map(|member| self.node(member)).context("no member is running")?;
+                let node =
+                    members.find_map(|member| self.node(member)).context("no member is running")?;
                 let transfers = node.topology.transfers(&*node.coordinator.layout()?).await;
                 let told = serde_json::to_string(&transfers)?;
                 bail!("the rebalance is still running {patience:?} after healing: {told}");

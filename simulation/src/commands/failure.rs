@@ -35,7 +35,9 @@ pub(super) fn tell(
 ) -> anyhow::Result<()> {
     let seconds = options.span.as_secs();
     let (name, number) = (scenario.name, seed.0);
-    println!("to reproduce: quorate-simulation --scenario {name} --seed {number} --seconds {seconds}");
+    println!(
+        "to reproduce: quorate-simulation --scenario {name} --seed {number} --seconds {seconds}"
+    );
     println!("shrinking the failing plan in at most {TRIALS} runs");
     let plan = (scenario.draw)(seed, options.span);
     let quiet = RunOptions { text: TextLog::Off, ..options };
@@ -73,5 +75,6 @@ pub(super) fn replay(arguments: &Arguments) -> anyhow::Result<bool> {
 
 fn read(file: &Path) -> anyhow::Result<Recording> {
     let text = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    serde_json::from_slice(&text).with_context(|| format!("{} is not a valid replay file", file.display()))
+    serde_json::from_slice(&text)
+        .with_context(|| format!("{} is not a valid replay file", file.display()))
 }

@@ -69,5 +69,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 fn scenarios(name: Option<&str>) -> anyhow::Result<Vec<Scenario>> {
     let Some(name) = name else { return Ok(scenario::ALL.to_vec()) };
     let found = scenario::find(name);
-    Ok(vec![found.with_context(|| format!("unknown scenario '{name}'; use --list to list the scenarios"))?])
+    Ok(vec![
+        found.with_context(|| {
+            format!("unknown scenario '{name}'; use --list to list the scenarios")
+        })?,
+    ])
 }

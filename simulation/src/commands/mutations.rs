@@ -208,7 +208,9 @@ fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Resu
                     return Ok(true);
                 }
                 Verdict::Unclean(what) => {
-                    println!("{name:<22} {place:<8} seed {seed:>4} ALSO FAILS WITHOUT THE BUG  {what}");
+                    println!(
+                        "{name:<22} {place:<8} seed {seed:>4} ALSO FAILS WITHOUT THE BUG  {what}"
+                    );
                 }
                 Verdict::Survived => {}
             }

@@ -103,7 +103,10 @@ fn again_alike(
     if second.trace != first.trace {
         let parted = first.trace.checkpoints.iter().zip(&second.trace.checkpoints);
         let place = parted.take_while(|(one, other)| one == other).count();
-        bail!("seed {} is not deterministic: the runs diverge after event {place}000", first.seed.0);
+        bail!(
+            "seed {} is not deterministic: the runs diverge after event {place}000",
+            first.seed.0
+        );
     }
     Ok(())
 }

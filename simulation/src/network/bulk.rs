@@ -219,7 +219,11 @@ impl SimBulkSender {
 #[async_trait]
 impl BulkSender for SimBulkSender {
     async fn send(&mut self, piece: Bytes) -> Result<(), PeerError> {
-        assert!(piece.len() <= PIECE_BYTES_MAX, "a piece of {} bytes exceeds the size limit", piece.len());
+        assert!(
+            piece.len() <= PIECE_BYTES_MAX,
+            "a piece of {} bytes exceeds the size limit",
+            piece.len()
+        );
         self.put(Frame::Piece(piece)).await
     }
 

@@ -159,7 +159,11 @@ async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
         .collect();
     let ids = |buckets: &BTreeMap<BucketId, _>| buckets.keys().copied().collect::<Vec<_>>();
     if let Some(other) = known.iter().find(|other| ids(other) != ids(&known[0])) {
-        return Err(anyhow!("members disagree on the set of buckets: {:?} and {:?}", known[0], other));
+        return Err(anyhow!(
+            "members disagree on the set of buckets: {:?} and {:?}",
+            known[0],
+            other
+        ));
     }
     let (must, never): (Vec<_>, Vec<_>) = {
         let ledger = state.ledger.lock();
@@ -180,7 +184,11 @@ async fn look(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<()> {
         let Some(bucket) = known[0].get(&id) else { continue };
         match nodes[0].catalog.head_object(bucket, &key(number)?, None).await {
             Err(CatalogError::NoSuchKey) => {}
-            Ok(_) => return Err(anyhow!("I9: object {number} exists, but its PUT was reported as failed")),
+            Ok(_) => {
+                return Err(anyhow!(
+                    "I9: object {number} exists, but its PUT was reported as failed"
+                ));
+            }
             Err(error) => return Err(anyhow!("cannot look up object {number}: {error}")),
         }
     }

@@ -184,7 +184,7 @@ impl Peer {
         self.ledger.lock().applied.entry(write.operation).or_default().push(self.node);
         self.clock.sleep(Duration::from_millis(self.entropy.below(20))).await;
         if self.entropy.below(50) == 0 {
-            return Err(HandlerError::Failed("the answer was thrown away".to_owned()));
+            return Err(HandlerError::Failed("injected failure after the write".to_owned()));
         }
         Ok(Message { body: request.body, attachment: Bytes::new() })
     }

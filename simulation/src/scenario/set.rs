@@ -295,9 +295,13 @@ impl Client {
     fn saw(&self, number: u64, seen: &mut BTreeSet<u64>) {
         let known = self.state.ledger.lock().elements.get(&number).copied();
         match known {
-            None => self.state.violate(format!("I5: element {number} is listed but was never added")),
+            None => {
+                self.state.violate(format!("I5: element {number} is listed but was never added"))
+            }
             Some(element) if element.never => {
-                self.state.violate(format!("I9: element {number} is listed, but its PUT was reported as failed"));
+                self.state.violate(format!(
+                    "I9: element {number} is listed, but its PUT was reported as failed"
+                ));
             }
             Some(_) => {}
         }

@@ -1,7 +1,7 @@
-//! Levels, changes of buckets, lost writes, wrong clocks, lost folders and slow disks, on real
-//! nodes over simulated seams.
+//! Catalog tests on a simulated cluster: consistency levels, bucket changes, write conflicts, clock
+//! skew, lost data directories and slow disks.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod work;
 
@@ -38,7 +38,7 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::tasks::SimTasks;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-/// A cluster that is up, and what its nodes run on.
+/// A running cluster and the task schedulers of its nodes.
 struct Rig {
     cluster: Arc<Cluster>,
     tasks: Arc<Mutex<BTreeMap<NodeId, Arc<SimTasks>>>>,
@@ -72,7 +72,7 @@ impl Rig {
         self.tasks.lock().get(&World::node_id(number)).unwrap().slow_down(by);
     }
 
-    /// Cuts or heals all links between two groups.
+    /// Partitions two groups of nodes from each other.
     fn split(&self, some: &[u8], others: &[u8]) {
         self.links(some, others, |from, to| self.world().network().cut(from, to));
     }
@@ -100,7 +100,7 @@ impl Rig {
             }
             self.world().time().sleep(Duration::from_millis(100)).await;
         }
-        panic!("the bucket cannot be created");
+        panic!("cannot create the bucket");
     }
 }
 
@@ -114,7 +114,7 @@ async fn put(node: &Node, bucket: &BucketRecord, key: &str, bytes: usize) -> Put
 
 type Put = Result<PutReceipt, CatalogError>;
 
-/// Runs `test` with a cluster of `nodes` that has its layout.
+/// Runs `test` on an initialized cluster of `nodes` nodes.
 fn with_cluster<F: Future<Output = ()>>(nodes: u8, seed: u64, test: impl FnOnce(Arc<Rig>) -> F) {
     with_options(ClusterOptions { nodes, ..ClusterOptions::default() }, seed, test);
 }
@@ -172,7 +172,7 @@ async fn puts(rig: &Rig, bucket: &BucketRecord, word: &str) {
     }
 }
 
-/// Reads every byte of what [`puts`] wrote.
+/// Reads all objects that [`puts`] wrote and checks their sizes.
 async fn gets(node: &Node, bucket: &BucketRecord, word: &str) {
     for number in 0..12 {
         let key = Key::new(format!("{word}-{number}").into_bytes()).unwrap();
@@ -203,19 +203,25 @@ fn an_emptied_member_takes_writes_and_counts_for_none_until_it_is_rebuilt() {
         let now = emptied.membership.identity();
         assert_eq!((now.node, now.cluster), (was.node, was.cluster));
         assert!(now.disk != was.disk && now.boot > was.boot + 1_000 && now.rebuilding);
-        assert!(emptied.directory.bucket("tests").is_some(), "its full copies are back");
-        // Two of three owners took it, one of which lost all that it ever acknowledged.
+        assert!(
+            emptied.directory.bucket("tests").is_some(),
+            "the node must have restored the registry"
+        );
+        // Two of three replicas accept the write, but one of them is rebuilding and does not count.
         let refused = put(&rig.node(1), &bucket, "meanwhile", 100).await;
         assert!(matches!(refused, Err(CatalogError::Unavailable { .. })), "{refused:?}");
 
         rig.start(2).await;
         puts(&rig, &bucket, "after").await;
         rig.pause(120).await;
-        assert!(!emptied.membership.identity().rebuilding, "it is rebuilt");
+        assert!(!emptied.membership.identity().rebuilding, "the node must be rebuilt");
 
         rig.crash(3);
         rig.start(3).await;
-        assert!(!rig.node(3).membership.identity().rebuilding, "that it is whole is durable");
+        assert!(
+            !rig.node(3).membership.identity().rebuilding,
+            "the completed rebuild must survive a restart"
+        );
         assert_eq!(*rig.node(3).membership.verdict().borrow(), None);
         rig.crash(1);
         rig.crash(2);
@@ -310,7 +316,7 @@ fn keys_that_a_wrong_clock_stamped_can_be_written_when_it_is_right_again() {
 
         let later = put(&rig.node(2), &bucket, "k", 200).await.unwrap().head.modified;
 
-        assert!(later >= early, "{later:?} must not lie before {early:?}");
+        assert!(later >= early, "{later:?} must not be earlier than {early:?}");
     });
 }
 
@@ -322,7 +328,7 @@ fn a_clock_that_was_ahead_and_was_set_right_keeps_nobody_from_writing() {
             for number in &jumped {
                 rig.world().wall(World::node_id(*number)).unwrap().jump(600_000);
             }
-            // Whether it is taken or not, its coordinator has stamped it.
+            // The coordinator generates a timestamp whether or not the write succeeds.
             drop(put(&rig.node(1), &bucket, "stamped", 100).await);
             for number in &jumped {
                 rig.world().wall(World::node_id(*number)).unwrap().set_right();
@@ -358,7 +364,7 @@ fn nodes_that_stamped_nothing_since_they_began_stamp_above_what_they_replace() {
 
         let later = put(&rig.node(2), &bucket, "k", 200).await.unwrap().head.modified;
 
-        assert!(later >= early, "{later:?} must not lie before {early:?}");
+        assert!(later >= early, "{later:?} must not be earlier than {early:?}");
         let key = Key::new(b"k".to_vec()).unwrap();
         assert_eq!(rig.node(3).catalog.head_object(&bucket, &key, None).await.unwrap().0.size, 200);
     });
@@ -375,7 +381,7 @@ fn a_write_begun_before_its_bucket_was_changed_is_begun_again_as_the_bucket_is_n
 
         assert_eq!((new.epoch, new.level), (old.epoch + 1, Level::Strict));
         assert_eq!(receipt.served.level, Level::Strict);
-        // A request that insists on what the bucket does not allow any more is refused.
+        // A request that explicitly asks for a level that the bucket no longer allows is rejected.
         let insists = old.at_level(Some(Level::Eventual)).unwrap();
         let refused = put(&rig.node(2), &insists, "k", 300).await.unwrap_err();
         assert!(matches!(refused, CatalogError::Refused { .. }), "{refused}");
@@ -399,7 +405,7 @@ fn a_sloppy_bucket_changes_its_level_with_all_members_only_and_says_who_is_missi
     });
 }
 
-/// Sets a bucket's level as soon as that can be done.
+/// Sets a bucket's level, and retries until that succeeds.
 async fn set_level(rig: &Rig, bucket: &BucketRecord, level: Level) -> Arc<BucketRecord> {
     let directory = rig.node(1).directory.clone();
     loop {
@@ -422,7 +428,7 @@ fn a_bucket_counts_as_sloppy_until_every_member_has_heard_that_it_is_not() {
             "{first}"
         );
         assert_eq!(directory.bucket("tests").unwrap().level, Level::Strict);
-        // Who has not heard of it goes on.
+        // A node that missed the change keeps accepting sloppy writes.
         put(&rig.node(3), &bucket, "k", 100).await.unwrap();
 
         let again = directory.set_level(&bucket, Level::Strict).await;
@@ -443,7 +449,7 @@ fn a_bucket_that_just_left_a_sloppy_level_is_not_empty_because_a_majority_says_s
         rig.split(&[3], &[1, 2]);
         rig.pause(6).await;
         put(&rig.node(3), &bucket, "k", 100).await.unwrap();
-        // Until nobody tries to bring it to the others any more.
+        // Waits until the node has stopped trying to replicate the write.
         rig.pause(30).await;
         rig.heal(&[3], &[1, 2]);
         let strict = set_level(&rig, &bucket, Level::Strict).await;
@@ -506,7 +512,10 @@ fn a_deleted_bucket_is_known_to_be_gone_after_its_name_was_taken_again_and_all_n
         for node in rig.world().nodes() {
             let rows = rig.cluster.rows(node);
             let noted = rows.keys().filter(|(family, _)| *family == Family::Unrefs).count();
-            assert_eq!(noted, 0, "{node} waits for ever to take the upload's parts back");
+            assert_eq!(
+                noted, 0,
+                "{node} still has the upload's parts in its garbage collection queue"
+            );
         }
     });
 }
@@ -566,7 +575,7 @@ fn a_sloppy_bucket_becomes_strong_by_way_of_strict_only() {
 
 const UPLOADED: &str = "made/of parts";
 
-/// Begins a completion and goes away after `patience`, as a client that is cut off.
+/// Starts a multipart completion and disconnects after `patience`.
 async fn cut_off(node: &Node, bucket: &BucketRecord, patience: Duration) -> UploadId {
     let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
     let catalog = &node.catalog;
@@ -609,9 +618,12 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
                 }
             }
         });
-        // Who may write anywhere waits for nobody between the two steps.
+        // At a sloppy level, the two steps follow each other without waiting for another node.
         let halves = *left_half_done.lock();
-        assert!(halves > 0 || level == Level::Eventual, "{level}: none was left half done");
+        assert!(
+            halves > 0 || level == Level::Eventual,
+            "{level}: no completion was interrupted between its steps"
+        );
     }
 }
 
@@ -642,7 +654,7 @@ fn an_abort_of_what_was_to_be_completed_completes_it() {
             }
         }
     });
-    assert!(*met.lock() > 0, "no completion was left half done");
+    assert!(*met.lock() > 0, "no completion was interrupted between its steps");
 }
 
 fn conflicts_counted() -> u64 {
@@ -656,7 +668,8 @@ fn what_both_sides_of_a_split_wrote_is_kept_once_and_listed_once() {
     (6..14).for_each(both_sides_write);
 }
 
-/// Both sides of a split write the same keys several times; of each key one write is lost.
+/// Writes the same keys several times on both sides of a network partition. Each key must report
+/// exactly one lost write.
 fn both_sides_write(seed: u64) {
     with_cluster(5, seed, |rig| async move {
         let bucket = rig.bucket(Level::Eventual).await;
@@ -742,7 +755,7 @@ fn clients_that_stop_reading_keep_no_other_waiting() {
         let bucket = rig.bucket(Level::Strict).await;
         let (key, size) = (Key::new(b"large".to_vec()).unwrap(), 5 << 20);
         put(&rig.node(1), &bucket, "large", size).await.unwrap();
-        // It holds nothing itself: all that it reads comes from the nearest owner.
+        // The gateway stores no data, so it reads everything from the nearest replica.
         let gateway = rig.node(4);
         let mut stalled = Vec::new();
         for _ in 0..40 {
@@ -757,7 +770,7 @@ fn clients_that_stop_reading_keep_no_other_waiting() {
         gets_all(&gateway, &bucket, &key, size).await;
 
         let took = rig.world().time().elapsed() - began;
-        assert!(took < STALL_MAX, "it took {took:?} beside {} others", stalled.len());
+        assert!(took < STALL_MAX, "the read took {took:?} with {} stalled readers", stalled.len());
     });
 }
 
@@ -784,8 +797,11 @@ fn writes_beyond_what_a_disk_takes_are_refused_at_once() {
             .filter(|(deleted, _)| matches!(deleted, Err(CatalogError::SlowDown { .. })))
             .map(|(_, at)| *at)
             .collect();
-        assert!(refused.len() > 500, "{} were refused", refused.len());
-        assert!(refused.iter().all(|at| *at < Duration::from_millis(100)), "refused late");
+        assert!(refused.len() > 500, "only {} requests were rejected", refused.len());
+        assert!(
+            refused.iter().all(|at| *at < Duration::from_millis(100)),
+            "a request was rejected too late"
+        );
         assert!(answers.iter().filter(|(deleted, _)| deleted.is_ok()).count() > 5_000);
     });
 }
@@ -826,8 +842,8 @@ fn nobody_stands_in_for_the_owners_of_a_strict_bucket() {
             }
         }
 
-        // Of ten ways to choose three owners of five nodes, three have both that are away.
-        assert!(taken > 0 && refused > 0, "{taken} taken, {refused} refused");
+        // Three of the ten possible replica sets contain both nodes that are down.
+        assert!(taken > 0 && refused > 0, "{taken} accepted, {refused} rejected");
     });
 }
 
@@ -854,7 +870,10 @@ fn a_write_through_a_slow_clock_stands_above_those_that_were_acknowledged_before
         }
         let again = "a write is minted again above a newer one";
         let passed = rig.cluster.coverage().passed();
-        assert!(passed.get(again).is_some_and(|times| *times > 0), "no write met a newer one");
+        assert!(
+            passed.get(again).is_some_and(|times| *times > 0),
+            "no write conflicted with a newer version"
+        );
     });
 }
 
@@ -880,16 +899,17 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
             drop(node.catalog.abort_upload(&bucket, &key, upload).await);
             drop(node.catalog.delete_object(&bucket, &key, Deletion::default()).await);
         }
-        assert!(overwritten > 0, "no completion was cut off after its object was made");
+        assert!(overwritten > 0, "no completion was interrupted after creating its object");
     });
 }
 
-/// Lets the first node complete an upload and die before it has marked it; it is started again.
+/// Crashes node 1 after a completion has created its object but before it marks the upload, and
+/// then restarts the node.
 async fn left_unmarked(rig: &Rig, bucket: &Arc<BucketRecord>) -> (UploadId, Vec<NamedPart>) {
     left_at(rig, bucket, "object made, upload not marked").await
 }
 
-/// Lets the first node complete an upload and die at that point; it is started again.
+/// Crashes node 1 at `point` during a multipart completion, and then restarts the node.
 async fn left_at(
     rig: &Rig,
     bucket: &Arc<BucketRecord>,
@@ -1069,7 +1089,7 @@ fn a_repeated_completion_does_not_bring_back_what_was_deleted_and_purged() {
     }
 }
 
-/// A body of zeros whose sender pauses once, after so many bytes.
+/// A body of zeros that pauses once, when `pause_at` bytes remain.
 struct Slow {
     left: u64,
     pause_at: u64,
@@ -1103,7 +1123,7 @@ fn the_bytes_of_a_body_that_comes_slowly_are_no_orphans() {
         let bucket = rig.bucket(Level::Strict).await;
         let node = rig.node(1);
         let key = Key::new(b"slow".to_vec()).unwrap();
-        // Its first extent is sealed when the pause begins.
+        // The first extent is already sealed when the pause starts.
         let (left, pause_at) = (EXTENT_BYTES_MAX + (1 << 20), 1 << 19);
         let (world, pause) = (Arc::clone(rig.world()), Duration::from_secs(200));
         let mut body = Slow { left, pause_at, world, pause };
@@ -1124,7 +1144,7 @@ fn the_bytes_of_a_body_that_comes_slowly_are_no_orphans() {
     });
 }
 
-/// A client that hangs up behind so many bytes.
+/// A body whose client disconnects after the given number of bytes.
 struct HangsUp(u64);
 
 #[async_trait]
@@ -1137,7 +1157,7 @@ impl BodySource for HangsUp {
         let piece = self.0.min(256 << 10);
         self.0 -= piece;
         match piece {
-            0 => Err(BodyError::Broken { reason: "it hung up".to_owned() }),
+            0 => Err(BodyError::Broken { reason: "the client disconnected".to_owned() }),
             piece => Ok(Some(vec![0; usize::try_from(piece).unwrap()].into())),
         }
     }
@@ -1156,7 +1176,7 @@ fn what_a_client_sent_before_it_hung_up_is_freed_though_an_owner_is_away() {
         let node = rig.node(1);
         let key = Key::new("k").unwrap();
 
-        // Its first extent is sealed by then.
+        // The first extent is sealed before the client disconnects.
         let mut body = HangsUp(EXTENT_BYTES_MAX + (1 << 20));
         let put = node
             .catalog
@@ -1185,7 +1205,7 @@ fn who_reads_what_is_overwritten_has_the_whole_read_grace() {
         let reader = rig.node(2).catalog.get_object(&bucket, &key, None).await.unwrap();
         put(&rig.node(1), &bucket, "k", 10).await.unwrap();
 
-        // By then the owners have closed the time of the first write.
+        // After this wait, the replicas' fences are past the first write.
         rig.pause(hours(4).as_secs()).await;
 
         let pieces: Vec<_> = reader.read(0..reader.head.size).collect().await;
@@ -1222,7 +1242,7 @@ fn what_is_called_null_is_deleted_for_good_though_the_bucket_keeps_versions_sinc
         let bucket =
             catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
-        // A request that began before.
+        // This request uses the bucket settings from before versioning was enabled.
         let deletion = Deletion { version: Some(VersionId::Null), ..Deletion::default() };
         catalog.delete_object(&before, &key, deletion).await.unwrap();
 

@@ -1,5 +1,5 @@
-//! What requests cost, in counted work: none may get dearer by a tenth unnoticed, and what lies around it stays off
-//! the network.
+//! Request cost tests, measured in counted operations. They fail if a request becomes more than 10%
+//! more expensive or causes unnecessary network traffic.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use quorate_simulation::work::{self, Work};
 
 use super::{Rig, gets_all, put, with_options};
 
-/// Rows read, rows written, syncs, messages and bytes sent, of three nodes for 100 requests one after the other. Who
-/// makes a request cheaper lowers its line.
+/// The baseline cost of 100 sequential requests on three nodes: rows read, rows written, syncs,
+/// messages and bytes sent. Lower an entry when you make that request cheaper.
 const COSTS: [(&str, [u64; 5]); 8] = [
     ("put 4 KiB", [900, 900, 300, 412, 904_744]),
     ("put 64 KiB", [4_500, 3_000, 645, 812, 13_229_810]),
@@ -30,12 +30,12 @@ const COSTS: [(&str, [u64; 5]); 8] = [
     ("delete", [900, 1_500, 300, 412, 70_744]),
 ];
 
-/// What goes on beside so many requests may add so much.
+/// The allowance for background activity during each measurement.
 const BESIDE: [u64; 5] = [20, 10, 10, 12, 1_000];
 
 const REQUESTS: u32 = 100;
 
-/// Nodes whose bodies are kept as those of real ones, and that have nothing to check for long.
+/// Returns options with the production size thresholds and background intervals.
 fn as_shipped(nodes: u8, gateways: u8) -> ClusterOptions {
     let limits = CatalogLimits {
         inline_max: ByteCount::kib(16),
@@ -58,7 +58,7 @@ fn key(name: &str) -> Key {
     Key::new(name.as_bytes().to_vec()).unwrap()
 }
 
-/// The work of `requests`, and of what they leave to be done in the next moment.
+/// Returns the cost of `requests`, including the follow-up work in the next 400 ms.
 async fn cost(rig: &Rig, requests: impl Future) -> Work {
     let _before = work::take();
     requests.await;
@@ -91,7 +91,7 @@ async fn delete(node: &Node, bucket: &BucketRecord, name: &str) {
     node.catalog.delete_object(bucket, &key(name), Deletion::default()).await.unwrap();
 }
 
-/// A bucket, once the nodes have done what they do after their start.
+/// Creates a bucket and waits until the nodes have finished their startup work.
 async fn at_rest(rig: &Rig) -> Arc<BucketRecord> {
     let bucket = rig.bucket(Level::Strong).await;
     rig.pause(120).await;
@@ -129,7 +129,7 @@ fn no_request_costs_a_tenth_more_than_it_did() {
         for ((request, before), (_, counts)) in COSTS.iter().zip(&now) {
             let is_held =
                 |place: usize| counts[place] <= before[place] + before[place] / 10 + BESIDE[place];
-            assert!((0..5).all(is_held), "{request} costs more than {before:?}: {now:?}");
+            assert!((0..5).all(is_held), "{request} exceeds its baseline {before:?}: {now:?}");
         }
     });
 }
@@ -153,7 +153,7 @@ fn deleted_keys_in_the_way_of_a_listing_are_not_sent_and_hide_nothing() {
         let spent = cost(&rig, first).await;
         assert!(spent.bytes_sent < 8_000, "{spent:?}");
 
-        // In the midst of the crowd, the owner that is asked first has missed a put and a delete.
+        // Among the tombstones, the replica that is queried first misses one PUT and one DELETE.
         put(node, bucket, &name(2_500), 1).await.unwrap();
         rig.split(&[1], &[2, 3]);
         put(&rig.node(2), bucket, &name(3_000), 1).await.unwrap();
@@ -167,7 +167,7 @@ fn deleted_keys_in_the_way_of_a_listing_are_not_sent_and_hide_nothing() {
 #[test]
 fn deleted_keys_that_a_listing_has_passed_are_not_read_again_and_hide_no_later_put() {
     with_options(as_shipped(3, 0), 5, |rig| async move {
-        // In one shard few keys make a crowd.
+        // With a single index shard, few keys are needed for a long run of tombstones.
         let bucket =
             &BucketRecord { index_shards: 1, ..BucketRecord::clone(&*at_rest(&rig).await) };
         let (node, name) = (&*rig.node(1), |number: u32| format!("queue/{number:05}"));
@@ -198,7 +198,7 @@ fn a_cached_body_waits_for_no_task_and_leaves_its_thread_to_others_in_turns() {
         let object = node.catalog.get_object(bucket, &key("cached"), None).await.unwrap();
         let mut body = object.read(0..object.head.size);
 
-        // Nothing else runs between these polls.
+        // No other task runs between these polls.
         let polls = (0..15).map(|_| match body.next().now_or_never() {
             Some(Some(chunk)) => chunk.map(|_| 'c').unwrap(),
             Some(None) => '.',

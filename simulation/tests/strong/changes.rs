@@ -1,5 +1,5 @@
-//! Buckets that are changed, deleted and created again, and uploads that are completed beside other
-//! writes.
+//! Tests for buckets that are changed, deleted and recreated, and for multipart completions that
+//! race with other writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use quorate_simulation::faults::{Fault, Kind, Machines};
 
 use crate::lab::{BOUND, Lab, Text, key, with_lab, with_lab_of};
 
-/// More accesses to its disk than a node waits for when it starts.
+/// An upper bound on the number of disk accesses that a node waits for during startup.
 const STEPS_OF_A_START: u64 = 16;
 
-/// An upload of one part, not completed; with the part's ETag.
+/// Creates an upload with one part, and returns the upload ID and the part's ETag.
 async fn upload(lab: &Lab, name: &str, text: &str) -> (UploadId, String) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
     let started = catalog.create_upload(bucket, key(name), NewObject::default()).await;
@@ -46,11 +46,12 @@ fn a_completion_that_was_acknowledged_is_not_lost_to_a_write_that_needed_its_abs
             let (completed, created) = futures_util::join!(complete, create);
 
             completed.unwrap();
-            // Whoever created it came first: nothing was there. So the other came after.
+            // A successful create means that the key was absent, so the completion came later and
+            // must win.
             both += u32::from(created.is_ok());
             assert_eq!(lab.text(3, &name).await.as_deref(), Some("completed"), "race {race}");
         }
-        assert!(both > 0, "no creation came between the steps of a completion");
+        assert!(both > 0, "no create ran between the steps of a completion");
     });
 }
 
@@ -65,7 +66,7 @@ fn what_one_owner_missed_is_read_after_the_bucket_was_changed() {
         directory.set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();
         lab.heal(3, 1);
         lab.heal(3, 2);
-        // The one owner of two that can be asked has missed it.
+        // Node 3, one of the two reachable replicas, missed the write.
         lab.cut(2);
         lab.pause(3).await;
 
@@ -86,9 +87,9 @@ fn a_gateway_that_missed_the_start_of_versioning_replaces_nothing_that_is_not_ke
             catalog.directory().set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();
         lab.start(1).await;
 
-        // Until it has heard of the change it may refuse.
+        // The node may reject writes until it learns of the change.
         for second in 0.. {
-            assert!(second < 60, "no write goes through the node that was away");
+            assert!(second < 60, "writes through the restarted node never succeed");
             match lab.put(1, "k", "new", WriteCondition::Always).await {
                 Ok(_) => break,
                 Err(_) => lab.pause(1).await,
@@ -105,7 +106,8 @@ fn a_gateway_that_missed_the_start_of_versioning_replaces_nothing_that_is_not_ke
 fn a_write_of_unknown_outcome_from_before_versioning_replaces_nothing_that_was_put_since() {
     with_lab(42, Level::Strong, |lab| async move {
         let old = lab.put(2, "k", "old", WriteCondition::Always).await.unwrap();
-        // Until node 1 knows that it has missed no change of the bucket: else it asks first, and writes nothing.
+        // Waits until node 1 knows that its bucket settings are current. Otherwise it would query
+        // its peers first and write nothing.
         lab.pause(5).await;
         lab.cut(1);
         lab.assert_unavailable(lab.put(1, "k", "on one", WriteCondition::Always)).await;
@@ -114,7 +116,7 @@ fn a_write_of_unknown_outcome_from_before_versioning_replaces_nothing_that_was_p
             rows.retain(|(family, _), _| *family == Family::Objects);
             rows
         };
-        assert_ne!(heads(1), heads(2), "no owner has taken it in");
+        assert_ne!(heads(1), heads(2), "no replica accepted the write");
         let catalog = lab.node(2).catalog.clone();
         let bucket =
             catalog.directory().set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();
@@ -122,7 +124,7 @@ fn a_write_of_unknown_outcome_from_before_versioning_replaces_nothing_that_was_p
 
         lab.heal(1, 2);
         lab.heal(1, 3);
-        // Until the owners have compared their copies.
+        // Waits until anti-entropy has run.
         lab.pause(120).await;
 
         assert_eq!(lab.text(1, "k").await.as_deref(), Some("new"));
@@ -151,7 +153,8 @@ fn no_member_acts_on_a_change_that_is_not_decided() {
             let change = directory.set_versioning(&lab.bucket, wanted);
             let (changed, ()) = futures_util::join!(change, cut);
 
-            // Not even who voted for it first. One who decided it may not have reached the others.
+            // Even the node that voted first must not apply an undecided change. A decided change
+            // may not have reached the other nodes yet.
             let held = lab.node(1).coordinator.replica().full_copy(TableId::Buckets).unwrap();
             if !held.undecided.is_empty() {
                 undecided += 1;
@@ -161,7 +164,7 @@ fn no_member_acts_on_a_change_that_is_not_decided() {
             lab.heal(1, 2);
             lab.heal(1, 3);
             lab.pause(20).await;
-            // Then it is decided, or overruled, without anybody's help.
+            // The change is eventually committed or discarded without client involvement.
             assert_eq!([versioning(2), versioning(3)], [versioning(1); 2], "race {race}");
             for node in 1..=3 {
                 let replica = lab.node(node).coordinator.replica().clone();
@@ -169,7 +172,7 @@ fn no_member_acts_on_a_change_that_is_not_decided() {
                 assert!(copy.undecided.is_empty(), "race {race}");
             }
         }
-        assert!(undecided > 0, "no change broke off after a vote");
+        assert!(undecided > 0, "no change was interrupted after a vote");
     });
 }
 
@@ -178,7 +181,7 @@ fn an_emptied_node_votes_again_though_buckets_were_changed_meanwhile() {
     with_lab(39, Level::Strong, |lab| async move {
         lab.cluster.crash(crate::lab::id(3));
         lab.cluster.wipe(crate::lab::id(3)).unwrap();
-        // It takes long to come back.
+        // Slow links delay the node's rebuild.
         let network = lab.cluster.world().network();
         let slow = network.usual_quality().slow(Duration::from_millis(500));
         for (from, to) in [(1, 3), (3, 1), (2, 3), (3, 2)] {
@@ -195,7 +198,7 @@ fn an_emptied_node_votes_again_though_buckets_were_changed_meanwhile() {
             let bucket = directory.create_bucket(request).await.unwrap();
             directory.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
         }
-        assert!(!has_vote(), "it was too quick");
+        assert!(!has_vote(), "the node regained its vote too early for this test");
 
         lab.pause(300).await;
 
@@ -215,7 +218,7 @@ fn no_round_from_before_the_deletion_of_a_bucket_was_tried_goes_on_after_it() {
 
         assert!(matches!(refused, Err(DirectoryError::BucketNotEmpty)), "{refused:?}");
         assert!(directory.bucket("tests").unwrap().epoch > lab.bucket.epoch);
-        // Requests that know the bucket from before begin again by themselves.
+        // Requests with the old bucket epoch are retried automatically.
         lab.put(3, "k", "new", WriteCondition::Always).await.unwrap();
         assert_eq!(lab.text(1, "k").await.as_deref(), Some("new"));
     });
@@ -225,16 +228,17 @@ fn no_round_from_before_the_deletion_of_a_bucket_was_tried_goes_on_after_it() {
 fn who_deletes_a_bucket_hears_of_its_end_though_another_member_brings_that_about() {
     with_lab(43, Level::Strong, |lab| async move {
         let network = lab.cluster.world().network();
-        // Nodes 1 and 2 do not reach each other, so that each decides by itself; node 3 votes for both.
+        // Nodes 1 and 2 cannot reach each other, so each runs its own Paxos rounds. Node 3 votes in
+        // both.
         for (from, to) in [(1, 2), (2, 1)] {
             network.cut(crate::lab::id(from), crate::lab::id(to));
         }
-        // It takes node 2 long to find the bucket empty.
+        // Node 2 is slow to verify that the bucket is empty.
         let slow = network.usual_quality().slow(Duration::from_millis(300));
         for (from, to) in [(2, 3), (3, 2)] {
             network.set_quality(crate::lab::id(from), crate::lab::id(to), slow);
         }
-        // Until the connections between the two are lost.
+        // Waits until the connections between nodes 1 and 2 are lost.
         lab.pause(10).await;
         let is_fenced = || {
             let known = lab.node(3).directory.bucket("tests");
@@ -243,7 +247,7 @@ fn who_deletes_a_bucket_hears_of_its_end_though_another_member_brings_that_about
         let (first, second) = (lab.node(2).directory.clone(), lab.node(1).directory.clone());
         let take_over = async {
             for look in 0.. {
-                assert!(look < 3_000, "nobody begins to delete it");
+                assert!(look < 3_000, "the bucket deletion never started");
                 if is_fenced() {
                     break;
                 }
@@ -270,7 +274,7 @@ fn the_name_of_a_deleted_bucket_is_free_for_ever() {
         let request = CreateBucket::new(name, owner, Level::Strong);
         let first = directory.create_bucket(request.clone()).await.unwrap();
         directory.delete_bucket(&first).await.unwrap();
-        // Long enough for the deletion to be purged wherever something is.
+        // Waits long enough for tombstones to be purged in every table that purges them.
         lab.pause(600).await;
 
         let second = directory.create_bucket(request).await.unwrap();
@@ -284,7 +288,7 @@ fn buckets_are_changed_while_the_disk_of_the_first_member_takes_nothing() {
     with_lab(41, Level::Strong, |lab| async move {
         lab.put(2, "k", "old", WriteCondition::Always).await.unwrap();
         lab.cluster.strike(Fault::at(Kind::SyncError, crate::lab::id(1)));
-        // Until the others have heard of it.
+        // Waits until the other nodes know about the disk failure.
         lab.pause(20).await;
 
         for via in 1..=3 {
@@ -292,7 +296,7 @@ fn buckets_are_changed_while_the_disk_of_the_first_member_takes_nothing() {
             let name = name.parse().unwrap();
             let request = CreateBucket::new(name, owner, Level::Strong);
             let created = lab.node(via).directory.create_bucket(request).await;
-            // The node itself cannot take it in.
+            // The node with the failed disk cannot store the new bucket.
             assert!(created.is_ok() || via == 1, "{created:?}");
         }
         let refused = lab.node(2).directory.delete_bucket(&lab.bucket).await;
@@ -312,7 +316,11 @@ fn nothing_is_left_of_a_deleted_bucket() {
             let rows = lab.cluster.rows(crate::lab::id(node));
             rows.keys().filter(|(family, _)| *family == Family::Uploads).count()
         };
-        assert_eq!([rows(1), rows(2), rows(3)], [2; 3], "an upload, and its part");
+        assert_eq!(
+            [rows(1), rows(2), rows(3)],
+            [2; 3],
+            "each node must store the upload and its part"
+        );
         lab.node(2).directory.delete_bucket(&lab.bucket).await.unwrap();
 
         lab.pause(600).await;
@@ -344,7 +352,7 @@ fn promises_of_keys_that_never_were_are_forgotten() {
     });
 }
 
-/// Puts a text into some bucket.
+/// Writes `text` to key `k` in the given bucket.
 async fn put_into(
     lab: &Lab,
     via: u8,
@@ -390,14 +398,14 @@ fn no_acknowledged_write_is_lost_while_its_bucket_becomes_strong() {
             changed.unwrap();
             let reader = catalog.get_object(&bucket, &key("k"), None).await.unwrap();
             let standing = reader.head.etag;
-            // Where both were told that they took effect, what was replaced was there: the plain write
-            // came after.
+            // If both writes succeeded, the conditional write saw the old value, so the
+            // unconditional write came later.
             if replaced.is_ok() && plain.is_ok() {
                 both += 1;
                 assert_eq!(Ok(standing), plain.map_err(|_| ()), "race {race}");
             }
         }
-        assert!(both > 0, "no write came beside another");
+        assert!(both > 0, "no race ended with both writes succeeding");
     });
 }
 
@@ -416,7 +424,7 @@ fn what_stand_ins_took_once_a_bucket_was_strong_no_more_replaces_what_rounds_dec
             network.cut(crate::lab::id(one), crate::lab::id(other));
             network.cut(crate::lab::id(other), crate::lab::id(one));
         }
-        // Until the others are known to be away.
+        // Waits until the other nodes are known to be down.
         lab.pause(30).await;
         for name in &names {
             let mut body = Text::new("stamped");
@@ -443,7 +451,7 @@ fn what_stand_ins_took_once_a_bucket_was_strong_no_more_replaces_what_rounds_dec
 fn a_node_that_lost_its_votes_has_none_however_long_which_step_of_its_start_takes() {
     with_lab(44, Level::Strong, |lab| async move {
         let (world, three) = (Arc::clone(lab.cluster.world()), crate::lab::id(3));
-        // It cannot get them back meanwhile.
+        // The partition prevents node 3 from recovering its votes.
         for (from, to) in [(2, 3), (3, 2)] {
             world.network().cut(crate::lab::id(from), crate::lab::id(to));
         }
@@ -453,7 +461,7 @@ fn a_node_that_lost_its_votes_has_none_however_long_which_step_of_its_start_take
         lab.pause(20).await;
         for step in 0..STEPS_OF_A_START {
             lab.cluster.crash(three);
-            // So that it hears of something to vote on as soon as it asks.
+            // A new change gives node 3 something to vote on as soon as it queries its peers.
             let versioning = match step % 2 {
                 0 => Versioning::Enabled,
                 _ => Versioning::Suspended,
@@ -461,7 +469,7 @@ fn a_node_that_lost_its_votes_has_none_however_long_which_step_of_its_start_take
             lab.node(1).directory.set_versioning(&lab.bucket, versioning).await.unwrap();
 
             lab.cluster.start(three);
-            // Each access to its disk takes a millisecond, and one of them ten seconds.
+            // Each disk access takes one millisecond, except for one that takes ten seconds.
             world.slow_disk(three, Duration::from_millis(1));
             world.time().sleep(Duration::from_micros(1_000 * step + 500)).await;
             world.slow_disk(three, Duration::from_secs(10));

@@ -1,4 +1,5 @@
-//! What buckets and credentials cost members while nothing changes, and after they were deleted.
+//! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
+//! remains after they are deleted.
 
 use quorate::directory::settings::{Right, Rights, SettingsChange};
 use quorate::directory::{CreateBucket, OwnerId};
@@ -11,7 +12,7 @@ fn whole_reads(lab: &Lab) -> u64 {
     lab.cluster.coverage().passed().get("a full copy is read whole").copied().unwrap_or(0)
 }
 
-/// Whether a node's rows of a family have these bytes in them.
+/// Returns whether any row of a family on the node contains these bytes.
 fn stores(lab: &Lab, number: u8, of: Family, wanted: &[u8]) -> bool {
     let mut rows =
         lab.cluster.rows(id(number)).into_iter().filter(|((family, _), _)| *family == of);
@@ -48,7 +49,7 @@ fn a_deleted_bucket_leaves_no_setting_and_a_deleted_credential_no_secret() {
         let grant = SettingsChange::Grant(OwnerId("a guest".into()), Rights::only(Right::Read));
         let bucket = directory.change_settings(&lab.bucket, grant).await.unwrap();
         let credential = directory.create_credential("app", None).await.unwrap();
-        // MessagePack's name of the field, and its empty string of bytes.
+        // The MessagePack field name followed by an empty byte string.
         let no_secret = b"sealed_secret\xc4\x00";
         assert!(stores(&lab, 2, Family::Buckets, b"a guest"));
         assert!(!stores(&lab, 2, Family::Credentials, no_secret));

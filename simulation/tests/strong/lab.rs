@@ -1,4 +1,4 @@
-//! Three simulated nodes with one bucket, and short texts as objects.
+//! Test harness: a simulated cluster with one bucket, whose objects are short strings.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 
-/// No request waits longer for owners that are away.
+/// The maximum time that a request may wait for unreachable replicas.
 pub(crate) const BOUND: Duration = Duration::from_secs(30);
 
-/// A short text as a body. Its ETag follows from it.
+/// A body that contains a short string. Its ETag is derived from the string.
 pub(crate) struct Text(Option<Bytes>, pub(crate) [u8; 16]);
 
 impl Text {
@@ -50,7 +50,7 @@ impl BodySource for Text {
     }
 }
 
-/// Three nodes and a bucket.
+/// A running cluster and its bucket.
 pub(crate) struct Lab {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) bucket: Arc<BucketRecord>,
@@ -97,7 +97,7 @@ impl Lab {
         self.cluster.these_up(&[id(number)], BOUND).await.unwrap();
     }
 
-    /// Lets nothing pass between this node and the others.
+    /// Partitions a node from the other two nodes.
     pub(crate) fn cut(&self, number: u8) {
         for other in (1..=3).filter(|other| *other != number) {
             self.cluster.world().network().cut(id(number), id(other));
@@ -110,7 +110,7 @@ impl Lab {
         self.cluster.world().network().heal(id(other), id(one));
     }
 
-    /// Puts a text, if the condition is met; its ETag.
+    /// Writes `text` if the precondition holds, and returns its ETag.
     pub(crate) async fn put(
         &self,
         via: u8,
@@ -131,7 +131,7 @@ impl Lab {
         Ok((String::from_utf8(bytes).unwrap(), reader.head.etag))
     }
 
-    /// What is under a key, through a node that has to know.
+    /// Reads a key and returns `None` if it is absent. Panics on any other error.
     pub(crate) async fn text(&self, via: u8, name: &str) -> Option<String> {
         match self.get(via, name).await {
             Ok((text, _)) => Some(text),
@@ -140,7 +140,7 @@ impl Lab {
         }
     }
 
-    /// Asserts that an answer says no more than that too few owners can be asked, and comes in time.
+    /// Asserts that a request fails with `Unavailable` within `BOUND`.
     pub(crate) fn assert_unavailable<'a, T>(
         &'a self,
         answer: impl Future<Output = Result<T, CatalogError>> + 'a,
@@ -150,8 +150,10 @@ impl Lab {
             let began = time.elapsed();
             match answer.await {
                 Err(CatalogError::Unavailable { .. }) => {}
-                Err(error) => panic!("a minority answers: {error}"),
-                Ok(_) => panic!("a minority serves"),
+                Err(error) => {
+                    panic!("a minority returned an error other than Unavailable: {error}")
+                }
+                Ok(_) => panic!("a minority served the request"),
             }
             let took = time.elapsed() - began;
             assert!(took < BOUND, "{took:?}");
@@ -160,7 +162,7 @@ impl Lab {
     }
 }
 
-/// Runs `test` with three nodes and a bucket of this level.
+/// Runs `test` with three nodes and a bucket at `level`.
 pub(crate) fn with_lab<F: Future<Output = ()>>(
     seed: u64,
     level: Level,
@@ -169,7 +171,7 @@ pub(crate) fn with_lab<F: Future<Output = ()>>(
     with_lab_of(3, seed, level, test);
 }
 
-/// Runs `test` with so many nodes.
+/// Runs `test` with `nodes` nodes and a bucket at `level`.
 pub(crate) fn with_lab_of<F: Future<Output = ()>>(
     nodes: u8,
     seed: u64,

@@ -1,7 +1,7 @@
-//! Strong buckets, case by case: races have one winner, a minority says nothing, and what somebody was
-//! told stays so, whoever is asked next.
+//! Tests for strong buckets: each race has one winner, a minority serves no requests, and a result
+//! that a client has observed remains visible through every node.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod changes;
 mod directory;

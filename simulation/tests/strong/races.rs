@@ -1,4 +1,5 @@
-//! Races, splits and lost folders: what somebody was told stays so, whoever is asked next.
+//! Tests that a result observed by a client remains visible through every node, despite races,
+//! network partitions and wiped disks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,20 +47,20 @@ fn of_racing_creators_at_all_gateways_exactly_one_wins() {
     });
 }
 
-/// What all clients of a counter were told.
+/// The outcomes reported to all clients of a counter.
 #[derive(Default)]
 struct Tally {
     acknowledged: std::cell::Cell<u64>,
     in_doubt: std::cell::Cell<u64>,
 }
 
-/// Raises a counter until it was acknowledged so often.
+/// Increments the counter until `times` increments have been acknowledged.
 async fn raise(lab: &Lab, via: u8, (client, times): (usize, u64), tally: &Tally) {
     let mut raised = 0;
     for attempt in 0.. {
         let Ok((text, etag)) = lab.get(via, "counter").await else { continue };
         let count: u64 = text.split(' ').next().unwrap().parse().unwrap();
-        // Contents are unique, and so are their ETags.
+        // Each write has unique content and therefore a unique ETag.
         let text = format!("{} {client}/{attempt}", count + 1);
         match lab.put(via, "counter", &text, WriteCondition::Matches(vec![etag])).await {
             Ok(_) => {
@@ -101,8 +102,8 @@ fn a_counter_that_is_raised_by_compare_and_swap_loses_nothing() {
     });
 }
 
-/// What one client does to a key that everybody writes: puts, creations, swaps and deletions by turns. The
-/// calls that ended in doubt.
+/// Issues PUTs, conditional creates, compare-and-swaps and deletes in turn on a contended key.
+/// Returns the calls with an unknown outcome.
 async fn contend(lab: &Lab, via: u8, client: usize) -> Vec<String> {
     let mut in_doubt = Vec::new();
     for number in 0..60 {
@@ -141,7 +142,8 @@ fn writes_that_race_without_a_fault_are_hardly_ever_left_in_doubt() {
 
         let in_doubt = join_all(clients).await.concat();
 
-        // Who is overtaken again and again may come back when nobody remembers its first try.
+        // A write that loses repeatedly may retry after its first attempt has dropped out of the
+        // row's history.
         assert!(in_doubt.len() <= 2, "{} of 540: {in_doubt:#?}", in_doubt.len());
     });
 }
@@ -151,7 +153,7 @@ fn nor_are_they_while_an_owner_that_was_emptied_has_no_vote() {
     with_lab(13, Level::Strong, |lab| async move {
         lab.cluster.crash(id(3));
         lab.cluster.wipe(id(3)).unwrap();
-        // It takes long to come back.
+        // Slow links delay the node's rebuild.
         let network = lab.cluster.world().network();
         let slow = network.usual_quality().slow(Duration::from_millis(500));
         for other in [1, 2] {
@@ -159,7 +161,8 @@ fn nor_are_they_while_an_owner_that_was_emptied_has_no_vote() {
             network.set_quality(id(other), id(3), slow);
         }
         lab.start(3).await;
-        // Each gateway hears that it has none. The emptied node itself is none yet.
+        // These writes let each gateway learn that the wiped node has no vote. The wiped node does
+        // not serve as a gateway yet.
         for via in 1..=2 {
             lab.put(via, "busy", "first", WriteCondition::Always).await.unwrap();
         }
@@ -170,12 +173,15 @@ fn nor_are_they_while_an_owner_that_was_emptied_has_no_vote() {
 
         let in_doubt = join_all(clients).await.concat();
 
-        assert!(!lab.node(3).coordinator.replica().electorates().has_vote(), "it votes again");
+        assert!(
+            !lab.node(3).coordinator.replica().electorates().has_vote(),
+            "the node regained its vote too early for this test"
+        );
         assert!(in_doubt.len() <= 2, "{} of 540: {in_doubt:#?}", in_doubt.len());
     });
 }
 
-/// Uploads an object in one part and completes it, again and again.
+/// Runs `times` single-part multipart uploads on the contended key.
 async fn upload(lab: &Lab, via: u8, times: u64) {
     let (catalog, key) = (lab.node(via).catalog.clone(), key("busy"));
     for _ in 0..times {
@@ -185,9 +191,9 @@ async fn upload(lab: &Lab, via: u8, times: u64) {
         let part = catalog.put_part(&lab.bucket, &key, upload, 1, &mut part).await.unwrap();
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         match catalog.complete_upload(&lab.bucket, &key, upload, named.into()).await {
-            // What is to be made is written down: whoever finds that makes it.
+            // The completion is recorded durably, so any node that finds the record finishes it.
             Ok(_) | Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => {}
-            Err(error) => panic!("a completion is told as not done: {error}"),
+            Err(error) => panic!("a completion was reported as failed: {error}"),
         }
     }
 }
@@ -195,14 +201,14 @@ async fn upload(lab: &Lab, via: u8, times: u64) {
 #[test]
 fn a_write_that_another_overtook_is_tried_again_though_one_disk_has_no_room() {
     with_lab(12, Level::Strong, |lab| async move {
-        // The reserve is a part of what the disk holds.
+        // The reserved space is a fraction of the disk's size, so the disk needs some content.
         lab.put(1, "ballast", &"x".repeat(60_000), WriteCondition::Always).await.unwrap();
         lab.pause(5).await;
         lab.cluster.leave_reserve(id(3));
         let network = lab.cluster.world().network();
         let slow = network.usual_quality().slow(Duration::from_millis(20));
         [1, 2].into_iter().for_each(|other| network.set_quality(id(3), id(other), slow));
-        // Until the node has looked at its disk.
+        // Waits until the node has measured its free space.
         lab.pause(15).await;
         for race in 0..10 {
             let name = format!("raced {race}");
@@ -211,7 +217,7 @@ fn a_write_that_another_overtook_is_tried_again_though_one_disk_has_no_room() {
                 lab.put(1, &name, "later", WriteCondition::Always).await
             };
 
-            // It comes to the others when they have taken in the later one.
+            // This write reaches the other replicas after they have accepted the later write.
             let early = lab.put(3, &name, "early", WriteCondition::Always);
             let (early, later) = futures_util::join!(early, later);
 
@@ -231,7 +237,7 @@ fn a_completion_that_other_writes_overtake_is_not_told_as_undone() {
                 for number in 0..100 {
                     let text = format!("{client}/{number}");
                     let put = lab.put(client % 3 + 1, "busy", &text, WriteCondition::Always);
-                    // Some are left in doubt.
+                    // Some of these writes have an unknown outcome.
                     drop(put.await);
                 }
             }
@@ -254,7 +260,7 @@ fn a_minority_says_in_time_that_it_cannot_tell_and_nothing_else() {
             lab.assert_unavailable(catalog.head_object(&bucket, &key(name), None)).await;
             lab.assert_unavailable(catalog.delete_object(&bucket, &key(name), Deletion::default()))
                 .await;
-            // Its own copy says that the one is there and the other is not.
+            // The local replica shows the first key as present and the second as absent.
             let same = WriteCondition::Matches(vec![etag.clone()]);
             for condition in [WriteCondition::Always, WriteCondition::Absent, same] {
                 lab.assert_unavailable(lab.put(1, name, "by a minority", condition)).await;
@@ -265,14 +271,16 @@ fn a_minority_says_in_time_that_it_cannot_tell_and_nothing_else() {
     });
 }
 
-/// A write that only node 1 has, if any: its coordinator was cut off and does not know.
+/// Issues a write that reaches at most node 1. Its coordinator is partitioned, so the outcome is
+/// unknown.
 async fn write_on_one(lab: &Lab) {
     lab.put(2, "k", "before", WriteCondition::Always).await.unwrap();
-    // Until node 1 knows that it has missed no change of the bucket: else it asks first, and writes nothing.
+    // Waits until node 1 knows that its bucket settings are current. Otherwise it would query its
+    // peers first and write nothing.
     lab.pause(5).await;
     lab.cut(1);
     lab.assert_unavailable(lab.put(1, "k", "on one", WriteCondition::Always)).await;
-    // The second owner is back, and the third is away instead.
+    // Node 1 can now reach node 2, and node 3 is partitioned instead.
     lab.cut(3);
     lab.heal(1, 2);
     lab.pause(5).await;
@@ -294,13 +302,13 @@ fn what_a_read_found_on_one_owner_is_found_when_that_owner_is_away() {
 
 #[test]
 fn a_condition_is_not_missed_for_a_write_that_one_owner_has_alone() {
-    // Which owner answers first makes the difference.
+    // The result depends on which replica responds first.
     (50..56).for_each(|seed| {
         with_lab(seed, Level::Strong, |lab| async move {
             let before = Text::new("before").1.map(|byte| format!("{byte:02x}")).concat();
             write_on_one(&lab).await;
 
-            // It is met, or it is not: then because of what stands there, and goes on to.
+            // If the precondition fails, the value that caused the failure must remain visible.
             let swapped = lab.put(1, "k", "swapped", WriteCondition::Matches(vec![before])).await;
             lab.cut(1);
             lab.heal(2, 3);
@@ -309,7 +317,7 @@ fn a_condition_is_not_missed_for_a_write_that_one_owner_has_alone() {
             let expected = match swapped {
                 Ok(_) => "swapped",
                 Err(CatalogError::ConditionFailed) => "on one",
-                Err(error) => panic!("two owners of three cannot tell: {error}"),
+                Err(error) => panic!("two of three replicas must be able to decide: {error}"),
             };
             assert_eq!(lab.text(2, "k").await.as_deref(), Some(expected));
         })
@@ -322,7 +330,7 @@ fn a_node_that_was_emptied_does_not_vote_as_its_old_self() {
         lab.put(1, "k", "old", WriteCondition::Always).await.unwrap();
         lab.pause(5).await;
         lab.cut(1);
-        // Nodes 2 and 3 have it; then one of them forgets, and the other is away.
+        // Nodes 2 and 3 accept the write. Then node 2 goes down and node 3 is wiped.
         lab.put(2, "k", "new", WriteCondition::Always).await.unwrap();
         lab.cluster.crash(id(2));
         lab.cluster.wipe(id(3)).unwrap();
@@ -351,7 +359,7 @@ fn anti_entropy_breaks_no_promise() {
         lab.pause(5).await;
         lab.cut(3);
         lab.put(2, "k", "new", WriteCondition::Always).await.unwrap();
-        // Node 3 promises a round of its own, of which nobody else hears.
+        // Node 3 promises its own ballot, which reaches no other node.
         let (catalog, bucket) = (lab.node(3).catalog.clone(), Arc::clone(&lab.bucket));
         let keep: ObjectSettingsChange = Arc::new(|settings| Ok(settings.clone()));
         lab.assert_unavailable(catalog.replace_headers(&bucket, &key("k"), Vec::new(), keep)).await;
@@ -362,7 +370,7 @@ fn anti_entropy_breaks_no_promise() {
         let (partition, sort) = name.1.split_first_chunk::<4>().unwrap();
         let row = RowKey::parse(TableId::Objects, &Bytes::copy_from_slice(sort)).unwrap();
         let inline = rows.get(&(Family::Inline, name.1.clone())).unwrap();
-        // Behind one byte of flags stands the record.
+        // The record follows a one-byte flags field.
         let (replica, record) = (Arc::clone(lab.node(3).coordinator.replica()), value.slice(1..));
         let partition = Partition(u32::from_be_bytes(*partition));
         let (row, record, purpose) = (&row, &record, Purpose::Repair);
@@ -371,7 +379,7 @@ fn anti_entropy_breaks_no_promise() {
             .await;
 
         assert!(matches!(refused, Err(ReplicationError::Contested)), "{refused:?}");
-        // A round brings it, once all hear each other.
+        // After healing, a Paxos round delivers the value to node 3.
         lab.heal(1, 3);
         lab.heal(2, 3);
         lab.pause(30).await;
@@ -398,7 +406,7 @@ fn conditions_are_refused_where_the_level_cannot_keep_them() {
     }
 }
 
-/// What clients were told of two keys, each as a register.
+/// The client history of two keys, each modeled as a register.
 #[derive(Default)]
 struct Tape {
     lines: std::cell::Cell<u64>,
@@ -411,17 +419,17 @@ impl Tape {
         self.lines.get()
     }
 
-    /// Whether there is an order that explains what was told of each key.
+    /// Checks whether the history of each key is linearizable.
     fn order(&self) -> Found {
         let told = self.told.borrow();
-        assert!(told.values().all(|told| told.len() > 50), "too little was told");
+        assert!(told.values().all(|told| told.len() > 50), "the history is too short");
         let found: Vec<Found> = told.values().map(|told| search(told, 1_000_000).found).collect();
         let worst = [Found::None, Found::Unknown].into_iter().find(|worst| found.contains(worst));
         worst.unwrap_or(Found::Order)
     }
 }
 
-/// Writes and reads two keys by turns, through one gateway.
+/// Alternately writes and reads two keys through one gateway.
 async fn take_turns(lab: &Lab, tape: &Tape, (via, client): (u8, u64)) {
     for number in 0..80 {
         let pause = Duration::from_millis(20 + (client * 31 + number * 17) % 100);
@@ -447,8 +455,8 @@ async fn take_turns(lab: &Lab, tape: &Tape, (via, client): (u8, u64)) {
     }
 }
 
-/// Whether there is an order of all calls of a run with clocks that are minutes apart and a split in the
-/// midst.
+/// Runs clients with clocks that are minutes apart and a temporary network partition, and checks
+/// whether the history is linearizable.
 fn order_of(level: Level, seed: u64) -> Found {
     let tape = std::rc::Rc::new(Tape::default());
     let told = std::rc::Rc::clone(&tape);
@@ -478,7 +486,9 @@ fn order_of(level: Level, seed: u64) -> Found {
 fn clocks_that_are_minutes_apart_break_the_order_of_calls_at_sloppy_levels_and_not_at_strong() {
     for sloppy in [Level::Eventual, Level::Quorum] {
         let broken = (0..8).find(|seed| order_of(sloppy, *seed) == Found::None);
-        let seed = broken.unwrap_or_else(|| panic!("{sloppy} seems to keep an order"));
+        let seed = broken.unwrap_or_else(|| {
+            panic!("no seed showed a linearizability violation at level {sloppy}")
+        });
         assert_eq!(order_of(Level::Strong, seed), Found::Order, "with seed {seed}");
     }
 }

@@ -1,4 +1,4 @@
-//! Keys of the key-value API that have one value each.
+//! Tests for strong keys of the key-value API, which have a single value each.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use quorate::replication::{Level, Outcome};
 
 use crate::lab::{Lab, id, key, with_lab};
 
-/// A bucket whose objects are sloppy and whose keys are strong: one has nothing to do with the other.
+/// Creates a bucket with sloppy objects and strong keys. The two settings are independent.
 async fn bucket(lab: &Lab) -> Arc<BucketRecord> {
     let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
     let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
@@ -43,7 +43,7 @@ fn a_write_replaces_what_its_writer_has_read_and_nothing_else() {
         assert!(matches!(put(2, KvBase::Nothing, "x").await, Err(CatalogError::ConditionFailed)));
         let read = get(&lab, &bucket, 3, "k").await;
         assert_eq!(text(&read), Some("first"));
-        // Who wrote a value has seen it as who read it.
+        // A write returns the same context as a read of that value.
         assert_eq!(read.context, first.context);
 
         let seen = KvBase::from(read.context);
@@ -63,7 +63,7 @@ fn a_write_replaces_what_its_writer_has_read_and_nothing_else() {
     });
 }
 
-/// Raises a number as often as asked, whoever else does.
+/// Increments a counter `times` times, and returns the number of attempts with an unknown outcome.
 async fn raise(lab: &Lab, bucket: &BucketRecord, via: u8, times: usize) -> usize {
     let (catalog, key) = (lab.node(via).catalog.clone(), key("number"));
     let (mut raised, mut in_doubt) = (0, 0);
@@ -98,7 +98,7 @@ fn a_number_that_many_raise_is_raised_by_each_of_them_while_a_node_dies() {
 
         let number: usize = text(&get(&lab, &bucket, 3, "number").await).unwrap().parse().unwrap();
         let most = 180 + in_doubt.into_iter().sum::<usize>();
-        assert!((180..=most).contains(&number), "{number}, at most {most}");
+        assert!((180..=most).contains(&number), "the counter is {number}, expected 180 to {most}");
     });
 }
 

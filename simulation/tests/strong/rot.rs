@@ -1,4 +1,5 @@
-//! Values and small old versions that rotted on one owner are found, and are whole again.
+//! Tests that values and small noncurrent versions that are corrupt on one replica are detected and
+//! repaired.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use quorate::store::Family;
 
 use crate::lab::{Lab, id, key, with_lab, with_lab_of};
 
-/// What clients write, and what rots.
+/// The content that clients write and the tests corrupt.
 const TEXT: &str = "a text that is found in its row";
 
-/// Longer than the scrubber's round in the simulation.
+/// A wait that is longer than the scrub interval in the simulation.
 const SCRUBBED_SECONDS: u64 = 90;
 
 fn rows(lab: &Lab, number: u8, of: Family) -> BTreeMap<(Family, Bytes), Bytes> {
@@ -24,7 +25,7 @@ fn rows(lab: &Lab, number: u8, of: Family) -> BTreeMap<(Family, Bytes), Bytes> {
     rows
 }
 
-/// Flips a bit of the text in each row of a family, and starts the node again.
+/// Flips one bit of `TEXT` in each row of a family, and restarts the node.
 async fn rot(lab: &Lab, number: u8, of: Family) {
     let mut rows = lab.cluster.rows(id(number));
     let mut rotted = 0;
@@ -35,12 +36,12 @@ async fn rot(lab: &Lab, number: u8, of: Family) {
         *row = rotten.into();
         rotted += 1;
     }
-    assert!(rotted > 0, "there is nothing in {of:?}");
+    assert!(rotted > 0, "{of:?} has no rows to corrupt");
     lab.cluster.put_back(id(number), rows);
     lab.start(number).await;
 }
 
-/// A bucket with one strong key, which all three nodes have.
+/// Creates a bucket with one strong key that is stored on all three nodes.
 async fn with_a_value(lab: &Lab) -> Arc<BucketRecord> {
     let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
     let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
@@ -51,7 +52,7 @@ async fn with_a_value(lab: &Lab) -> Arc<BucketRecord> {
     bucket
 }
 
-/// The same nodes with a key of two versions, the older of which is the text.
+/// Enables versioning and writes two versions of a key. The older version contains `TEXT`.
 async fn with_an_old_version(lab: &Lab) -> Lab {
     let directory = lab.node(1).directory.clone();
     let bucket = directory.set_versioning(&lab.bucket, Versioning::Enabled).await.unwrap();

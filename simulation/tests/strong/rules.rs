@@ -1,5 +1,5 @@
-//! Rules of the rounds that clients do not see at once: each of these tests fails where a bug breaks its
-//! rule in one line.
+//! Tests for rules of the Paxos path whose violation clients would not notice immediately. Each
+//! test detects a one-line planted bug.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use quorate_simulation::coverage::Armed;
 
 use crate::lab::{Lab, Text, id, key, with_lab};
 
-/// The heads that a node holds, as they are stored.
+/// Returns the raw object records of a node.
 fn heads(lab: &Lab, number: u8) -> BTreeMap<(Family, Bytes), Bytes> {
     let mut rows = lab.cluster.rows(id(number));
     rows.retain(|(family, _), _| *family == Family::Objects);
     rows
 }
 
-/// The one object of a run, as some node held it.
+/// The only object of a test, as stored on one node.
 struct Held {
     row: RowKey,
     partition: Partition,
@@ -38,11 +38,11 @@ impl Held {
         let (partition, rest) = name.1.split_first_chunk::<4>().unwrap();
         let row = RowKey::parse(TableId::Objects, &Bytes::copy_from_slice(rest)).unwrap();
         let partition = Partition(u32::from_be_bytes(*partition));
-        // Behind one byte of flags stands the record.
+        // The record follows a one-byte flags field.
         Self { row, partition, record: value.slice(1..), inline: inline.unwrap() }
     }
 
-    /// Brings it to a node, past all coordinators.
+    /// Writes the object directly to a replica, without a coordinator.
     async fn bring_to(
         &self,
         lab: &Lab,
@@ -63,7 +63,8 @@ fn a_plain_write_is_refused_where_a_round_decided_what_stands() {
         lab.put(1, "k", "plain", WriteCondition::Always).await.unwrap();
         lab.pause(5).await;
         let plain = Held::by(&lab, 3);
-        // Node 3 does not hear that the bucket becomes strong, until it is known to be away.
+        // Node 3 is partitioned until it is considered down, so it misses the change to the strong
+        // level.
         lab.cut(3);
         lab.pause(20).await;
         let catalog = lab.node(1).catalog.clone();
@@ -89,7 +90,8 @@ fn no_head_is_written_before_its_bytes_are_at_a_majority() {
         lab.cluster.coverage().arm(Armed { node, point });
         let (catalog, bucket) = (lab.node(1).catalog.clone(), Arc::clone(&lab.bucket));
         let put = async move {
-            // Too long to lie beside its head, and short enough to go to all owners at once.
+            // The body is too large to be stored inline, but small enough to be sent to all
+            // replicas at once.
             let (object, mut body) = (NewObject::default(), Text::new(&"x".repeat(3_000)));
             drop(
                 catalog
@@ -103,7 +105,7 @@ fn no_head_is_written_before_its_bytes_are_at_a_majority() {
         }
         lab.pause(5).await;
 
-        // The gateway is an owner, too: one of the others makes a majority with it.
+        // The gateway is also a replica, so one more replica makes a majority.
         let holds_bytes = |number: u8| {
             let rows = lab.cluster.rows(id(number));
             rows.keys().any(|(family, _)| *family == Family::Extents)
@@ -119,7 +121,7 @@ fn a_round_settles_what_a_promise_kept_out() {
         lab.pause(5).await;
         lab.cut(3);
         lab.put(2, "k", "new", WriteCondition::Always).await.unwrap();
-        // Node 3 promises a round of its own, of which nobody else hears.
+        // Node 3 promises its own ballot, which reaches no other node.
         let catalog = lab.node(3).catalog.clone();
         let keep: ObjectSettingsChange = Arc::new(|settings| Ok(settings.clone()));
         let name = key("k");
@@ -129,7 +131,7 @@ fn a_round_settles_what_a_promise_kept_out() {
 
         lab.heal(1, 3);
         lab.heal(2, 3);
-        // Nobody reads it meanwhile: that would settle it, too.
+        // No client reads the key here, because a read would also repair it.
         lab.pause(120).await;
 
         assert_eq!(heads(&lab, 3), heads(&lab, 2));

@@ -1,5 +1,5 @@
-//! Uploads that are aborted while they are completed on a condition: nobody is told that one was given up of which
-//! an object is made.
+//! Tests for aborts that race with conditional multipart completions. An abort must never succeed
+//! for an upload that creates an object.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use quorate_simulation::coverage::Armed;
 
 use crate::lab::{Lab, Text, id, key, with_lab};
 
-/// An upload of one part, and how it is named when it is completed.
+/// Creates an upload with one part, and returns its ID and the part list for completing it.
 async fn upload(lab: &Lab, name: &str) -> (UploadId, Vec<NamedPart>) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
     let started = catalog.create_upload(bucket, key(name), NewObject::default()).await;
@@ -21,7 +21,7 @@ async fn upload(lab: &Lab, name: &str) -> (UploadId, Vec<NamedPart>) {
     (upload, vec![NamedPart { number: 1, etag, checksums: Vec::new() }])
 }
 
-/// A completion that makes an object only where there is none.
+/// Returns a completion that succeeds only if the key is absent.
 fn if_absent(parts: Vec<NamedPart>) -> Completion {
     Completion { parts, condition: WriteCondition::Absent, ..Completion::default() }
 }
@@ -75,7 +75,7 @@ fn an_upload_whose_completion_lost_to_another_write_can_be_aborted() {
                 catalog.abort_upload(&lab.bucket, &key, upload).await.unwrap();
             }
         }
-        assert!(lost > 0, "no completion lost");
+        assert!(lost > 0, "no completion lost its race");
     });
 }
 

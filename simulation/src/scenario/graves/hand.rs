@@ -76,7 +76,9 @@ impl Outcomes {
         let invariant = if seen.is_empty() { "I2" } else { "I4" };
         let (key, standing) = (&self.key, &self.standing);
         let log = self.log[self.log.len().saturating_sub(12)..].join("\n      ");
-        Some(format!("{invariant}: key '{key}' has writes {seen:?}, expected {standing:?}\n      {log}"))
+        Some(format!(
+            "{invariant}: key '{key}' has writes {seen:?}, expected {standing:?}\n      {log}"
+        ))
     }
 }
 

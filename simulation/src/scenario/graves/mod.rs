@@ -191,7 +191,8 @@ async fn stands(
         for expected in standing {
             let key = &expected.key;
             let seen = expected.face.look(&node, &bucket, key).await;
-            let seen = seen.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
+            let seen =
+                seen.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
             if let Some(fault) = expected.fault(&seen) {
                 state.violate(fault);
             }

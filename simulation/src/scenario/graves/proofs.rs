@@ -39,7 +39,9 @@ pub(super) async fn name_no_one_away(
         let owns = list.owners(usize::from(plan.copies)).contains(&away);
         if owns && partition.fully_proven_at.is_some_and(|at| at > since) {
             let number = partition.partition.as_u32();
-            state.violate(format!("I3: partition {number} was verified as fully in sync while a replica was down"));
+            state.violate(format!(
+                "I3: partition {number} was verified as fully in sync while a replica was down"
+            ));
         }
     }
     cluster.start(away);

@@ -133,7 +133,8 @@ pub(super) async fn spares_each(
                 bail!("node {} stopped unexpectedly", gateway.short());
             };
             let looked = look(&client(state, gateway, node), state).await;
-            let seen = looked.with_context(|| format!("I1: a read failed while {} was down", down.short()))?;
+            let seen = looked
+                .with_context(|| format!("I1: a read failed while {} was down", down.short()))?;
             compare(state, expected, &seen);
         }
         cluster.start(down);
@@ -151,8 +152,10 @@ pub(super) async fn is_tidy(cluster: &Arc<Cluster>, patience: Duration) -> anyho
         while let Err(error) = tidiness(&node).await {
             if time.elapsed() >= until {
                 let name = node.coordinator.site().node.short();
-                bail!("{patience:?} after healing, {name} has not finished garbage collection: \
-                     {error:#}");
+                bail!(
+                    "{patience:?} after healing, {name} has not finished garbage collection: \
+                     {error:#}"
+                );
             }
             time.sleep(PAUSE).await;
         }
@@ -226,6 +229,9 @@ pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTree
             continue;
         }
         let other = second.get(key);
-        history.violate_key(key, &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"));
+        history.violate_key(
+            key,
+            &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"),
+        );
     }
 }

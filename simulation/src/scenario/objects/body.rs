@@ -78,7 +78,7 @@ impl BodySource for SimBody {
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         if self.end == End::Broken && self.left.len() <= self.length / 2 {
-            return Err(BodyError::Broken { reason: "the client went away".to_owned() });
+            return Err(BodyError::Broken { reason: "the client disconnected".to_owned() });
         }
         if self.left.is_empty() {
             return Ok(None);

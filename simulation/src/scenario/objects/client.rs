@@ -240,7 +240,11 @@ impl Client {
         if let Seen::Write(write) = seen
             && bytes != bytes_of(write, bytes.len().max(reader.head.size as usize))
         {
-            let what = format!("I5: a read returned {} bytes that differ from the content of write {}", bytes.len(), write.0);
+            let what = format!(
+                "I5: a read returned {} bytes that differ from the content of write {}",
+                bytes.len(),
+                write.0
+            );
             self.state.history.lock().violate_key(key, &what);
         }
         Ok(seen)
@@ -290,7 +294,10 @@ impl Client {
         history.check(key, Seen::Write(write), span, &how);
         let expected = history.content(key, write);
         if expected != usize::try_from(head.size).ok().map(Content::Object) {
-            let what = format!("I5: the object record has size {}, expected {expected:?} ({how})", head.size);
+            let what = format!(
+                "I5: the object record has size {}, expected {expected:?} ({how})",
+                head.size
+            );
             history.violate_key(key, &what);
         }
         drop(history);
@@ -367,7 +374,8 @@ impl Client {
         if let Ok(page) = catalog.list_parts(bucket, key, upload, request).await {
             let etag = page.parts.first().map(|part| part.etag.clone());
             if etag != Some(hex_of(md5_of(write, number))) {
-                let what = format!("I2: part {number} was acknowledged but is listed with ETag {etag:?}");
+                let what =
+                    format!("I2: part {number} was acknowledged but is listed with ETag {etag:?}");
                 self.state.history.lock().violate_key(key, &what);
             }
         }

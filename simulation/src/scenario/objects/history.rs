@@ -183,7 +183,11 @@ impl History {
         for write in self.writes_of(key).filter(|write| write.content == Content::Gone) {
             match self.explains(write, span) {
                 Ok(()) => return Ok(()),
-                Err(reason) => last = format!("the key was not found, and the last delete does not explain this: {reason}"),
+                Err(reason) => {
+                    last = format!(
+                        "the key was not found, and the last delete does not explain this: {reason}"
+                    )
+                }
             }
         }
         Err(format!("I2: {last}"))

@@ -202,8 +202,10 @@ pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyho
                 Err(CatalogError::NoSuchKey) => {
                     let seen = first.entry(key.to_bytes()).or_insert(0);
                     if *seen != 0 {
-                        state.violate(format!("I3: one gateway returns write {seen} for '{key}', but another finds \
-                             no object"));
+                        state.violate(format!(
+                            "I3: one gateway returns write {seen} for '{key}', but another finds \
+                             no object"
+                        ));
                     }
                     let standing = node.catalog.history(&bucket, key).await?.current;
                     let grave = standing.map(|grave| grave.stamp.time.millis());
@@ -217,8 +219,10 @@ pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyho
             let number: u64 = header.and_then(|(_, value)| value.parse().ok()).unwrap_or(0);
             let seen = *first.entry(key.to_bytes()).or_insert(number);
             if seen != number {
-                state.violate(format!("I3: one gateway returns write {seen} for '{key}', but another returns write \
-                     {number}"));
+                state.violate(format!(
+                    "I3: one gateway returns write {seen} for '{key}', but another returns write \
+                     {number}"
+                ));
             }
             let modified = reader.head.modified.0;
             let (newest, known) = {
@@ -234,11 +238,14 @@ pub(super) async fn newest_stand(cluster: &Arc<Cluster>, state: &State) -> anyho
                         bytes.extend_from_slice(&piece?);
                     }
                     if bytes != bytes_of(WriteId(number), length) {
-                        state
-                            .violate(format!("I5: the content of '{key}' differs from write {number}"));
+                        state.violate(format!(
+                            "I5: the content of '{key}' differs from write {number}"
+                        ));
                     }
                 }
-                other => state.violate(format!("I9: '{key}' returns write {number}, which failed or is unknown: {other:?}")),
+                other => state.violate(format!(
+                    "I9: '{key}' returns write {number}, which failed or is unknown: {other:?}"
+                )),
             }
             if newest.is_some_and(|(stamp, _)| stamp > modified) {
                 state.violate(format!(

@@ -85,8 +85,10 @@ impl SiblingLedger {
         for value in values {
             match self.writes.get(value) {
                 Some(written) if written.key == *key && !written.never && !written.deletes => {}
-                other => faults.push(format!("I9: '{key}' returns value {value}, which was not successfully written: \
-                     {other:?}")),
+                other => faults.push(format!(
+                    "I9: '{key}' returns value {value}, which was not successfully written: \
+                     {other:?}"
+                )),
             }
         }
         // A write is always numbered after the values that its writer read. A PUT with an unknown
@@ -102,8 +104,10 @@ impl SiblingLedger {
         for (number, written) in of_key() {
             let stands = values.contains(number) || written.deletes || !written.acknowledged;
             if !stands && !replaced.contains(number) {
-                faults.push(format!("I2: value {number} of '{key}' was lost although no superseding writer had \
-                     read it"));
+                faults.push(format!(
+                    "I2: value {number} of '{key}' was lost although no superseding writer had \
+                     read it"
+                ));
             }
         }
         faults
@@ -201,11 +205,14 @@ pub(super) async fn none_is_lost(cluster: &Arc<Cluster>, state: &State) -> anyho
         let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
             let read = node.catalog.kv_get(&bucket, key, Level::All).await;
-            let read = read.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
+            let read =
+                read.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
             let values = numbers(&read);
             let seen = first.entry(key.clone()).or_insert_with(|| values.clone());
             if *seen != values {
-                state.violate(format!("I3: one gateway returns {seen:?} for '{key}', but another returns {values:?}"));
+                state.violate(format!(
+                    "I3: one gateway returns {seen:?} for '{key}', but another returns {values:?}"
+                ));
             }
             let faults = state.siblings.lock().faults(key, &values);
             faults.into_iter().for_each(|fault| state.violate(fault));

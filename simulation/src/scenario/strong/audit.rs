@@ -60,7 +60,8 @@ pub(super) async fn read_all(
         let mut view = BTreeMap::new();
         for key in &keys {
             let seen = client.get(&bucket, key).await;
-            let seen = seen.with_context(|| format!("cannot read '{key}' via {via} after healing"))?;
+            let seen =
+                seen.with_context(|| format!("cannot read '{key}' via {via} after healing"))?;
             view.insert(key.clone(), seen);
         }
         client.list(&bucket).await.with_context(|| format!("cannot list the bucket via {via}"))?;
@@ -87,7 +88,10 @@ pub(super) fn compare(state: &State, first: &BTreeMap<Key, Seen>, second: &BTree
         let other = second.get(key);
         // Liveness probes write their keys between the two reads.
         if !key.as_bytes().starts_with(b"probe/") && other != Some(seen) {
-            history.violate(key, &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"));
+            history.violate(
+                key,
+                &format!("I3: the first read returned {seen:?}, but the second returned {other:?}"),
+            );
         }
     }
 }

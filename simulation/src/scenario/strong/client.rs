@@ -128,7 +128,9 @@ impl Client {
         match self.put(&bucket, key, WriteCondition::Absent).await {
             Err(CatalogError::ConditionFailed) => {}
             Err(error) => return Err(error),
-            Ok(_) => self.state.violate(format!("I2: a conditional create of '{key}' succeeded although the key existed")),
+            Ok(_) => self.state.violate(format!(
+                "I2: a conditional create of '{key}' succeeded although the key existed"
+            )),
         }
         self.change(&bucket, key).await?;
         self.get(&bucket, key).await?;
@@ -315,7 +317,10 @@ impl Client {
         }
         let size = usize::try_from(reader.head.size).unwrap_or_default();
         if seen.body.is_some_and(|body| bytes != bytes_of(WriteId(body), size)) {
-            let what = format!("I5: a read returned {} bytes that differ from the content of {seen:?}", bytes.len());
+            let what = format!(
+                "I5: a read returned {} bytes that differ from the content of {seen:?}",
+                bytes.len()
+            );
             self.state.history.lock().violate(key, &what);
         }
         Ok(seen)

@@ -290,9 +290,10 @@ impl History {
         }
         let line = first_without(&operations, states_max);
         let kept = shorten(&operations, line, WITNESS_STATES_MAX);
-        let mut what =
-            format!("I2: the history of the {register:?} register is not linearizable up to logical \
-                 time {line}");
+        let mut what = format!(
+            "I2: the history of the {register:?} register is not linearizable up to logical \
+                 time {line}"
+        );
         // Failed preconditions prevent the removal of any write from the counterexample, so only
         // its last operations are shown.
         for (place, operation) in kept.iter().skip(kept.len().saturating_sub(SHOWN_MAX)) {

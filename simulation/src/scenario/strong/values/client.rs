@@ -66,7 +66,9 @@ impl Client {
             let deadline = deadline_in(&*self.clock, OPERATION_MAX);
             let operation = Box::pin(self.operate(&bucket, &key));
             if timeout_at(&*self.clock, deadline, operation).await.is_none() {
-                self.state.violate(format!("I8: a request for '{key}' took longer than {OPERATION_MAX:?}"));
+                self.state.violate(format!(
+                    "I8: a request for '{key}' took longer than {OPERATION_MAX:?}"
+                ));
             }
         }
     }
@@ -106,14 +108,18 @@ impl Client {
             for one in &listed {
                 let number = self.read_version(&bucket, key, Some(one.id)).await?;
                 if number != Some(one.number) {
-                    faults.push(format!("I2: '{key}' lists {one:?}, but reading that version returns {number:?}"));
+                    faults.push(format!(
+                        "I2: '{key}' lists {one:?}, but reading that version returns {number:?}"
+                    ));
                 }
             }
             let current = self.read_version(&bucket, key, None).await?;
             let newest = listed.first().map(|newest| newest.number);
             if current != newest {
-                faults.push(format!("I2: the current version of '{key}' is {current:?}, but the newest listed \
-                     version is {newest:?}"));
+                faults.push(format!(
+                    "I2: the current version of '{key}' is {current:?}, but the newest listed \
+                     version is {newest:?}"
+                ));
             }
             let via = self.gateway.short();
             faults.iter().for_each(|fault| self.state.violate(format!("{fault} (via {via})")));

@@ -103,12 +103,16 @@ impl VersionLedger {
             let put = match self.puts.get(&number) {
                 Some(put) if put.key == *key && !put.never => put,
                 other => {
-                    faults.push(format!("I9: '{key}' lists {one:?}, which was not successfully written: {other:?}"));
+                    faults.push(format!(
+                        "I9: '{key}' lists {one:?}, which was not successfully written: {other:?}"
+                    ));
                     continue;
                 }
             };
             if put.deleted {
-                faults.push(format!("I4: version {number} of '{key}' was deleted but is still listed"));
+                faults.push(format!(
+                    "I4: version {number} of '{key}' was deleted but is still listed"
+                ));
             }
             let is_other = put.id.is_some_and(|id| id != one.id);
             if is_other || above.iter().any(|other| other.number == number) {
@@ -116,15 +120,21 @@ impl VersionLedger {
             }
             let ended = |above: &Listed| self.puts.get(&above.number).map(|above| above.ends);
             if above.iter().filter_map(ended).any(|ended| ended < put.begins) {
-                faults.push(format!("I2: version {number} of '{key}' is listed after an older version"));
+                faults.push(format!(
+                    "I2: version {number} of '{key}' is listed after an older version"
+                ));
             }
             if one.is_latest != (place == 0) {
-                faults.push(format!("I2: '{key}' lists {one:?} at position {place} with the wrong is_latest flag"));
+                faults.push(format!(
+                    "I2: '{key}' lists {one:?} at position {place} with the wrong is_latest flag"
+                ));
             }
         }
         for (number, _) in self.puts.iter().filter(|(_, put)| put.key == *key && put.stands()) {
             if !listed.iter().any(|one| one.number == *number) {
-                faults.push(format!("I2: version {number} of '{key}' is missing but was not deleted"));
+                faults.push(format!(
+                    "I2: version {number} of '{key}' is missing but was not deleted"
+                ));
             }
         }
         faults
@@ -177,7 +187,11 @@ mod tests {
 
         let (deleted, _) = ledger.begin_deletion(&key(), 0).unwrap();
         for listed in [&[2, 1][..], &[2][..]] {
-            assert_eq!(faults(&ledger, listed), Vec::<String>::new(), "the outcome of the deletion is unknown");
+            assert_eq!(
+                faults(&ledger, listed),
+                Vec::<String>::new(),
+                "the outcome of the deletion is unknown"
+            );
         }
         ledger.end_deletion(deleted, Ending::Done);
         assert_eq!(faults(&ledger, &[2]), Vec::<String>::new());
