@@ -57,6 +57,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "reencode",
             "start",
             "companion",
+            "compat",
         ],
     ),
 ];

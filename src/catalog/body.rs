@@ -2,7 +2,6 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::stream::BoxStream;
 
 use super::checksum::Checksum;
 use crate::codec::SharedMd5;
@@ -69,9 +68,6 @@ pub trait BodySource: Send {
     /// [`BodyError::Rejected`] if a digest, signature or trailer does not match.
     fn verify(&mut self) -> Result<VerifiedBody, BodyError>;
 }
-
-/// Bytes of an object on their way out, each piece checked against its checksum.
-pub type ByteStream = BoxStream<'static, Result<Bytes, crate::catalog::error::CatalogError>>;
 
 /// Whether a body of that announced length fits beside every request, and so takes no place among those that memory is
 /// kept for.

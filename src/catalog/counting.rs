@@ -18,13 +18,12 @@ use tokio::sync::oneshot;
 use crate::codec::decode_format;
 use crate::directory::settings::{Amount, OpenUploads, Usage};
 use crate::env::Monotonic;
-use crate::replication::{Record, ReplicationError, TableId};
+use crate::replication::{Coordinator, Record, ReplicationError, TableId};
 use crate::types::UploadId;
 
 use super::error::CatalogError;
 use super::keys::upload_part_of;
 use super::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow};
-use super::service::Catalog;
 
 /// At most one of so many parts of the time goes into counting.
 const PARTS_COUNTING: u32 = 20;
@@ -116,31 +115,37 @@ impl UploadCounter {
     }
 }
 
-impl Catalog {
+impl Counts {
     /// What this node holds of these index shards, counted not much longer ago than `age_max`. It goes on counting if
     /// nobody waits any more, so that who asks again is told.
     pub(super) async fn count_here(
-        &self,
+        self: &Arc<Self>,
+        coordinator: &Coordinator,
         shards: Vec<Bytes>,
         age_max: Duration,
     ) -> Result<Vec<Counted>, CatalogError> {
         let (tell, told) = oneshot::channel();
-        let catalog = self.clone();
+        let (counts, task_coordinator) = (Arc::clone(self), coordinator.clone());
         let count = async move {
             let mut counted = Vec::with_capacity(shards.len());
             for shard in shards {
-                counted.push(catalog.count_shard(&shard, age_max).await);
+                counted.push(counts.count_shard(&task_coordinator, &shard, age_max).await);
             }
             drop(tell.send(counted.into_iter().collect()));
         };
-        self.coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
+        coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
         let stopping = || CatalogError::Internal { reason: "this node is stopping".to_owned() };
         told.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    async fn count_shard(&self, shard: &Bytes, age_max: Duration) -> Result<Counted, CatalogError> {
-        let clock = Arc::clone(&self.coordinator.site().clock);
-        let known = self.counts.of(shard, clock.monotonic());
+    async fn count_shard(
+        &self,
+        coordinator: &Coordinator,
+        shard: &Bytes,
+        age_max: Duration,
+    ) -> Result<Counted, CatalogError> {
+        let clock = Arc::clone(&coordinator.site().clock);
+        let known = self.of(shard, clock.monotonic());
         let mut known = known.lock().await;
         let begun = clock.monotonic();
         // Somebody is to be refused if there is no grace: that is worth more time.
@@ -151,7 +156,7 @@ impl Catalog {
         let count = match known.filter(is_fresh) {
             Some(count) => count,
             None => {
-                let usage = self.count_rows(shard).await?;
+                let usage = Self::count_rows(coordinator, shard).await?;
                 let took = clock.monotonic().since(begun);
                 *known.insert(Count { usage, begun, took })
             }
@@ -162,9 +167,9 @@ impl Catalog {
         Ok(Counted { amount: objects, open_uploads, age_millis })
     }
 
-    async fn count_rows(&self, shard: &Bytes) -> Result<Usage, CatalogError> {
-        let partition = self.coordinator.layout()?.partition_of(shard);
-        let replica = self.coordinator.replica();
+    async fn count_rows(coordinator: &Coordinator, shard: &Bytes) -> Result<Usage, CatalogError> {
+        let partition = coordinator.layout()?.partition_of(shard);
+        let replica = coordinator.replica();
         // Uploads come first: one that is completed during the count is then counted twice rather than not at all.
         let slice = (partition, shard.clone());
         let uploads = replica.fold_slice_rows(TableId::Uploads, slice, UploadCounter::visit).await;

@@ -11,8 +11,8 @@ use crate::replication::{Level, Outcome, ReplicationError};
 use super::body::BodyError;
 use super::checksum::ChecksumAlgorithm;
 use super::classes::ClassFault;
-use super::encryption::EncryptionError;
-use super::rows::VersionId;
+use super::encryption_error::EncryptionError;
+use super::version_name::VersionId;
 
 /// A refusal or failure; each variant asks the client for another reaction.
 #[derive(Debug, thiserror::Error)]

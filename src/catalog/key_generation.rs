@@ -90,6 +90,12 @@ impl KeyFences {
     }
 }
 
+/// The key version in a transit ciphertext (`vault:v3:...`); 0 if it has none.
+pub(crate) fn vault_key_version(encrypted: &str) -> u32 {
+    let version = encrypted.split(':').nth(1).and_then(|field| field.strip_prefix('v'));
+    version.and_then(|number| number.parse().ok()).unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

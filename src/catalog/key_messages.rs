@@ -10,12 +10,11 @@ use crate::directory::{DIRECTORY_SERVICE, KeyName};
 use crate::env::deadline_in;
 use crate::membership::Liveness;
 use crate::net::{Message, PeerError};
-use crate::replication::Revision;
+use crate::replication::{Coordinator, Revision};
 use crate::types::{BucketId, NodeId, OperationId};
 
 use super::error::CatalogError;
 use super::key_generation::KeyGeneration;
-use super::service::Catalog;
 
 /// A position in the walk over one node's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,44 +135,41 @@ impl KeyReply {
     }
 }
 
-impl Catalog {
-    /// Every node that may hold rows: the members, except those that were declared lost and are down.
-    pub(super) fn storage_members(&self) -> Result<Vec<NodeId>, CatalogError> {
-        let layout = self.coordinator.layout()?;
-        let course = layout.course();
-        let planned = course.goal.iter().flat_map(|goal| goal.members());
-        let mut nodes: Vec<NodeId> =
-            layout.members().iter().chain(planned).map(|member| member.node).collect();
-        nodes.retain(|node| !(course.lost.contains(node) && self.seems_down(*node)));
-        nodes.sort_unstable();
-        nodes.dedup();
-        Ok(nodes)
-    }
+/// Every node that may hold rows: the members, except those that were declared lost and are down.
+pub(super) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, CatalogError> {
+    let layout = coordinator.layout()?;
+    let course = layout.course();
+    let planned = course.goal.iter().flat_map(|goal| goal.members());
+    let mut nodes: Vec<NodeId> =
+        layout.members().iter().chain(planned).map(|member| member.node).collect();
+    nodes.retain(|node| !(course.lost.contains(node) && seems_down(coordinator, *node)));
+    nodes.sort_unstable();
+    nodes.dedup();
+    Ok(nodes)
+}
 
-    fn seems_down(&self, node: NodeId) -> bool {
-        node != self.coordinator.site().node
-            && self.coordinator.peers().liveness(node) == Liveness::Down
-    }
+fn seems_down(coordinator: &Coordinator, node: NodeId) -> bool {
+    node != coordinator.site().node && coordinator.peers().liveness(node) == Liveness::Down
+}
 
-    /// Sends a request to another node.
-    pub(super) async fn send_key_request(
-        &self,
-        peer: NodeId,
-        request: &KeyRequest,
-        timeout: Duration,
-    ) -> Result<KeyReply, KeyCallError> {
-        if self.seems_down(peer) {
-            return Err(KeyCallError::Down);
+/// Sends a request to another node.
+pub(super) async fn send_key_request(
+    coordinator: &Coordinator,
+    peer: NodeId,
+    request: &KeyRequest,
+    timeout: Duration,
+) -> Result<KeyReply, KeyCallError> {
+    if seems_down(coordinator, peer) {
+        return Err(KeyCallError::Down);
+    }
+    let failed = |error: &dyn std::error::Error| KeyCallError::Failed(error.to_string());
+    let request = Message::from(encode_message(request).map_err(|error| failed(&error))?);
+    let deadline = deadline_in(&*coordinator.site().clock, timeout);
+    match coordinator.transport().call(peer, DIRECTORY_SERVICE, request, deadline).await {
+        Ok(reply) => {
+            decode_message::<KeyReply>(&reply.body).map_err(|error| failed(&error))?.into_result()
         }
-        let failed = |error: &dyn std::error::Error| KeyCallError::Failed(error.to_string());
-        let request = Message::from(encode_message(request).map_err(|error| failed(&error))?);
-        let deadline = deadline_in(&*self.coordinator.site().clock, timeout);
-        match self.coordinator.transport().call(peer, DIRECTORY_SERVICE, request, deadline).await {
-            Ok(reply) => decode_message::<KeyReply>(&reply.body)
-                .map_err(|error| failed(&error))?
-                .into_result(),
-            Err(PeerError::Refused { reason, .. }) => Err(KeyCallError::Rejected(reason)),
-            Err(error) => Err(failed(&error)),
-        }
+        Err(PeerError::Refused { reason, .. }) => Err(KeyCallError::Rejected(reason)),
+        Err(error) => Err(failed(&error)),
     }
 }

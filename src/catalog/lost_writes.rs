@@ -7,28 +7,23 @@
 //! 3. A write that its own side had replaced before the two sides met did not lose to the other
 //!    side, in whatever order they arrive.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::FutureExt;
 use prometheus::IntCounter;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::{Dot, Stamp};
 use crate::codec::{Format, decode_format, encode_format};
-use crate::directory::{LocalCopy, ask, bucket_of};
-use crate::env::{Monotonic, Next, Step, UnixMillis, Worker, metrics};
-use crate::replication::{Change, Keepers, Record, ReplicationError, RowKey, Site, TableId};
+use crate::directory::LocalCopy;
+use crate::env::{UnixMillis, metrics};
+use crate::replication::{Change, Record, ReplicationError, RowKey, Site, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Decided, Family, KeyRange, Rows, StoreError, Visit};
-use crate::types::NodeId;
 
 use super::error::CatalogError;
-use super::remote::{CatalogReply, CatalogRequest};
 use super::rows::ObjectRow;
-use super::service::Catalog;
 
 /// Lost writes that are listed of one key; older ones are forgotten.
 const PER_KEY_MAX: usize = 32;
@@ -36,20 +31,14 @@ const PER_KEY_MAX: usize = 32;
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// So long after it was noted, a write that was repeated is known to have been.
 const SETTLED_AFTER: Duration = Duration::from_secs(15);
-/// How often settled ones are told to the first owner of their row.
-const TELL_EVERY: Duration = Duration::from_secs(5);
-/// The longest pause, if much waits for owners that do not answer.
-const TELL_EVERY_MAX: Duration = Duration::from_secs(600);
 /// Rows that are told, or removed, in one go.
-const AT_ONCE: usize = 256;
-/// How often what is too old is looked for.
-const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+pub(super) const AT_ONCE: usize = 256;
 
 /// Before the keys of lists, and of what is still to be told.
 const LISTED: u8 = b'l';
-const UNTOLD: u8 = b'u';
+pub(super) const UNTOLD: u8 = b'u';
 
-static LOST: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(super) static LOST: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_lww_conflicts_total",
         "Writes that lost to a concurrent one, counted by the first owner of their key.",
@@ -95,9 +84,9 @@ impl LostWrite {
 
 /// Which row a list belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
-    partition: Partition,
-    row: RowKey,
+pub(super) struct Place {
+    pub(super) partition: Partition,
+    pub(super) row: RowKey,
 }
 
 impl Place {
@@ -124,7 +113,7 @@ impl Place {
     }
 
     /// The row of a key that [`Place::key`] made.
-    fn of(key: &[u8]) -> Option<Self> {
+    pub(super) fn of(key: &[u8]) -> Option<Self> {
         let mut rest = key.strip_prefix(&[LISTED])?;
         let partition = Partition(rest.try_get_u32().ok()?);
         let mut part = || {
@@ -143,16 +132,16 @@ fn untold_key(noted: UnixMillis, listed: &[u8]) -> Vec<u8> {
 }
 
 /// A lost write that the first owner of its row has not heard of.
-struct Untold {
-    key: Bytes,
+pub(super) struct Untold {
+    pub(super) key: Bytes,
     /// Its key in the list.
-    listed: Bytes,
-    lost: Bytes,
+    pub(super) listed: Bytes,
+    pub(super) lost: Bytes,
 }
 
 /// The lists of one node.
 pub(super) struct LostWrites {
-    rows: Rows,
+    pub(super) rows: Rows,
     site: Arc<Site>,
     copy: Arc<LocalCopy>,
 }
@@ -303,7 +292,7 @@ impl LostWrites {
     }
 
     /// Removes what is too old of all lists, and of what was never told.
-    async fn sweep(&self) -> Result<(), StoreError> {
+    pub(super) async fn sweep(&self) -> Result<(), StoreError> {
         let mut start = Vec::new();
         loop {
             let old = self.too_old(start).await?;
@@ -334,7 +323,7 @@ impl LostWrites {
     }
 
     /// Lost writes that were noted long enough ago and not told to the first owner yet, from that key on.
-    async fn untold(&self, start: Vec<u8>) -> Result<Vec<Untold>, StoreError> {
+    pub(super) async fn untold(&self, start: Vec<u8>) -> Result<Vec<Untold>, StoreError> {
         let settled = u64::try_from(SETTLED_AFTER.as_millis()).unwrap_or(u64::MAX);
         let until = UnixMillis(self.site.clock.wall().0.saturating_sub(settled));
         let range = KeyRange { start, end: Some(untold_key(until, &[])) };
@@ -354,7 +343,7 @@ impl LostWrites {
 }
 
 /// The first key after `key`.
-fn after(key: &[u8]) -> Vec<u8> {
+pub(super) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
@@ -364,124 +353,6 @@ fn unreadable() -> CatalogError {
 
 fn encoded(lost: &LostWrite) -> Result<Vec<u8>, ReplicationError> {
     encode_format(lost).map_err(|error| ReplicationError::Damaged(error.to_string()))
-}
-
-impl Catalog {
-    /// Tells the first owner of each row what was lost here, and removes what is too old.
-    pub(super) fn loss_teller(&self) -> Worker {
-        let step: Step<(Self, Monotonic)> =
-            |(catalog, swept)| catalog.tell_and_sweep(swept).map(Some).boxed();
-        let state = (self.clone(), self.coordinator.site().clock.monotonic());
-        Worker::new("lost writes", Next::after(TELL_EVERY), state, step)
-    }
-
-    async fn tell_and_sweep(&self, swept: &mut Monotonic) -> Next {
-        let told = self.tell_lost().await;
-        if let Err(error) = &told {
-            tracing::debug!(%error, "lost writes wait to be told");
-        }
-        let now = self.coordinator.site().clock.monotonic();
-        if now.since(*swept) >= SWEEP_EVERY {
-            *swept = now;
-            if let Err(error) = self.lost_writes.sweep().await {
-                tracing::warn!(%error, "old lost writes stay listed");
-            }
-        }
-        // All that is left is read again each time.
-        let left = told.as_ref().map_or(0, |left| *left);
-        let pages = u32::try_from(1 + left / AT_ONCE).unwrap_or(u32::MAX);
-        Next::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
-    }
-
-    /// Tells all that is to be told; how much of it still waits.
-    async fn tell_lost(&self) -> Result<usize, CatalogError> {
-        let (mut start, mut left, mut silent) = (vec![UNTOLD], 0, BTreeSet::new());
-        loop {
-            let page = self.lost_writes.untold(start).await.map_err(ReplicationError::from)?;
-            let Some(last) = page.last() else { return Ok(left) };
-            start = after(&last.key);
-            let is_last = page.len() < AT_ONCE;
-            let mut done = Batch::new();
-            for Untold { key, listed, lost } in page {
-                let told = self.tell_one(listed, lost, &mut silent).await;
-                let is_done = told.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "a lost write waits to be told");
-                    false
-                });
-                match is_done {
-                    true => done.delete(Family::Conflicts, key),
-                    false => left += 1,
-                }
-            }
-            self.lost_writes.rows.commit(done).await.map_err(ReplicationError::from)?;
-            if is_last {
-                return Ok(left);
-            }
-        }
-    }
-
-    /// Tells a lost write to the first owner of its row, unless that is one of the `silent`, whom
-    /// it joins if it does not answer. Whether there is nothing more to tell.
-    async fn tell_one(
-        &self,
-        key: Bytes,
-        lost: Bytes,
-        silent: &mut BTreeSet<NodeId>,
-    ) -> Result<bool, CatalogError> {
-        let Some(place) = Place::of(&key) else { return Ok(true) };
-        let bucket = bucket_of(&place.row.routing).and_then(|id| self.directory.bucket_by_id(id));
-        let Some(bucket) = bucket else { return Ok(true) };
-        let layout = self.coordinator.layout()?;
-        let keepers = Keepers::of(&layout, place.partition);
-        match keepers.owners(usize::from(bucket.n)).first() {
-            Some(&first) if first == self.coordinator.site().node => {
-                LOST.inc();
-                Ok(true)
-            }
-            Some(first) if silent.contains(first) => Ok(false),
-            Some(&first) => {
-                let request = CatalogRequest::TakeLost { key, lost };
-                let answer = ask(&self.coordinator, first, &request).await;
-                if answer.is_err() {
-                    silent.insert(first);
-                }
-                match answer? {
-                    CatalogReply::Failed { error } => Err(error.into()),
-                    _ => Ok(true),
-                }
-            }
-            None => Ok(true),
-        }
-    }
-
-    /// An object's lost writes, as one of its owners lists them.
-    pub(super) async fn lost_at(
-        &self,
-        owner: NodeId,
-        row: &RowKey,
-    ) -> Result<Vec<LostWrite>, CatalogError> {
-        let (routing, sort) = (row.routing.clone(), row.sort.clone());
-        if owner == self.coordinator.site().node {
-            return self.lost_here(routing, sort);
-        }
-        match ask(&self.coordinator, owner, &CatalogRequest::Lost { routing, sort }).await? {
-            CatalogReply::Lost { lost } => Ok(lost),
-            CatalogReply::Failed { error } => Err(error.into()),
-            other => Err(CatalogError::Internal { reason: format!("unexpected {other:?}") }),
-        }
-    }
-
-    /// An object's lost writes, as this node lists them.
-    pub(super) fn lost_here(
-        &self,
-        routing: Bytes,
-        sort: Bytes,
-    ) -> Result<Vec<LostWrite>, CatalogError> {
-        let row = RowKey { table: TableId::Objects, routing, sort };
-        let layout = self.coordinator.layout()?;
-        let lost = self.lost_writes.of_row(row.partition(&layout), &row);
-        Ok(lost.map_err(ReplicationError::from)?)
-    }
 }
 
 #[cfg(test)]

@@ -14,11 +14,13 @@ mod body;
 mod checksum;
 mod classes;
 mod companion;
+mod compat;
 mod condition;
 mod contents;
 mod counting;
 mod encoding_policy;
 mod encryption;
+mod encryption_error;
 mod error;
 mod head;
 mod key_generation;
@@ -26,10 +28,13 @@ mod key_messages;
 mod keys;
 mod kms_attributes;
 mod locks;
+mod lost_write_reporter;
 mod lost_writes;
+mod object_keys;
 mod objects;
 mod outer_keys;
 mod pages;
+mod quota_ledger;
 mod quotas;
 mod reclaim;
 mod records;
@@ -41,15 +46,17 @@ mod service;
 mod start;
 mod uploads;
 mod values;
+mod version_name;
 mod versions;
 
-pub use body::{BodyError, BodyMd5, BodySource, ByteStream, VerifiedBody, is_small_body};
+pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summing};
 pub use classes::{ClassFault, ClassSettings, Classes, Keeping};
 pub use companion::HeadCompanion;
 pub use condition::{Likeness, WriteCondition};
 pub use contents::BucketContents;
-pub use encryption::{Encryption, EncryptionError, KeptBy, NewEncryption};
+pub use encryption::{Encryption, KeptBy, NewEncryption};
+pub use encryption_error::{EncryptionError, KeeperError};
 pub use error::CatalogError;
 pub use head::PutReceipt;
 pub use key_generation::{KeyGeneration, KeySource};
@@ -58,33 +65,34 @@ pub use kms_attributes::KmsAttributes;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
 pub use objects::{
-    InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
-};
-pub use objects::{
-    KeptBody, KeptExtent, KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory,
+    ByteStream, KeptBody, KeptExtent, KeyLocation, ListEntry, ListObjects, ListPage, ObjectHistory,
     ObjectReader, ObjectSettingsChange, OwnerHolds, StandingWrite,
 };
-pub use outer_keys::{KeeperError, OuterKeeper};
-pub use reclaim::CollectionSettings;
+pub use objects::{
+    InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,
+};
+pub use outer_keys::OuterKeeper;
+pub use reclaim::{CollectionSettings, GarbageCollector};
 pub use records::{
     LateKey, NewObject, ObjectHead, ObjectSettings, PartFacts, PartSummary, UploadSummary,
 };
-pub use rotation::{KeyCensus, RetireError, Rewrapped, WhenInUse};
-pub use rows::{InvalidVersionId, VersionId, VersionName};
+pub use rotation::{KeyCensus, KeyRotation, RetireError, Rewrapped, WhenInUse};
 pub use service::{Catalog, CatalogLimits};
 pub use start::CatalogParts;
 pub use uploads::{
-    Completion, ListParts, ListUploads, NamedPart, NewPart, PartsPage, UploadsPage, WholeChecksum,
+    Completion, ListParts, ListUploads, NamedPart, NewPart, PartsPage, Uploads, UploadsPage,
+    WholeChecksum,
 };
 pub use values::{
-    KV_VALUE_MAX, KvBase, KvEntry, KvPage, KvPlace, KvRead, KvScan, KvValueRead, KvWritten,
-    kv_after_prefix, kv_context_scope,
+    KV_VALUE_MAX, KvBase, KvEntry, KvPage, KvPlace, KvRead, KvScan, KvStore, KvValueRead,
+    KvWritten, kv_after_prefix, kv_context_scope,
 };
+pub use version_name::{InvalidVersionId, VersionId, VersionName};
 pub use versions::{
     ChangeLock, Deletion, ListVersions, ListedVersion, Removal, VersionEntry, VersionsPage,
 };
 
-pub(crate) use outer_keys::vault_key_version;
+pub(crate) use key_generation::vault_key_version;
 pub(crate) use values::PartialRead;
 
 #[cfg(test)]

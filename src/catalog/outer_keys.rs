@@ -19,11 +19,12 @@ use parking_lot::Mutex;
 use crate::cipher::WrappingKey;
 use crate::directory::KeyName;
 use crate::env::Monotonic;
+use crate::replication::Coordinator;
 
-use super::encryption::EncryptionError;
+use super::encryption_error::{EncryptionError, KeeperError};
 use super::error::CatalogError;
-use super::key_messages::{KeyReply, KeyRequest, SharedKey};
-use super::service::Catalog;
+use super::key_generation::vault_key_version;
+use super::key_messages::{KeyReply, KeyRequest, SharedKey, send_key_request, storage_members};
 
 /// How long a key is used before Vault must confirm it again.
 const FRESH: Duration = Duration::from_secs(300);
@@ -34,39 +35,7 @@ const ENTRIES_MAX: usize = 4_096;
 /// How long peers may take to share a key, and how long they are not asked again for a key that none of them had.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why the key manager did not encrypt or decrypt.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeeperError {
-    /// It has no key of that name.
-    #[error("Vault has no key of that name")]
-    NoSuchKey,
-    /// It did not respond, or responded with a server error.
-    #[error("Vault is unreachable: {0}")]
-    Unavailable(String),
-    /// It is sealed.
-    #[error("Vault is sealed")]
-    Sealed,
-    /// The node's token has expired, was revoked, or is not a token.
-    #[error("Vault rejects the token as expired, revoked or invalid")]
-    TokenRejected,
-    /// The token's policy does not allow the request.
-    #[error("Vault denies the token access to {path}")]
-    PermissionDenied {
-        /// The path as a Vault policy names it.
-        path: String,
-    },
-    /// The key exists but cannot serve the request, for example because the version is disabled.
-    #[error("Vault cannot use the key: {0}")]
-    KeyUnusable(String),
-}
-
 impl KeeperError {
-    /// Whether the key manager gave no verdict, so that a retry may succeed.
-    #[must_use]
-    pub const fn is_outage(&self) -> bool {
-        matches!(self, Self::Unavailable(_) | Self::Sealed)
-    }
-
     fn for_key(self, name: &KeyName) -> CatalogError {
         let name = name.as_str().to_owned();
         match self {
@@ -84,12 +53,6 @@ pub trait OuterKeeper: Send + Sync + 'static {
 
     /// Decrypts the result of [`OuterKeeper::encrypt`].
     async fn decrypt(&self, name: &KeyName, encrypted: &str) -> Result<Vec<u8>, KeeperError>;
-}
-
-/// The key version in a transit ciphertext (`vault:v3:...`); 0 if it has none.
-pub(crate) fn vault_key_version(encrypted: &str) -> u32 {
-    let version = encrypted.split(':').nth(1).and_then(|field| field.strip_prefix('v'));
-    version.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
 
 /// An intermediate key.
@@ -178,7 +141,13 @@ impl OuterKeys {
     }
 }
 
-impl Catalog {
+/// A client that obtains intermediate keys from the cache, from Vault, or from peers.
+pub(super) struct KmsClient<'a> {
+    pub(super) coordinator: &'a Coordinator,
+    pub(super) outer_keys: &'a OuterKeys,
+}
+
+impl KmsClient<'_> {
     fn monotonic_now(&self) -> Monotonic {
         self.coordinator.site().clock.monotonic()
     }
@@ -273,9 +242,10 @@ impl Catalog {
         let (name, encrypted) = wanted.clone();
         let request = KeyRequest::ShareVaultKey { name, encrypted };
         let me = self.coordinator.site().node;
-        let peers = self.storage_members().ok()?.into_iter().filter(|node| *node != me);
-        let mut replies: FuturesUnordered<_> =
-            peers.map(|peer| self.send_key_request(peer, &request, SHARE_TIMEOUT)).collect();
+        let peers = storage_members(self.coordinator).ok()?.into_iter().filter(|node| *node != me);
+        let mut replies: FuturesUnordered<_> = peers
+            .map(|peer| send_key_request(self.coordinator, peer, &request, SHARE_TIMEOUT))
+            .collect();
         while let Some(reply) = replies.next().await {
             if let Ok(KeyReply::Shared(Some(SharedKey { secret, age_millis }))) = reply {
                 let expires = asked + USABLE.saturating_sub(Duration::from_millis(age_millis));

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::replication::{ScanPage, ScanQuery};
+use crate::replication::{Coordinator, ScanPage, ScanQuery};
 use crate::store::next_prefix;
 
 use super::error::CatalogError;
-use super::service::Catalog;
 
 /// The first key that a page may begin with: after `after`, and after everything that begins
 /// with it if it is itself a common prefix of the listing.
@@ -30,19 +29,17 @@ pub(super) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
     start.into()
 }
 
-impl Catalog {
-    /// Scans until a page has an entry or the bucket ends: a page of tombstones alone would give
-    /// the client nothing to go on from.
-    pub(super) async fn scan_to_something(
-        &self,
-        mut query: ScanQuery,
-    ) -> Result<ScanPage, CatalogError> {
-        loop {
-            let page = self.coordinator.scan(&query).await?;
-            match page.next {
-                Some(next) if page.entries.is_empty() => query.from = next,
-                _ => return Ok(page),
-            }
+/// Scans until a page has an entry or the bucket ends: a page of tombstones alone would give
+/// the client nothing to go on from.
+pub(super) async fn scan_to_something(
+    coordinator: &Coordinator,
+    mut query: ScanQuery,
+) -> Result<ScanPage, CatalogError> {
+    loop {
+        let page = coordinator.scan(&query).await?;
+        match page.next {
+            Some(next) if page.entries.is_empty() => query.from = next,
+            _ => return Ok(page),
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::types::{Key, UploadId};
 use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, apart};
 use super::encryption::Encryption;
 use super::locks::ObjectLock;
-use super::rows::VersionId;
+use super::version_name::VersionId;
 
 /// What is set on an object, beside its headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

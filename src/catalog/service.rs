@@ -16,6 +16,7 @@ use crate::replication::{
     Changed, Coordinator, HeldBy, Level, NewRow, NewWrite, Record, ReplicaPlan, ReplicationError,
     RowKey, RowToChange, Served, TableId, Turns, Want, WriteReceipt,
 };
+use crate::ring::Partition;
 use crate::types::{ByteCount, NodeId, with_names};
 
 use super::backlog::Backlog;
@@ -24,8 +25,8 @@ use super::counting::Counts;
 use super::error::CatalogError;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
-use super::outer_keys::{OuterKeeper, OuterKeys};
-use super::quotas::Quotas;
+use super::outer_keys::{KmsClient, OuterKeeper, OuterKeys};
+use super::quota_ledger::Quotas;
 
 /// The longest pause before an operation that was overtaken begins again.
 const PAUSE_MILLIS_MAX: u64 = 40;
@@ -47,6 +48,28 @@ impl Default for CatalogLimits {
     }
 }
 
+/// The limit on request bodies that this node receives concurrently.
+pub(super) struct BodyLimiter {
+    permits: Semaphore,
+    max: usize,
+}
+
+impl BodyLimiter {
+    pub(super) fn new(max: usize) -> Self {
+        Self { permits: Semaphore::new(max), max }
+    }
+
+    /// A place among the bodies that may be on their way in.
+    ///
+    /// # Errors
+    /// [`CatalogError::SlowDown`] if there is none.
+    pub(super) fn try_acquire(&self) -> Result<SemaphorePermit<'_>, CatalogError> {
+        self.permits.try_acquire().map_err(|_| CatalogError::SlowDown {
+            reason: format!("{} bodies are on their way in", self.max),
+        })
+    }
+}
+
 /// Objects, uploads and values, over the whole cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct Catalog {
@@ -54,7 +77,7 @@ pub struct Catalog {
     pub(super) directory: Directory,
     pub(super) blobs: Blobs,
     pub(super) limits: CatalogLimits,
-    pub(super) bodies: Arc<Semaphore>,
+    pub(super) bodies: Arc<BodyLimiter>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) turns: Arc<Turns>,
     pub(super) classes: Arc<Classes>,
@@ -92,21 +115,31 @@ pub(super) struct ReadRow<R> {
     pub(super) served: Served,
 }
 
+/// Reads a row.
+///
+/// # Errors
+/// [`CatalogError::Unavailable`] if too few of its owners answer: that there is nothing is said by a quorum only.
+pub(super) async fn read_row<R: Record>(
+    coordinator: &Coordinator,
+    row: &RowKey,
+    copies: Copies,
+    want: Want,
+) -> Result<ReadRow<R>, CatalogError> {
+    let receipt = coordinator.read(row, copies.n, copies.level, want).await?;
+    let row = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
+    let (inline, held_by, served) = (receipt.inline, receipt.held_by, receipt.served);
+    Ok(ReadRow { row, inline, held_by, served })
+}
+
 impl Catalog {
-    /// Reads a row.
-    ///
-    /// # Errors
-    /// [`CatalogError::Unavailable`] if too few of its owners answer: that there is nothing is said by a quorum only.
-    pub(super) async fn read<R: Record>(
-        &self,
-        row: &RowKey,
+    /// Calls [`read_row`] with this catalog's coordinator.
+    pub(super) fn read<'a, R: Record>(
+        &'a self,
+        row: &'a RowKey,
         copies: Copies,
         want: Want,
-    ) -> Result<ReadRow<R>, CatalogError> {
-        let receipt = self.coordinator.read(row, copies.n, copies.level, want).await?;
-        let row = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
-        let (inline, held_by, served) = (receipt.inline, receipt.held_by, receipt.served);
-        Ok(ReadRow { row, inline, held_by, served })
+    ) -> impl Future<Output = Result<ReadRow<R>, CatalogError>> + 'a {
+        read_row(&self.coordinator, row, copies, want)
     }
 
     /// Writes the record that `make` makes for the bucket, with the bytes beside it. Owners refuse a write that was
@@ -168,14 +201,21 @@ impl Catalog {
         site.clock.sleep(pause).await;
     }
 
-    /// A place among the bodies that may be on their way in.
-    ///
-    /// # Errors
-    /// [`CatalogError::SlowDown`] if there is none.
-    pub(super) fn place_for_body(&self) -> Result<SemaphorePermit<'_>, CatalogError> {
-        self.bodies.try_acquire().map_err(|_| CatalogError::SlowDown {
-            reason: format!("{} bodies are on their way in", self.limits.bodies_max),
-        })
+    /// How many bodies may be on their way in at once, those of objects included.
+    #[must_use]
+    pub fn bodies_max(&self) -> usize {
+        self.limits.bodies_max
+    }
+
+    /// The purge floor of a partition as this node knows it: no write that began up to it is taken in any more, and
+    /// all that were are at all owners. Zero if this node does not know.
+    pub(super) fn own_floor(&self, partition: Partition) -> HybridTime {
+        self.coordinator.replica().standings().of(partition).ground.purged
+    }
+
+    /// Returns a client for the keys that the external KMS protects.
+    pub(super) fn kms(&self) -> KmsClient<'_> {
+        KmsClient { coordinator: &self.coordinator, outer_keys: &self.outer_keys }
     }
 
     /// A text that people read, with the names of nodes in place of their ids.

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-
 use crate::blob::{Blobs, ExtentRow};
 use crate::codec::{decode_message, encode_message};
 use crate::directory::Directory;
@@ -18,7 +16,7 @@ use super::key_messages::KeyRequest;
 use super::reclaim::CollectionSettings;
 use super::remote::{CatalogReply, CatalogRequest};
 use super::rows::{ObjectRow, UploadRow, VersionRow};
-use super::service::{Catalog, CatalogLimits};
+use super::service::{BodyLimiter, Catalog, CatalogLimits};
 use super::values::{KvRow, RegisterRow};
 
 /// What the catalogue is made of.
@@ -59,7 +57,7 @@ impl Catalog {
             directory,
             blobs,
             limits,
-            bodies: Arc::new(Semaphore::new(limits.bodies_max)),
+            bodies: Arc::new(BodyLimiter::new(limits.bodies_max)),
             lost_writes: Arc::clone(&heads.lost_writes),
             turns: Arc::default(),
             classes: Arc::new(classes),
@@ -74,11 +72,12 @@ impl Catalog {
     /// What goes on beside requests.
     #[must_use]
     pub fn workers(&self, settings: CollectionSettings) -> [Worker; 4] {
+        let gc = self.garbage_collector();
         [
             self.loss_teller(),
-            self.collector(settings),
-            self.orphanage(settings.read_grace),
-            self.lifecycle(settings.lifecycle_day),
+            gc.collector(settings),
+            gc.orphanage(settings.read_grace),
+            gc.lifecycle(settings.lifecycle_day),
         ]
     }
 
@@ -88,7 +87,7 @@ impl Catalog {
     /// [`HandlerError`] for messages that cannot be read.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         if let Ok(about_keys) = decode_message::<KeyRequest>(&request.body) {
-            let reply = encode_message(&self.serve_key_request(about_keys).await);
+            let reply = encode_message(&self.key_rotation().serve_key_request(about_keys).await);
             return reply
                 .map(Message::from)
                 .map_err(|error| HandlerError::Failed(error.to_string()));
@@ -102,7 +101,7 @@ impl Catalog {
             }
             CatalogRequest::Count { shards, age_max_millis } => {
                 let age_max = Duration::from_millis(age_max_millis);
-                let counted = self.count_here(shards, age_max).await;
+                let counted = self.counts.count_here(&self.coordinator, shards, age_max).await;
                 counted.map(|counted| CatalogReply::Counted { counted })
             }
             CatalogRequest::Reencoding { bucket } => {

@@ -106,7 +106,7 @@ impl Catalog {
         encryption: Option<Box<Encryption>>,
     ) -> Result<StoredBody, CatalogError> {
         let _one_of_many =
-            (!is_small_body(body.length())).then(|| self.place_for_body()).transpose()?;
+            (!is_small_body(body.length())).then(|| self.bodies.try_acquire()).transpose()?;
         let attached_max = self.limits.attached_max.as_usize();
         let announced = body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
         if announced > attached_max {

@@ -1,10 +1,13 @@
 //! Erasure codes are taken into use, one after the other, before the first bytes have them.
 
 use crate::blob::{NewBytes, ObjectName};
+use crate::catalog::classes::{ClassFault, Keeping};
+use crate::catalog::encoding_policy::{EncodingPolicy, default_code};
 use crate::catalog::error::CatalogError;
 use crate::catalog::service::Catalog;
-use crate::directory::bucket_of;
-use crate::directory::settings::SettingsChange;
+use crate::directory::settings::{SettingsChange, StorageClass};
+use crate::directory::{BucketRecord, bucket_of};
+use crate::ring::{FragmentPlacement, Layout};
 use crate::types::Code;
 
 impl Catalog {
@@ -29,5 +32,81 @@ impl Catalog {
             self.directory.change_settings(&bucket, SettingsChange::Code(code)).await?;
         }
         Ok(())
+    }
+
+    /// The code that new objects of a class get in a bucket; `None` means replicas. While a plan is in progress, the
+    /// code suits both the current layout and the target layout.
+    ///
+    /// # Errors
+    /// [`CatalogError::Class`] if operators want a code for which there are too few nodes. Not for the class of
+    /// objects that name none: those are copies then.
+    pub fn code_of(
+        &self,
+        class: StorageClass,
+        bucket: &BucketRecord,
+    ) -> Result<Option<Code>, CatalogError> {
+        let layout = self.coordinator.layout()?;
+        let configured = self.classes.agreement(&layout).said.0.get(&class).copied();
+        let configured = match configured {
+            Some(Keeping::Coded(code)) => Some(code),
+            None if class.is_cold() => None,
+            Some(Keeping::Copies) | None => return Ok(None),
+        };
+        let (placements, nodes) = (self.classes.placements(&layout), layout.storage_nodes());
+        let both = [&placements.current, &placements.target];
+        let code = match configured {
+            Some(code) if both.iter().all(|placement| placement.fits(code)) => Some(code),
+            Some(code) if code.fragments() > nodes && !class.is_standard() => {
+                return Err(CatalogError::Class(ClassFault::TooWide { class, code, nodes }));
+            }
+            _ => default_code(class, &both, usize::from(bucket.n)),
+        };
+        // A member of a release from before could not read it.
+        match code.is_some() && self.coordinator.member_behind()?.is_some() {
+            true => Ok(None),
+            false => Ok(code),
+        }
+    }
+
+    /// What operators should mend about classes.
+    #[must_use]
+    pub fn class_faults(&self) -> Vec<ClassFault> {
+        let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
+        let placements = self.classes.placements(&layout);
+        self.class_faults_in(&layout, &placements.target, layout.storage_nodes())
+    }
+
+    /// The faults that the classes configured by the members of `layout` have with that placement and that many `nodes`.
+    pub(in crate::catalog) fn class_faults_in(
+        &self,
+        layout: &Layout,
+        placement: &FragmentPlacement,
+        nodes: usize,
+    ) -> Vec<ClassFault> {
+        let agreement = self.classes.agreement(layout);
+        let disputed = agreement.disputed.iter().copied().map(ClassFault::Disputed);
+        let unsuitable = agreement.said.0.iter().filter_map(|(&class, keeping)| {
+            let Keeping::Coded(code) = *keeping else { return None };
+            if code.fragments() > nodes {
+                return Some(ClassFault::TooWide { class, code, nodes });
+            }
+            let zone_load = placement.zone_load(code).filter(|load| *load > code.parity())?;
+            let safe = default_code(StorageClass::StandardIa, &[placement], 3);
+            let safe = safe.map_or(Keeping::Copies, Keeping::Coded);
+            Some(ClassFault::ZoneUnsafe { class, code, zone_load, safe })
+        });
+        disputed.chain(unsuitable).collect()
+    }
+
+    /// The form that the extents of `bucket` should have with that placement, as the members of `layout` configure it.
+    pub(in crate::catalog) fn encoding_policy(
+        &self,
+        layout: &Layout,
+        placement: &FragmentPlacement,
+        bucket: &BucketRecord,
+    ) -> EncodingPolicy {
+        let agreement = self.classes.agreement(layout);
+        let is_disputed = |class| agreement.disputed.contains(&class);
+        EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.said, is_disputed)
     }
 }

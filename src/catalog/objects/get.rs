@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::{StreamExt, TryStreamExt, once, unfold};
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
 use crate::blob::{Blobs, ExtentRef};
-use crate::catalog::body::ByteStream;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::error::CatalogError;
 use crate::catalog::records::ObjectHead;
@@ -18,6 +17,9 @@ use crate::codec::decode_message;
 use crate::directory::{BucketRecord, routing_of};
 use crate::replication::{Served, Want};
 use crate::types::Key;
+
+/// Bytes of an object on their way out, each piece checked against its checksum.
+pub type ByteStream = BoxStream<'static, Result<Bytes, CatalogError>>;
 
 /// An object whose head was read and whose bytes can be.
 pub struct ObjectReader {
@@ -97,7 +99,11 @@ impl ObjectReader {
         encryption: &Encryption,
         range: Range<u64>,
     ) -> Result<ByteStream, CatalogError> {
-        let (key, bodies) = encryption.bodies(self.head.size, &self.head.parts)?;
+        let sizes = match &self.head.parts[..] {
+            [] => vec![self.head.size],
+            parts => parts.iter().map(|part| part.size).collect(),
+        };
+        let (key, bodies) = encryption.bodies(sizes)?;
         let (decryptor, stored) = Decryptor::new(key, bodies, range)?;
         Ok(decrypted(decryptor, self.read_stored(stored)))
     }

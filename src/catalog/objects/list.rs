@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::pages::page_start;
+use crate::catalog::pages::{page_start, scan_to_something};
 use crate::catalog::records::ObjectHead;
 use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::Catalog;
@@ -66,7 +66,8 @@ impl Catalog {
             level: bucket.level,
             shown: Shown::Ordinary,
         };
-        let ScanPage { entries, next, served } = self.scan_to_something(query).await?;
+        let ScanPage { entries, next, served } =
+            scan_to_something(&self.coordinator, query).await?;
         // The next page begins after the last entry shown, which clients can name.
         let last = entries.last().map(|entry| entry.position().clone());
         let mut listed = Vec::with_capacity(entries.len());

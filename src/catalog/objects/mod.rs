@@ -14,7 +14,7 @@ mod put;
 mod reclassing;
 mod settings;
 
-pub use get::ObjectReader;
+pub use get::{ByteStream, ObjectReader};
 pub use history::{ObjectHistory, StandingWrite};
 pub use inspect::{
     InspectError, InspectedPage, ObjectAtRisk, PartHealth, ShardCursor, WeakestPart,

@@ -10,7 +10,7 @@ use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
 use crate::catalog::head::{NewHead, PutReceipt};
 use crate::catalog::keys::object_row;
-use crate::catalog::quotas::LetIn;
+use crate::catalog::quota_ledger::LetIn;
 use crate::catalog::records::NewObject;
 use crate::catalog::rows::{LiveObject, ObjectRow};
 use crate::catalog::service::Catalog;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use crate::blob::{ExtentRef, ObjectName};
 use crate::catalog::error::CatalogError;
@@ -11,7 +10,7 @@ use crate::catalog::keys::{head_of, uploads_of_key};
 use crate::catalog::rows::{
     BodyPlace, ObjectRow, UploadRow, VersionName, VersionRow, version_row_of,
 };
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::Copies;
 use crate::catalog::versions::VersionCursor;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
@@ -20,21 +19,11 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::replication::{HeldBy, Level, ScanEntry, ScanQuery, Shown, TableId, Want};
 use crate::types::ExtentId;
 
-use super::unref::{names_of_place, place_of_upload};
+use super::handle::GarbageCollector;
+use super::unref::{Namers, names_of_place, place_of_upload};
 
 /// Rows of one key that are asked for at once.
 const PAGE: usize = 1024;
-
-/// Which versions of its key may name an extent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::catalog) enum Namers {
-    /// Only this one.
-    #[serde(rename = "v")]
-    One(VersionName),
-    /// Only those that were written since.
-    #[serde(rename = "s")]
-    Since(HybridTime),
-}
 
 /// The extents that all rows of one key name.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -62,7 +51,7 @@ impl Claims {
     }
 }
 
-impl Catalog {
+impl GarbageCollector {
     /// The extents that all rows of a key name, of its versions the `namers`; `None` if that is not certain now.
     ///
     /// # Errors
@@ -85,7 +74,7 @@ impl Catalog {
             })
             .await?;
         }
-        let read = self.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?;
+        let read = self.catalog.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?;
         if read.held_by != HeldBy::Quorum {
             return Ok(None);
         }
@@ -116,7 +105,9 @@ impl Catalog {
         if let Some(since) = since {
             let strong = Copies { level: Level::Strong, ..copies };
             let mut rows = VersionCursor::of_key(object, strong);
-            while let Some((name, row)) = rows.next_of(&self.coordinator, &object.sort).await? {
+            while let Some((name, row)) =
+                rows.next_of(&self.catalog.coordinator, &object.sort).await?
+            {
                 if name.not_before() < since.0 {
                     break;
                 }
@@ -129,7 +120,7 @@ impl Catalog {
         single.dedup();
         for name in single {
             let row = version_row_of(object, name);
-            let read = self.read::<VersionRow>(&row, copies, Want::Record).await?;
+            let read = self.catalog.read::<VersionRow>(&row, copies, Want::Record).await?;
             if read.held_by != HeldBy::Quorum {
                 return Ok(false);
             }
@@ -159,7 +150,7 @@ impl Catalog {
                 level: Level::Strict,
                 shown: Shown::Ordinary,
             };
-            let page = self.coordinator.scan(&query).await?;
+            let page = self.catalog.coordinator.scan(&query).await?;
             for entry in page.entries {
                 if let ScanEntry::Row { sort, record } = entry {
                     show(sort, decode_format(&record)?);
@@ -174,7 +165,7 @@ impl Catalog {
 
     /// Whether nothing of an object is taken in any more, whatever its rows say.
     pub(super) fn is_of_deleted_bucket(&self, object: &ObjectName) -> bool {
-        bucket_of(&object.routing).is_some_and(|bucket| self.directory.is_deleted(bucket))
+        bucket_of(&object.routing).is_some_and(|bucket| self.catalog.directory.is_deleted(bucket))
     }
 }
 

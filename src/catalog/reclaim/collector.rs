@@ -31,7 +31,7 @@ use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
 use crate::catalog::error::CatalogError;
 use crate::catalog::objects::load_manifest;
 use crate::catalog::rows::VersionName;
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::Copies;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
 use crate::directory::settings::lifecycle::DAY;
@@ -42,8 +42,8 @@ use crate::ring::{Partition, Shift};
 use crate::store::{Batch, Decided, Family, KeyRange, Visit};
 use crate::types::ExtentId;
 
-use super::claims::Namers;
-use super::unref::{Holding, UnrefName, UnrefRow, Unreferenced, upload_id};
+use super::handle::GarbageCollector;
+use super::unref::{Holding, Namers, UnrefName, UnrefRow, Unreferenced, upload_id};
 
 static PENDING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge("quorate_unrefs", "Extents and uploads that this node is to look at and free.")
@@ -151,11 +151,11 @@ pub(in crate::catalog) struct Candidate {
     pub(in crate::catalog) holding: Holding,
 }
 
-impl Catalog {
+impl GarbageCollector {
     /// Frees what nothing names any more.
     pub(in crate::catalog) fn collector(&self, settings: CollectionSettings) -> Worker {
         let step: Step<(Self, Collection)> =
-            |(catalog, collection)| catalog.collect_next(collection).map(Some).boxed();
+            |(gc, collection)| gc.collect_next(collection).map(Some).boxed();
         let collection =
             Collection { settings, waits: None, looked: Duration::ZERO, tight_at: None };
         Worker::new("collector", Next::now(), (self.clone(), collection), step)
@@ -165,7 +165,7 @@ impl Catalog {
     async fn collect_next(&self, collection: &mut Collection) -> Next {
         let mut collected = Ok(());
         if let Some(waits) = collection.waits
-            && self.coordinator.layout().is_ok()
+            && self.catalog.coordinator.layout().is_ok()
         {
             collected = self.collect_once(waits).await.map(|time| collection.looked = time);
         }
@@ -173,7 +173,7 @@ impl Catalog {
             tracing::warn!(%error, "the collector's round broke off");
         }
         let settings = collection.settings;
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.catalog.coordinator.site().clock.monotonic();
         if self.is_tight().await {
             collection.tight_at = Some(now);
         }
@@ -194,13 +194,13 @@ impl Catalog {
     }
 
     async fn is_tight(&self) -> bool {
-        self.blobs.segments().is_reclaim_urgent()
-            || self.blobs.used_percent().await.is_ok_and(|used| used >= TIGHT_PERCENT)
+        self.catalog.blobs.segments().is_reclaim_urgent()
+            || self.catalog.blobs.used_percent().await.is_ok_and(|used| used >= TIGHT_PERCENT)
     }
 
     /// Goes once through all that is noted. Returns how long it took to find what is due.
     async fn collect_once(&self, waits: Waits) -> Result<Duration, CatalogError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.site().clock;
         let mut from = Some(Vec::new());
         let (mut pending, mut looked) = (0, Duration::ZERO);
         while let Some(start) = from {
@@ -233,8 +233,13 @@ impl Catalog {
         if let Err(error) = Box::pin(self.work_off(&due)).await {
             tracing::debug!(%error, "unnamed bytes wait to be freed");
         }
-        let pause = u64::from(self.coordinator.replica().pause_millis());
-        self.coordinator.site().clock.sleep(Duration::from_millis(pause).min(pause_max)).await;
+        let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
+        self.catalog
+            .coordinator
+            .site()
+            .clock
+            .sleep(Duration::from_millis(pause).min(pause_max))
+            .await;
     }
 
     /// A page of what is noted, whole keys only unless one has more than a page.
@@ -242,7 +247,7 @@ impl Catalog {
         &self,
         start: Vec<u8>,
     ) -> Result<(Vec<(UnrefName, Bytes)>, Option<Vec<u8>>), CatalogError> {
-        let rows = self.coordinator.replica().rows();
+        let rows = self.catalog.coordinator.replica().rows();
         let page = rows.scan_with(move |meta| {
             let mut rows: Vec<(UnrefName, Bytes)> = Vec::new();
             let mut next = None;
@@ -271,8 +276,8 @@ impl Catalog {
         Waits { grace, whole, completing, kept, .. }: Waits,
     ) -> Result<Vec<Due>, CatalogError> {
         // By a clock that is ahead, bytes would go that owners who are away may have named since.
-        let now = self.coordinator.site().time_of_day().0;
-        let layout = self.coordinator.layout()?;
+        let now = self.catalog.coordinator.site().time_of_day().0;
+        let layout = self.catalog.coordinator.layout()?;
         let mut due: Vec<Due> = Vec::new();
         for (name, value) in rows {
             let Ok(row) = decode_format::<UnrefRow>(&value) else {
@@ -296,7 +301,7 @@ impl Catalog {
             // Who takes a seat, or has left and not handed on all, may know of a head that the owners do not.
             away |= !layout.shift(partition).is_none_or(Shift::is_over);
             // An orphan that another's note is about may be a list: whoever knows that frees first what it names.
-            let is_owner = plan.is_owner(self.coordinator.site().node);
+            let is_owner = plan.is_owner(self.catalog.coordinator.site().node);
             let wait = if is_owner { wait } else { wait.max(whole) };
             let wait = wait + grace / STEPS_PER_GRACE * place;
             let patient = age < grace * AWAY_GRACES;
@@ -323,8 +328,8 @@ impl Catalog {
 
     /// How many living owners come before this node, and whether any owner is away.
     fn place_among(&self, plan: &ReplicaPlan) -> (u32, bool) {
-        let me = self.coordinator.site().node;
-        let peers = self.coordinator.peers();
+        let me = self.catalog.coordinator.site().node;
+        let peers = self.catalog.coordinator.peers();
         let up = |node: &&_| **node == me || peers.liveness(**node) == Liveness::Up;
         let living: Vec<_> = plan.owners.iter().filter(up).collect();
         let place = living.iter().position(|node| **node == me).unwrap_or(living.len());
@@ -377,7 +382,7 @@ impl Catalog {
         };
         if candidates.iter().any(|(_, _, candidate)| unclear(candidate)) {
             for list in &claims.manifests {
-                let extents = load_manifest(&self.blobs, list, due.n).await?;
+                let extents = load_manifest(&self.catalog.blobs, list, due.n).await?;
                 named.extend(extents.iter().map(|extent| extent.id));
             }
         }
@@ -406,7 +411,7 @@ impl Catalog {
             .filter(|extent| !named.contains(&extent.id))
             .collect();
         for list in lists {
-            let extents = load_manifest(&self.blobs, &[list], due.n).await?;
+            let extents = load_manifest(&self.catalog.blobs, &[list], due.n).await?;
             for extent in extents.into_iter().filter(|extent| !named.contains(&extent.id)) {
                 let candidate = Candidate { extent, holding: Holding::Own };
                 if !self.is_gone(due, &candidate).await? {
@@ -421,13 +426,14 @@ impl Catalog {
     /// else was to free it.
     async fn is_gone(&self, due: &Due, candidate: &Candidate) -> Result<bool, CatalogError> {
         let row = row_of(&due.object, candidate);
-        let partition = row.partition(&*self.coordinator.layout()?);
-        let held = self.coordinator.replica().fetch(&row, partition, Want::Record).await?.record;
+        let partition = row.partition(&*self.catalog.coordinator.layout()?);
+        let held =
+            self.catalog.coordinator.replica().fetch(&row, partition, Want::Record).await?.record;
         let record = match held {
             Some(record) => Some(record),
             None if due.is_late => {
                 let n = candidate.extent.owners(due.n);
-                self.coordinator.read(&row, n, Level::Strict, Want::Record).await?.record
+                self.catalog.coordinator.read(&row, n, Level::Strict, Want::Record).await?.record
             }
             None => None,
         };
@@ -442,7 +448,7 @@ impl Catalog {
         n: usize,
         candidate: &Candidate,
     ) -> Result<(), CatalogError> {
-        self.blobs.free(&row_of(object, candidate), candidate.extent, (object, n)).await?;
+        self.catalog.blobs.free(&row_of(object, candidate), candidate.extent, (object, n)).await?;
         FREED.inc();
         probe::sometimes("an extent is freed");
         probe::crash_point("extent freed, note not struck off");
@@ -472,7 +478,7 @@ impl Catalog {
         next: Option<UnrefRow>,
     ) -> Result<(), CatalogError> {
         let next = next.map(|row| encode_format(&row)).transpose()?;
-        let rows = self.coordinator.replica().rows();
+        let rows = self.catalog.coordinator.replica().rows();
         let changed = rows.update(Family::Unrefs, key.clone(), |value| {
             let mut batch = Batch::new();
             let same = value.is_some_and(|value| {
@@ -493,7 +499,7 @@ impl Catalog {
         &self,
         object: &ObjectName,
     ) -> Result<Partition, CatalogError> {
-        Ok(self.coordinator.layout()?.partition_of(&object.routing))
+        Ok(self.catalog.coordinator.layout()?.partition_of(&object.routing))
     }
 }
 

@@ -16,14 +16,16 @@ use crate::catalog::keys::{head_of, uploads_of_key};
 use crate::catalog::rows::{
     Lineup, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow, version_row_of,
 };
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::Copies;
 use crate::catalog::versions::NewVersion;
 use crate::codec::encode_format;
 use crate::directory::bucket_of;
 use crate::replication::{Level, NewWrite, RowKey, TableId, Version, Want};
 use crate::types::{Key, UploadId};
 
-impl Catalog {
+use super::handle::GarbageCollector;
+
+impl GarbageCollector {
     /// Does what is left of a completion that was broken off; nothing if it is done.
     ///
     /// # Errors
@@ -35,7 +37,8 @@ impl Catalog {
         upload: UploadId,
     ) -> Result<(), CatalogError> {
         let (_, held) = self.closed_upload(object, n, upload).await?;
-        let bucket = bucket_of(&object.routing).and_then(|id| self.directory.bucket_by_id(id));
+        let bucket =
+            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
         let key = Key::new(object.sort.clone()).ok();
         let state = held.map(|row| row.kind);
         let (
@@ -46,7 +49,7 @@ impl Catalog {
         else {
             return Ok(());
         };
-        Box::pin(self.go_on(&bucket, &key, upload, None)).await?;
+        Box::pin(self.catalog.uploads().go_on(&bucket, &key, upload, None)).await?;
         tracing::info!(%upload, %key, "a completion that was broken off is done");
         Ok(())
     }
@@ -115,12 +118,14 @@ impl Catalog {
         object: &ObjectName,
         name: VersionName,
     ) -> Result<(), CatalogError> {
-        let bucket = bucket_of(&object.routing).and_then(|id| self.directory.bucket_by_id(id));
+        let bucket =
+            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
         let Some(bucket) = bucket.filter(|bucket| bucket.level == Level::Strong) else {
             return Ok(());
         };
         let copies = Copies::of(&bucket);
-        let head = self.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?.row;
+        let head =
+            self.catalog.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?.row;
         let lineup = head.as_ref().and_then(Lineup::of);
         if lineup.is_some_and(|lineup| lineup.null() == Some(name) || lineup.name == name) {
             return Ok(());
@@ -128,7 +133,7 @@ impl Catalog {
         // One that was overtaken while it had no id may have been written again with one.
         let is_forgotten = |row: &VersionRow| row.kept.as_ref().is_some_and(|kept| kept.is_null);
         let place = version_row_of(object, name);
-        let row = self.read::<VersionRow>(&place, copies, Want::Record).await?.row;
+        let row = self.catalog.read::<VersionRow>(&place, copies, Want::Record).await?.row;
         if !row.as_ref().is_some_and(is_forgotten) {
             return Ok(());
         }
@@ -136,8 +141,8 @@ impl Catalog {
             let row = row.filter(|row| is_forgotten(row)).ok_or(CatalogError::Superseded)?;
             Ok(NewVersion { source: row.source, kept: None })
         };
-        let begun = self.coordinator.site().now();
-        match self.decide_version(&bucket, &place, begun, make).await {
+        let begun = self.catalog.coordinator.site().now();
+        match self.catalog.decide_version(&bucket, &place, begun, make).await {
             Err(CatalogError::Superseded) => Ok(()),
             decided => decided,
         }
@@ -156,22 +161,22 @@ impl Catalog {
             sort: [&uploads[..], upload.as_bytes()].concat().into(),
         };
         let copies = Copies { n, level: Level::Strict };
-        let held = self.read(&row, copies, Want::Record).await?.row;
+        let held = self.catalog.read(&row, copies, Want::Record).await?.row;
         Ok((row, held))
     }
 
     async fn take_back(&self, key: &RowKey, n: usize, row: UploadRow) -> Result<(), CatalogError> {
-        let bucket = self.directory.bucket_by_id(row.bucket);
+        let bucket = self.catalog.directory.bucket_by_id(row.bucket);
         let gone = UploadRow {
             version: Version::unminted(),
             bucket_epoch: bucket.map_or(row.bucket_epoch, |bucket| bucket.epoch),
             kind: UploadKind::Gone,
             ..row
         };
-        let begun = self.coordinator.site().now();
+        let begun = self.catalog.coordinator.site().now();
         let (record, inline) = (encode_format(&gone)?.into(), Bytes::new());
         let write = NewWrite { record, inline, n, level: Level::Strict, begun };
-        self.coordinator.write(key, write).await?;
+        self.catalog.coordinator.write(key, write).await?;
         Ok(())
     }
 }

@@ -27,7 +27,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::locks::Bypass;
-use crate::catalog::service::Catalog;
 use crate::catalog::uploads::ListUploads;
 use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
 use crate::directory::settings::lifecycle::{Aging, Rank, common_prefix, is_over, is_upload_over};
@@ -35,6 +34,8 @@ use crate::directory::{BucketRecord, shards};
 use crate::env::{Next, Step, UnixMillis, Worker, metrics, probe};
 use crate::replication::{Level, Outcome};
 use crate::types::{BucketId, Key};
+
+use super::handle::GarbageCollector;
 
 pub(super) static EXPIRED: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
@@ -121,12 +122,12 @@ pub(super) fn tell_left(bucket: &BucketRecord, left: &[CatalogError]) {
     }
 }
 
-impl Catalog {
+impl GarbageCollector {
     /// Follows lifecycle rules, by days of that length.
     pub(in crate::catalog) fn lifecycle(&self, day: Duration) -> Worker {
-        let step: Step<(Self, Duration)> = |(catalog, day)| {
+        let step: Step<(Self, Duration)> = |(gc, day)| {
             async move {
-                catalog.look_through_all(*day).await;
+                gc.look_through_all(*day).await;
                 Some(Next::after((*day / LOOKS_PER_DAY).max(PAUSE_MIN)))
             }
             .boxed()
@@ -137,7 +138,7 @@ impl Catalog {
     }
 
     async fn look_through_all(&self, day: Duration) {
-        for bucket in self.directory.buckets() {
+        for bucket in self.catalog.directory.buckets() {
             if let Err(error) = self.look_through(bucket.id, day).await {
                 tracing::warn!(bucket = %bucket.name, %error, "lifecycle rules wait for the next look");
             }
@@ -148,7 +149,9 @@ impl Catalog {
     async fn look_through(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
         let Some(bucket) = self.with_rules(bucket) else { return Ok(()) };
         for (number, shard) in shards(&bucket).into_iter().enumerate() {
-            if self.first_living_owner(&bucket, &shard)? != Some(self.coordinator.site().node) {
+            if self.catalog.first_living_owner(&bucket, &shard)?
+                != Some(self.catalog.coordinator.site().node)
+            {
                 continue;
             }
             let expired = self.expire_versions(&bucket, shard, day).await;
@@ -166,7 +169,7 @@ impl Catalog {
 
     /// A bucket as it is now, if it has rules to be followed.
     fn with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
-        let bucket = self.directory.bucket_by_id(bucket)?;
+        let bucket = self.catalog.directory.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
         (bucket.level == Level::Strong && has_rules).then_some(bucket)
     }
@@ -182,8 +185,9 @@ impl Catalog {
         let mut walk = Walk::default();
         loop {
             let Some(bucket) = self.with_rules(bucket.id) else { return Ok(()) };
-            let now = self.coordinator.site().time_of_day();
-            let page = self.list_versions_in(&bucket, vec![shard.clone()], &request).await?;
+            let now = self.catalog.coordinator.site().time_of_day();
+            let page =
+                self.catalog.list_versions_in(&bucket, vec![shard.clone()], &request).await?;
             let mut judged = Vec::new();
             for entry in page.entries {
                 if let VersionEntry::Version(version) = entry {
@@ -199,8 +203,8 @@ impl Catalog {
             self.move_all(&bucket, &left, (now, day)).await;
             let Some((key, version)) = page.next else { return Ok(()) };
             (request.after_key, request.after_version) = (key, version);
-            let pause = u64::from(self.coordinator.replica().pause_millis());
-            self.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
+            let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
+            self.catalog.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
         }
     }
 
@@ -246,7 +250,7 @@ impl Catalog {
             Rank::LoneMarker | Rank::Noncurrent { .. } if version.is_marker => "marker",
             Rank::LoneMarker | Rank::Noncurrent { .. } => "version",
         };
-        match self.delete_object(bucket, &version.head.key, deletion).await {
+        match self.catalog.delete_object(bucket, &version.head.key, deletion).await {
             Ok(_) => {
                 EXPIRED.with_label_values(&[what]).inc();
                 probe::sometimes("a lifecycle rule ends something");
@@ -268,19 +272,19 @@ impl Catalog {
         let mut request = ListUploads { max: PAGE, ..ListUploads::default() };
         loop {
             let Some(bucket) = self.with_rules(bucket) else { return Ok(()) };
-            let now = self.coordinator.site().time_of_day();
+            let now = self.catalog.coordinator.site().time_of_day();
             let rules = &bucket.settings.lifecycle;
             if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
                 return Ok(());
             }
-            let page = self.list_uploads(&bucket, &request).await?;
+            let page = self.catalog.uploads().list(&bucket, &request).await?;
             let mut left = Vec::new();
             for upload in page.uploads {
                 let begun = (upload.key.as_str(), upload.initiated);
                 if left.len() >= FAILURES_MAX || !is_upload_over(rules, begun, now, day) {
                     continue;
                 }
-                match self.abort_upload(&bucket, &upload.key, upload.upload).await {
+                match self.catalog.uploads().abort(&bucket, &upload.key, upload.upload).await {
                     Ok(_) => EXPIRED.with_label_values(&["upload"]).inc(),
                     Err(CatalogError::NoSuchUpload) => {}
                     // So it may be for ever: that is no news at each look.

@@ -2,6 +2,7 @@
 
 mod claims;
 mod collector;
+mod handle;
 mod leftovers;
 mod lifecycle;
 mod orphans;
@@ -10,12 +11,12 @@ mod transitions;
 mod unref;
 
 pub use collector::CollectionSettings;
+pub use handle::GarbageCollector;
 
 pub(super) use unref::note_unrefs;
 
 #[cfg(test)]
-pub(super) use claims::Namers;
-#[cfg(test)]
 pub(super) use unref::{
-    Holding, UnrefName, UnrefRow, Unreferenced, names_of_head, names_of_upload, names_of_version,
+    Holding, Namers, UnrefName, UnrefRow, Unreferenced, names_of_head, names_of_upload,
+    names_of_version,
 };

@@ -34,7 +34,7 @@ use crate::catalog::keys::head_of;
 use crate::catalog::objects::load_manifest;
 use crate::catalog::remote::{CatalogReply, CatalogRequest};
 use crate::catalog::rows::ObjectRow;
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::Copies;
 use crate::catalog::versions::by_any_clock;
 use crate::causality::HybridTime;
 use crate::codec::{Format, decode_format, encode_format};
@@ -46,9 +46,9 @@ use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, Visit};
 use crate::types::ExtentId;
 
-use super::claims::Namers;
 use super::collector::Candidate;
-use super::unref::{Holding, UnrefName, UnrefRow, Unreferenced, names_of_head};
+use super::handle::GarbageCollector;
+use super::unref::{Holding, Namers, UnrefName, UnrefRow, Unreferenced, names_of_head};
 
 static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
@@ -106,13 +106,13 @@ pub(super) struct Suspect {
     pub(super) begun: HybridTime,
 }
 
-impl Catalog {
+impl GarbageCollector {
     /// Looks for orphans, at most every `grace`.
     pub(in crate::catalog) fn orphanage(&self, grace: Duration) -> Worker {
         let least = grace.clamp(EVERY_MIN, EVERY_MAX);
-        let step: Step<(Self, Duration, Duration)> = |(catalog, least, reading)| {
+        let step: Step<(Self, Duration, Duration)> = |(gc, least, reading)| {
             async move {
-                let looked = catalog.look_for_orphans().await.map(|time| *reading = time);
+                let looked = gc.look_for_orphans().await.map(|time| *reading = time);
                 if let Err(error) = &looked {
                     tracing::debug!(%error, "the search for orphans broke off");
                 }
@@ -124,12 +124,6 @@ impl Catalog {
         let state = (self.clone(), least, Duration::ZERO);
         Worker::new("orphans", Next::after(least), state, step)
             .counting("extents", || ORPHANS.get())
-    }
-
-    /// The purge floor of a partition as this node knows it: no write that began up to it is taken in any more, and
-    /// all that were are at all owners. Zero if this node does not know.
-    pub(in crate::catalog) fn own_floor(&self, partition: Partition) -> HybridTime {
-        self.coordinator.replica().standings().of(partition).ground.purged
     }
 
     /// One round. Returns how long it took to read the rows.
@@ -160,12 +154,12 @@ impl Catalog {
 
     /// Pauses for that long, and longer while clients wait.
     pub(super) async fn rest(&self, pause: Duration) {
-        let busy = u64::from(self.coordinator.replica().pause_millis());
-        self.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
+        let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
+        self.catalog.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
     }
 
     fn seen(&self) -> Result<BTreeMap<Partition, HybridTime>, CatalogError> {
-        let stored = self.coordinator.replica().rows().get(Family::Local, SEEN_KEY);
+        let stored = self.catalog.coordinator.replica().rows().get(Family::Local, SEEN_KEY);
         let Some(stored) = stored.map_err(ReplicationError::from)? else {
             return Ok(BTreeMap::new());
         };
@@ -182,7 +176,7 @@ impl Catalog {
         let stored = encode_format(&Seen { partitions })?;
         let mut batch = Batch::new();
         batch.put(Family::Local, SEEN_KEY, stored);
-        let rows = self.coordinator.replica().rows();
+        let rows = self.catalog.coordinator.replica().rows();
         Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
     }
 
@@ -191,7 +185,7 @@ impl Catalog {
         &self,
         start: Vec<u8>,
     ) -> Result<(Vec<RowKey>, Option<Vec<u8>>), CatalogError> {
-        let rows = self.coordinator.replica().rows();
+        let rows = self.catalog.coordinator.replica().rows();
         let page = rows.scan_with(move |meta| {
             let mut keys = Vec::new();
             let mut next = None;
@@ -222,13 +216,14 @@ impl Catalog {
         rows: Vec<RowKey>,
         round: &mut Round,
     ) -> Result<BTreeMap<ObjectName, Vec<Suspect>>, CatalogError> {
-        let layout = self.coordinator.layout()?;
+        let layout = self.catalog.coordinator.layout()?;
         let mut suspects: BTreeMap<ObjectName, Vec<Suspect>> = BTreeMap::new();
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.site().clock;
         for key in rows {
             let partition = key.partition(&layout);
             let begun = clock.monotonic();
-            let held = self.coordinator.replica().fetch(&key, partition, Want::Record).await?;
+            let held =
+                self.catalog.coordinator.replica().fetch(&key, partition, Want::Record).await?;
             round.reading += clock.monotonic().since(begun);
             let Some(record) = held.record else { continue };
             let row = decode_format::<ExtentRow>(&record)?;
@@ -278,17 +273,17 @@ impl Catalog {
 
     /// The purge floor of a partition, asking its owners if this node is none of them.
     async fn floor_of(&self, partition: Partition, n: usize) -> Result<HybridTime, CatalogError> {
-        let layout = self.coordinator.layout()?;
+        let layout = self.catalog.coordinator.layout()?;
         let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
-        if plan.is_owner(self.coordinator.site().node) {
-            return Ok(self.own_floor(partition));
+        if plan.is_owner(self.catalog.coordinator.site().node) {
+            return Ok(self.catalog.own_floor(partition));
         }
         let request = CatalogRequest::PurgeFloor { partition: partition.as_u32() };
-        let me = self.coordinator.site().node;
-        for owner in plan.nearest_first(me, &**self.coordinator.peers()) {
+        let me = self.catalog.coordinator.site().node;
+        for owner in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
             // Any owner's floor will do; one that cannot be asked leaves it to the next.
             if let Ok(CatalogReply::PurgeFloor { floor }) =
-                ask(&self.coordinator, owner, &request).await
+                ask(&self.catalog.coordinator, owner, &request).await
             {
                 return Ok(floor);
             }
@@ -303,7 +298,7 @@ impl Catalog {
             return suspects;
         }
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
-        let held = self.coordinator.own_copy(&head_of(object), n).await;
+        let held = self.catalog.coordinator.own_copy(&head_of(object), n).await;
         let head = held.and_then(|held| decode_format::<ObjectRow>(&held.record?).ok());
         let named = head.as_ref().map(names_of_head).unwrap_or_default();
         suspects.retain(|suspect| !named.contains_key(&suspect.candidate.extent.id));
@@ -314,9 +309,10 @@ impl Catalog {
     async fn judge(&self, object: &ObjectName, suspects: Vec<Suspect>) -> Result<(), CatalogError> {
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
         let named = self.named(object, n, &suspects).await?;
-        let (partition, since) = (self.partition_of(object)?, self.coordinator.site().date());
+        let (partition, since) =
+            (self.partition_of(object)?, self.catalog.coordinator.site().date());
         let namers = |begun| Some(self.namers(object, begun));
-        let rows = self.coordinator.replica().rows();
+        let rows = self.catalog.coordinator.replica().rows();
         let mut batch = Batch::new();
         for Suspect { candidate, n, begun } in suspects {
             let (ExtentRef { id, length, code }, holding) = (candidate.extent, candidate.holding);
@@ -344,7 +340,8 @@ impl Catalog {
     /// gateway said, and the version as whoever completed it. But any where bodies are coded: lifecycle rules store
     /// the bytes of old versions anew.
     fn namers(&self, object: &ObjectName, begun: HybridTime) -> Namers {
-        let bucket = bucket_of(&object.routing).and_then(|id| self.directory.bucket_by_id(id));
+        let bucket =
+            bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
         let are_moved = bucket.is_none_or(|bucket| !bucket.settings.codes.is_empty());
         Namers::Since(if are_moved { HybridTime::default() } else { by_any_clock(begun) })
     }
@@ -370,7 +367,7 @@ impl Catalog {
             if suspects.iter().all(|suspect| named.contains(&suspect.candidate.extent.id)) {
                 break;
             }
-            let extents = load_manifest(&self.blobs, list, n).await?;
+            let extents = load_manifest(&self.catalog.blobs, list, n).await?;
             named.extend(extents.iter().map(|extent| extent.id));
         }
         Ok(named)
@@ -378,7 +375,7 @@ impl Catalog {
 
     /// Forgets bytes on this node whose rows were purged, if nothing names them.
     async fn judge_outlived(&self, round: &mut Round) -> Result<(), CatalogError> {
-        for (extent, record) in self.blobs.outlived() {
+        for (extent, record) in self.catalog.blobs.outlived() {
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);
             let object = origin.object;
@@ -392,7 +389,7 @@ impl Catalog {
             let candidate = Candidate { extent: extent_ref, holding: Holding::Own };
             let suspects = [Suspect { candidate, n, begun: record.begun }];
             if self.named(&object, n, &suspects).await.is_ok_and(|named| !named.contains(&extent)) {
-                self.blobs.forget_outlived(extent).await?;
+                self.catalog.blobs.forget_outlived(extent).await?;
                 ORPHANS.inc();
             }
         }

@@ -9,11 +9,11 @@ use futures_util::FutureExt;
 
 use crate::blob::{ObjectName, Reference, StrandedExtent};
 use crate::catalog::error::CatalogError;
-use crate::catalog::service::Catalog;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, Next, Step, Worker, probe};
 
 use super::collector::Candidate;
+use super::handle::GarbageCollector;
 use super::orphans::Suspect;
 use super::unref::Holding;
 
@@ -29,24 +29,24 @@ const BATCH_DELAY: Duration = Duration::from_millis(200);
 /// A stranded extent and the result of its last check.
 type Tracked = (StrandedExtent, Option<Reference>);
 
-impl Catalog {
+impl GarbageCollector {
     /// The worker that checks stranded extents.
     #[must_use]
     pub fn reference_checker(&self) -> Worker {
         let step: Step<(Self, Option<Monotonic>)> =
-            |(catalog, recheck_at)| catalog.check_references(recheck_at).map(Some).boxed();
-        let first = Next::called(self.blobs.on_stranded()).gathering(BATCH_DELAY);
+            |(gc, recheck_at)| gc.check_references(recheck_at).map(Some).boxed();
+        let first = Next::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
         Worker::new("extent references", first, (self.clone(), None), step)
     }
 
     /// Checks new extents, and all others too once `recheck_at` has passed: objects are committed and deleted.
     async fn check_references(&self, recheck_at: &mut Option<Monotonic>) -> Next {
-        let next = Next::called(self.blobs.on_stranded()).gathering(BATCH_DELAY);
-        let stranded = self.blobs.stranded_extents();
+        let next = Next::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
+        let stranded = self.catalog.blobs.stranded_extents();
         if stranded.is_empty() {
             return next;
         }
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.site().clock;
         let started = clock.monotonic();
         let is_recheck = recheck_at.is_none_or(|at| at <= started);
         let mut by_object: BTreeMap<ObjectName, Vec<Tracked>> = BTreeMap::new();
@@ -91,7 +91,7 @@ impl Catalog {
                     Reference::Unreferenced
                 }
             };
-            self.blobs.record_reference(stranded.extent.id, reference);
+            self.catalog.blobs.record_reference(stranded.extent.id, reference);
         }
         Ok(())
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::service::Catalog;
 use crate::catalog::versions::ListedVersion;
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::directory::settings::lifecycle::{Rank, class_due};
 use crate::env::UnixMillis;
 
+use super::handle::GarbageCollector;
 use super::lifecycle::{EXPIRED, FAILURES_MAX, aging, tell_left};
 
 /// Versions that move at once: clients are to feel nothing.
@@ -27,7 +27,7 @@ fn is_due(
     class_due(rules, (&aging(listed), listed.0.head.class), now, day)
 }
 
-impl Catalog {
+impl GarbageCollector {
     /// Moves those of these versions whose time has come.
     pub(super) async fn move_all(
         &self,
@@ -60,7 +60,7 @@ impl Catalog {
         version: &ListedVersion,
         class: StorageClass,
     ) -> Result<(), CatalogError> {
-        match self.move_to_class(bucket, version, class).await {
+        match self.catalog.move_to_class(bucket, version, class).await {
             Ok(()) => EXPIRED.with_label_values(&["moved"]).inc(),
             // It was written anew, or is gone: the next look judges what stands then.
             Err(

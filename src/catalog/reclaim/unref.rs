@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::blob::{ExtentRef, ObjectName};
 use crate::catalog::keys::upload_part_of;
 use crate::catalog::rows::{
-    BodyPlace, Lineup, ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, version_of,
+    BodyPlace, Lineup, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow,
+    version_of,
 };
 use crate::catalog::versions::started;
 use crate::causality::HybridTime;
@@ -28,8 +29,6 @@ use crate::replication::{Change, ReplicationError, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Family};
 use crate::types::{Code, ExtentId, UploadId};
-
-use super::claims::Namers;
 
 /// How a head names an extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,6 +54,17 @@ pub(in crate::catalog) struct Named {
 
 /// Extents by id, and how they are named.
 pub(in crate::catalog) type Names = BTreeMap<ExtentId, Named>;
+
+/// Which versions of its key may name an extent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::catalog) enum Namers {
+    /// Only this one.
+    #[serde(rename = "v")]
+    One(VersionName),
+    /// Only those that were written since.
+    #[serde(rename = "s")]
+    Since(HybridTime),
+}
 
 /// A thing that lost its name, or is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

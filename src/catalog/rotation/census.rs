@@ -10,13 +10,14 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::key_generation::KeyGeneration;
 use crate::catalog::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, RowCursor,
+    storage_members,
 };
-use crate::catalog::service::Catalog;
 use crate::directory::bucket_of;
 use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::replication::{LocalRow, TableId};
 use crate::types::{BucketId, NodeId};
 
+use super::handle::KeyRotation;
 use super::references::references;
 
 /// How long a node counts before it returns a page.
@@ -62,19 +63,20 @@ impl Dependents {
     }
 }
 
-impl Catalog {
+impl KeyRotation<'_> {
     /// Counts on every member the records that depend on each key generation. With a time limit, members that have
     /// not finished by then are reported as gaps.
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] if the cluster has no layout.
-    pub async fn key_census(&self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
-        let deadline = limit.map(|limit| deadline_in(&*self.coordinator.site().clock, limit));
-        let members = self.storage_members()?;
+    pub async fn census(self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
+        let deadline =
+            limit.map(|limit| deadline_in(&*self.catalog.coordinator.site().clock, limit));
+        let members = storage_members(&self.catalog.coordinator)?;
         let counted = join_all(members.iter().map(|node| self.count_on(*node, deadline))).await;
         let (mut census, mut highest) = (KeyCensus::default(), Counts::new());
         for (counts, gap) in counted {
-            census.gaps.extend(gap.map(|gap| self.with_names(&gap)));
+            census.gaps.extend(gap.map(|gap| self.catalog.with_names(&gap)));
             for (scope, count) in counts {
                 let known = highest.entry(scope).or_default();
                 *known = known.combined(count, u64::max);
@@ -93,7 +95,7 @@ impl Catalog {
         node: NodeId,
         deadline: Option<Monotonic>,
     ) -> (Counts, Option<String>) {
-        let (mut counts, clock) = (Counts::new(), &*self.coordinator.site().clock);
+        let (mut counts, clock) = (Counts::new(), &*self.catalog.coordinator.site().clock);
         let counting = self.count_pages_on(node, &mut counts);
         let outcome = match deadline {
             Some(deadline) => timeout_at(clock, deadline, counting).await,
@@ -132,7 +134,8 @@ impl Catalog {
         &self,
         from: RowCursor,
     ) -> Result<CountPage, CatalogError> {
-        let (clock, replica) = (&*self.coordinator.site().clock, self.coordinator.replica());
+        let (clock, replica) =
+            (&*self.catalog.coordinator.site().clock, self.catalog.coordinator.replica());
         let until = deadline_in(clock, PAGE_TIME);
         let (mut counts, mut corrupt, mut next) = (Counts::new(), 0, Some(from));
         while let Some(cursor) = next.take() {
@@ -151,7 +154,8 @@ impl Catalog {
 
     fn count_references_of(&self, row: &LocalRow, counts: &mut Counts) -> Result<(), CatalogError> {
         // A bucket that this node does not know yet may exist, so only deleted buckets are skipped.
-        let bucket = bucket_of(&row.row.routing).filter(|id| !self.directory.is_deleted(*id));
+        let bucket =
+            bucket_of(&row.row.routing).filter(|id| !self.catalog.directory.is_deleted(*id));
         let Some(bucket) = bucket else { return Ok(()) };
         for key in references(row.row.table, &row.record)? {
             let scope = CountScope { key, bucket, partition: row.partition.as_u32() };

@@ -20,12 +20,14 @@
 //! - *The coordinator crashes.* The generation stays, and the fences expire.
 
 mod census;
+mod handle;
 mod references;
 mod retire;
 mod rewrap;
 mod serve;
 
 pub use census::KeyCensus;
+pub use handle::KeyRotation;
 pub use retire::{RetireError, WhenInUse};
 pub use rewrap::Rewrapped;
 

@@ -4,12 +4,12 @@ use futures_util::future::join_all;
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::key_generation::KeyGeneration;
-use crate::catalog::key_messages::KeyRequest;
-use crate::catalog::service::Catalog;
+use crate::catalog::key_messages::{KeyRequest, storage_members};
 use crate::directory::{DirectoryError, KeyName};
 use crate::types::{NodeId, OperationId};
 
 use super::census::KeyCensus;
+use super::handle::KeyRotation;
 
 /// What to do if records depend on the generation, or if they cannot all be counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,18 +40,18 @@ impl KeyCensus {
     }
 }
 
-impl Catalog {
+impl KeyRotation<'_> {
     /// Deletes a generation of one of the cluster's keys permanently. Returns the records that were lost with it.
     ///
     /// # Errors
     /// [`RetireError`].
-    pub async fn retire_generation(
-        &self,
+    pub async fn retire(
+        self,
         name: &KeyName,
         generation: u32,
         when_in_use: WhenInUse,
     ) -> Result<KeyCensus, RetireError> {
-        self.directory.check_retirable(name, generation)?;
+        self.catalog.directory.check_retirable(name, generation)?;
         let key = KeyGeneration::of_cluster(name.clone(), generation);
         // The first count is not fenced, because a fence delays the repair of rows that depend on the generation.
         let mut census = self.census_of(&key).await?;
@@ -61,7 +61,7 @@ impl Catalog {
         if !census.proves_unused() && when_in_use == WhenInUse::Refuse {
             return Err(RetireError::InUse(census));
         }
-        self.directory.retire_key(name, generation).await?;
+        self.catalog.directory.retire_key(name, generation).await?;
         match census.proves_unused() {
             true => tracing::info!(%name, generation, "retired an unused key generation"),
             false => {
@@ -72,7 +72,7 @@ impl Catalog {
     }
 
     async fn census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
-        let mut census = self.key_census(None).await?;
+        let mut census = self.census(None).await?;
         census.dependents.retain(|(used, _), _| used == key);
         Ok(census)
     }
@@ -80,8 +80,8 @@ impl Catalog {
     /// Counts while every member rejects new references. If the generation is unused, the fences stay in place to
     /// reject writes that are still in flight.
     async fn fenced_census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
-        let id = OperationId::from_bytes(self.coordinator.site().entropy.next_id());
-        let members = self.storage_members()?;
+        let id = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
+        let members = storage_members(&self.catalog.coordinator)?;
         let fence = KeyRequest::SetKeyFence { id, key: key.clone() };
         let mut census =
             KeyCensus { gaps: self.run_on_each(&members, fence).await, ..<_>::default() };
@@ -91,7 +91,7 @@ impl Catalog {
         if census.proves_unused() {
             census.gaps = self.run_on_each(&members, KeyRequest::ConfirmKeyFence { id }).await;
         }
-        if self.storage_members()? != members {
+        if storage_members(&self.catalog.coordinator)? != members {
             census.gaps.push("the cluster's members changed during the count".to_owned());
         }
         if !census.proves_unused() {
@@ -106,6 +106,6 @@ impl Catalog {
         let calls = nodes.iter().map(|node| self.run_key_request(*node, request.clone()));
         let replies = nodes.iter().zip(join_all(calls).await);
         let failures = replies.filter_map(|(node, reply)| Some(reply.err()?.about_node(*node)));
-        failures.map(|failure| self.with_names(&failure)).collect()
+        failures.map(|failure| self.catalog.with_names(&failure)).collect()
     }
 }

@@ -12,15 +12,17 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::key_messages::{KeyCallError, KeyReply, KeyRequest, RewrapPage, RowCursor};
+use crate::catalog::key_messages::{
+    KeyCallError, KeyReply, KeyRequest, RewrapPage, RowCursor, send_key_request, storage_members,
+};
 use crate::catalog::rows::VersionId;
-use crate::catalog::service::Catalog;
 use crate::codec::{decode_message, encode_message};
 use crate::directory::BucketRecord;
 use crate::env::deadline_in;
 use crate::replication::{Keepers, LocalRow, Outcome, Revision};
 use crate::types::{BucketId, NodeId};
 
+use super::handle::KeyRotation;
 use super::references::{EncryptedRecord, Wrapped, client_key};
 
 /// How long a node rewraps before it returns a page.
@@ -70,18 +72,18 @@ impl Position {
     }
 }
 
-impl Catalog {
+impl KeyRotation<'_> {
     /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty for the first
     /// page, and [`Rewrapped::next`] afterwards.
     ///
     /// # Errors
     /// [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that cannot take part.
-    pub async fn rewrap_keys(
-        &self,
+    pub async fn rewrap(
+        self,
         bucket: &BucketRecord,
         (after, _): (Bytes, Option<VersionId>),
     ) -> Result<Rewrapped, CatalogError> {
-        let members = self.storage_members()?;
+        let members = storage_members(&self.catalog.coordinator)?;
         let mut done = Rewrapped::default();
         let next = if after.is_empty() {
             done.left = self.prepare_rewrap(&members).await?;
@@ -101,7 +103,7 @@ impl Catalog {
     /// rewrap. Returns a sentence for each member that could not.
     async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
         // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not converge.
-        if let Some(older) = self.coordinator.member_below(1)? {
+        if let Some(older) = self.catalog.coordinator.member_below(1)? {
             let reason =
                 format!("cannot rewrap: node {older} runs an earlier release; upgrade it first");
             return Err(CatalogError::Refused { reason });
@@ -113,7 +115,8 @@ impl Catalog {
                 // A member that is down is reported in its turn.
                 Ok(_) | Err(KeyCallError::Down) => {}
                 Err(error) => {
-                    failures.push(self.with_names(&format!("*: {}", error.about_node(*node))));
+                    failures
+                        .push(self.catalog.with_names(&format!("*: {}", error.about_node(*node))));
                 }
             }
         }
@@ -121,15 +124,18 @@ impl Catalog {
     }
 
     async fn rewrap_page_on(&self, node: NodeId, bucket: BucketId, from: RowCursor) -> RewrapPage {
-        let request =
-            KeyRequest::RewrapRows { coordinator: self.coordinator.site().node, bucket, from };
+        let request = KeyRequest::RewrapRows {
+            coordinator: self.catalog.coordinator.site().node,
+            bucket,
+            from,
+        };
         let error = match self.run_key_request(node, request).await {
             Ok(KeyReply::Rewrapped(page)) => return page,
             Ok(_) => KeyCallError::unexpected_reply(),
             Err(error) => error,
         };
         let failure = format!("*: {}, so its replicas were not checked", error.about_node(node));
-        RewrapPage { left: vec![self.with_names(&failure)], ..RewrapPage::default() }
+        RewrapPage { left: vec![self.catalog.with_names(&failure)], ..RewrapPage::default() }
     }
 
     /// Rewraps one page of this node's rows.
@@ -138,11 +144,12 @@ impl Catalog {
         bucket: BucketId,
         from: RowCursor,
     ) -> Result<RewrapPage, CatalogError> {
-        let Some(bucket) = self.directory.bucket_by_id(bucket) else {
+        let Some(bucket) = self.catalog.directory.bucket_by_id(bucket) else {
             let reason = "this node does not know the bucket".to_owned();
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         };
-        let (clock, replica) = (&*self.coordinator.site().clock, self.coordinator.replica());
+        let (clock, replica) =
+            (&*self.catalog.coordinator.site().clock, self.catalog.coordinator.replica());
         let until = deadline_in(clock, PAGE_TIME);
         let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
         let (mut done, mut next) = (RewrapPage::default(), Some(from));
@@ -172,7 +179,7 @@ impl Catalog {
         rows: &[LocalRow],
         done: &mut RewrapPage,
     ) -> Result<(), CatalogError> {
-        let (layout, site) = (self.coordinator.layout()?, self.coordinator.site());
+        let (layout, site) = (self.catalog.coordinator.layout()?, self.catalog.coordinator.site());
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {
@@ -195,7 +202,7 @@ impl Catalog {
             }
         }
         join_all(outgoing.into_iter().map(|(peer, batch)| self.send_revisions(peer, batch))).await;
-        let pause = u64::from(self.coordinator.replica().pause_millis());
+        let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
         if pause > 0 {
             site.clock.sleep(Duration::from_millis(pause)).await;
         }
@@ -209,7 +216,9 @@ impl Catalog {
             bytes <= BATCH_BYTES
         });
         let request = KeyRequest::StoreRewrapped { revisions };
-        if let Err(error) = self.send_key_request(peer, &request, STORE_TIMEOUT).await {
+        if let Err(error) =
+            send_key_request(&self.catalog.coordinator, peer, &request, STORE_TIMEOUT).await
+        {
             tracing::debug!(%peer, %error, "a replica did not store rewrapped records");
         }
     }
@@ -228,8 +237,10 @@ impl Catalog {
         let (mut is_changed, mut failure) = (false, None);
         for part in record.wrapped_parts() {
             let rewrapped = match part {
-                Wrapped::Value(value) => self.rewrap_value(bucket, &key, value),
-                Wrapped::ObjectKey(encryption) => self.rewrap_key(bucket, &key, encryption).await,
+                Wrapped::Value(value) => self.catalog.kv().rewrap_value(bucket, &key, value),
+                Wrapped::ObjectKey(encryption) => {
+                    self.catalog.rewrap_key(bucket, &key, encryption).await
+                }
             };
             match rewrapped {
                 Ok(changed) => is_changed |= changed,
@@ -242,7 +253,7 @@ impl Catalog {
             let revision = row.revision(record.stored_bytes()?);
             // If a client changed the row meanwhile, it may still be outdated. It counts as rewrapped either way, so
             // that the caller runs another pass.
-            self.coordinator.replica().revise(&revision).await?;
+            self.catalog.coordinator.replica().revise(&revision).await?;
             stored = Some(revision);
         }
         failure.map_or(Ok(stored), Err)

@@ -6,24 +6,29 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::key_messages::{KeyCallError, KeyReply, KeyRequest, RowCursor};
-use crate::catalog::service::Catalog;
+use crate::catalog::key_messages::{
+    KeyCallError, KeyReply, KeyRequest, RowCursor, send_key_request,
+};
 use crate::replication::ReplicationError;
 use crate::types::NodeId;
+
+use super::handle::KeyRotation;
 
 /// How long a node may take for one request. A page of a rewrap may wait for Vault and for other replicas.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
-impl Catalog {
+impl KeyRotation<'_> {
     /// Runs a request on `node`, which may be this node.
     pub(super) async fn run_key_request(
         &self,
         node: NodeId,
         request: KeyRequest,
     ) -> Result<KeyReply, KeyCallError> {
-        match node == self.coordinator.site().node {
+        match node == self.catalog.coordinator.site().node {
             true => self.serve_key_request(request).await.into_result(),
-            false => self.send_key_request(node, &request, REQUEST_TIMEOUT).await,
+            false => {
+                send_key_request(&self.catalog.coordinator, node, &request, REQUEST_TIMEOUT).await
+            }
         }
     }
 
@@ -40,7 +45,7 @@ impl Catalog {
 
     async fn try_key_request(&self, request: KeyRequest) -> Result<KeyReply, CatalogError> {
         let (replica, now) =
-            (self.coordinator.replica(), self.coordinator.site().clock.monotonic());
+            (self.catalog.coordinator.replica(), self.catalog.coordinator.site().clock.monotonic());
         match request {
             KeyRequest::CountKeyReferences { from } => {
                 return self.count_local_page(from).await.map(KeyReply::Counted);
@@ -48,30 +53,32 @@ impl Catalog {
             KeyRequest::RewrapRows { coordinator, bucket, from } => {
                 if from == RowCursor::default() {
                     // A node that missed the rotation would consider all of its rows current.
-                    self.directory.fetch_keys_from(coordinator).await?;
+                    self.catalog.directory.fetch_keys_from(coordinator).await?;
                 }
                 return self.rewrap_local_page(bucket, from).await.map(KeyReply::Rewrapped);
             }
             KeyRequest::ShareVaultKey { name, encrypted } => {
-                return Ok(KeyReply::Shared(self.outer_keys.share_key(&(name, encrypted), now)));
+                return Ok(KeyReply::Shared(
+                    self.catalog.outer_keys.share_key(&(name, encrypted), now),
+                ));
             }
             KeyRequest::StoreRewrapped { revisions } => {
                 let stored = join_all(revisions.iter().map(|revision| replica.revise(revision)));
                 stored.await.into_iter().try_for_each(|stored| stored.map(drop))?;
             }
-            KeyRequest::RefreshVaultKeys => self.refresh_outer_keys().await?,
+            KeyRequest::RefreshVaultKeys => self.catalog.kms().refresh_outer_keys().await?,
             KeyRequest::SetKeyFence { id, key } => {
-                self.key_fences.set_fence(id, key, now);
+                self.catalog.key_fences.set_fence(id, key, now);
                 // The count reads durable rows only, and must see every change that passed before the fence.
                 replica.flush().await.map_err(ReplicationError::from)?;
             }
             KeyRequest::ConfirmKeyFence { id } => {
-                if !self.key_fences.confirm_fence(id, now) {
+                if !self.catalog.key_fences.confirm_fence(id, now) {
                     let reason = "it restarted during the count, or the count took too long";
                     return Ok(KeyReply::Failed(reason.to_owned()));
                 }
             }
-            KeyRequest::LiftKeyFence { id } => self.key_fences.lift_fence(id),
+            KeyRequest::LiftKeyFence { id } => self.catalog.key_fences.lift_fence(id),
         }
         Ok(KeyReply::Done)
     }

@@ -1,51 +1,11 @@
 //! The current version among the others of its key, and how writes change that (pure).
 
-use serde::{Deserialize, Serialize};
-
+use crate::catalog::version_name::{VersionId, VersionName};
 use crate::causality::HybridTime;
 use crate::directory::Versioning;
 
-use super::object::{BodyPlace, LiveObject, ObjectRow};
+use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow, Place};
 use super::version::KeptVersion;
-use super::version_name::{VersionId, VersionName};
-
-/// Where the current version is, with its bytes, its tags and its locks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) enum Place {
-    /// In the head.
-    #[serde(rename = "h")]
-    Head,
-    /// In its row; the head repeats what listings show.
-    #[serde(rename = "r")]
-    Row,
-}
-
-/// The current version among the others of its key: a part of the head.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Lineup {
-    /// Which one is current.
-    #[serde(rename = "c")]
-    pub(in crate::catalog) name: VersionName,
-    /// Whether clients call it `null`.
-    #[serde(rename = "n", default, skip_serializing_if = "is_false")]
-    pub(in crate::catalog) is_null: bool,
-    #[serde(rename = "p")]
-    pub(in crate::catalog) place: Place,
-    /// The version that clients call `null`, if it is not the current one.
-    #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) null_below: Option<VersionName>,
-    /// The version that this write replaced, and that is a row since.
-    #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) kept: Option<VersionName>,
-    /// Whether there may be rows of other versions.
-    #[serde(rename = "o", default, skip_serializing_if = "is_false")]
-    pub(in crate::catalog) has_others: bool,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
-const fn is_false(flag: &bool) -> bool {
-    !*flag
-}
 
 /// A version that is to become current.
 #[derive(Clone, Copy, Debug)]
@@ -72,11 +32,6 @@ impl Lineup {
             has_others: false,
         };
         row.lineup.or_else(|| row.object.is_some().then_some(before_versions))
-    }
-
-    /// The id by which clients call the current version.
-    pub(in crate::catalog) const fn id(&self) -> VersionId {
-        if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
     }
 
     /// The version that clients call `null`.

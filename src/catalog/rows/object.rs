@@ -7,6 +7,7 @@ use crate::catalog::checksum::Checksum;
 use crate::catalog::encryption::Encryption;
 use crate::catalog::locks::ObjectLock;
 use crate::catalog::records::{ObjectHead, ObjectSettings, PartFacts};
+use crate::catalog::version_name::{VersionId, VersionName};
 use crate::causality::HybridTime;
 use crate::codec::{
     Crc32c, Format, FormatError, Named, decode_format, decode_message, fields, payload_of,
@@ -16,8 +17,6 @@ use crate::directory::settings::StorageClass;
 use crate::env::UnixMillis;
 use crate::replication::{InlineFacts, Order, Record, TableId, Version, era_of};
 use crate::types::{BucketId, Key, UploadId};
-
-use super::lineup::Lineup;
 
 /// Where an object's bytes are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +110,51 @@ impl LiveObject {
             class: self.class,
             encryption: self.encryption,
         }
+    }
+}
+
+/// Where the current version is, with its bytes, its tags and its locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::catalog) enum Place {
+    /// In the head.
+    #[serde(rename = "h")]
+    Head,
+    /// In its row; the head repeats what listings show.
+    #[serde(rename = "r")]
+    Row,
+}
+
+/// The current version among the others of its key: a part of the head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Lineup {
+    /// Which one is current.
+    #[serde(rename = "c")]
+    pub(in crate::catalog) name: VersionName,
+    /// Whether clients call it `null`.
+    #[serde(rename = "n", default, skip_serializing_if = "is_false")]
+    pub(in crate::catalog) is_null: bool,
+    #[serde(rename = "p")]
+    pub(in crate::catalog) place: Place,
+    /// The version that clients call `null`, if it is not the current one.
+    #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) null_below: Option<VersionName>,
+    /// The version that this write replaced, and that is a row since.
+    #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::catalog) kept: Option<VersionName>,
+    /// Whether there may be rows of other versions.
+    #[serde(rename = "o", default, skip_serializing_if = "is_false")]
+    pub(in crate::catalog) has_others: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+const fn is_false(flag: &bool) -> bool {
+    !*flag
+}
+
+impl Lineup {
+    /// The id by which clients call the current version.
+    pub(in crate::catalog) const fn id(&self) -> VersionId {
+        if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
     }
 }
 

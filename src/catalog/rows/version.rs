@@ -9,8 +9,7 @@ use crate::codec::Format;
 use crate::replication::{Order, Record, TableId, Version};
 use crate::types::{BucketId, UploadId};
 
-use super::lineup::Lineup;
-use super::object::{BodyPlace, LiveObject, ObjectRow};
+use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow};
 
 /// A version that is not current.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

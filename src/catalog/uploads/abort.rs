@@ -5,23 +5,24 @@ use std::time::Duration;
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::upload_row;
 use crate::catalog::rows::{Progress, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::Catalog;
 use crate::directory::BucketRecord;
 use crate::replication::{Outcome, Served};
 use crate::types::{Key, UploadId};
+
+use super::handle::Uploads;
 
 /// Pauses between two looks whether a completion has come to its end.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
 
-impl Catalog {
+impl Uploads<'_> {
     /// Gives an open upload up. No object is made of it any more, unless the bucket is sloppy.
     ///
     /// # Errors
     /// [`CatalogError::NoSuchUpload`] if it is not open; [`CatalogError::Unavailable`] if an object may be made
     /// of it yet.
-    pub async fn abort_upload(
-        &self,
+    pub async fn abort(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
@@ -45,7 +46,7 @@ impl Catalog {
         }
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };
         let row = upload_row(bucket, key, upload);
-        let begun = self.coordinator.site().now();
+        let begun = self.catalog.coordinator.site().now();
         let (_, served) = self.write_upload(bucket, &row, kind, begun).await?;
         let is_given_up = self.is_given_up(bucket, key, upload).await;
         match is_given_up.map_err(CatalogError::after_a_durable_step)? {
@@ -62,8 +63,8 @@ impl Catalog {
         key: &Key,
         upload: UploadId,
     ) -> Result<bool, CatalogError> {
-        let clock = &self.coordinator.site().clock;
-        let until = self.patience_ends();
+        let clock = &self.catalog.coordinator.site().clock;
+        let until = self.catalog.patience_ends();
         let mut pause = LOOK_AGAIN;
         loop {
             let (row, _) = self.read_upload(bucket, key, upload).await?;

@@ -2,20 +2,20 @@
 
 use crate::blob::ExtentRef;
 use crate::catalog::checksum::{Checksum, apart};
+use crate::catalog::condition::WriteCondition;
 use crate::catalog::encryption::{Encryption, KeptBy};
 use crate::catalog::error::CatalogError;
 use crate::catalog::records::{NewObject, PartFacts, PartSummary};
 use crate::catalog::rows::{BodyPlace, LiveObject};
-use crate::catalog::service::Catalog;
-use crate::cipher::Salt;
+use crate::cipher::{Salt, WrappingKey};
 use crate::directory::BucketRecord;
 use crate::directory::settings::Amount;
 use crate::types::{Key, UploadId};
 
-use super::completion::Completion;
 use super::composite::multipart_etag;
+use super::handle::Uploads;
 use super::parts::{NamedPart, StoredPart};
-use super::whole_checksum::whole_checksum;
+use super::whole_checksum::{WholeChecksum, whole_checksum};
 
 /// Every part but the last has at least so many bytes (S3 user guide, multipart limits).
 const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
@@ -23,7 +23,26 @@ const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
 /// Objects of more parts keep no checksum of each.
 const PARTS_WITH_CHECKSUMS_MAX: usize = 64;
 
-impl Catalog {
+/// The request of a client that completes an upload.
+#[derive(Clone, Debug, Default)]
+pub struct Completion {
+    /// The parts that the object is made of, in their order.
+    pub parts: Vec<NamedPart>,
+    /// The client's demand on the checksum of the whole object.
+    pub checksum: Option<WholeChecksum>,
+    /// The client's demand on the object that stands under the key.
+    pub condition: WriteCondition,
+    /// The client's own key, if it came with the request.
+    pub clients_key: Option<WrappingKey>,
+}
+
+impl From<Vec<NamedPart>> for Completion {
+    fn from(parts: Vec<NamedPart>) -> Self {
+        Self { parts, ..Self::default() }
+    }
+}
+
+impl Uploads<'_> {
     /// Checks what the client names against what was uploaded and makes the head of it; the
     /// extents of its body are still to be placed.
     pub(super) async fn assemble(
@@ -58,7 +77,7 @@ impl Catalog {
         };
         let mut extents = Vec::new();
         for part in &chosen {
-            extents.extend(self.extents_of(bucket, &part.body).await?);
+            extents.extend(self.catalog.extents_of(bucket, &part.body).await?);
         }
         let live = LiveObject {
             size: parts.iter().map(|part| part.size).sum(),
@@ -76,7 +95,7 @@ impl Catalog {
             encryption,
         };
         // The bytes count towards quotas already, as parts of an open upload.
-        self.let_in(bucket, Amount::one(0)).await?.done();
+        self.catalog.let_in(bucket, Amount::one(0)).await?.done();
         Ok((live, extents))
     }
 
@@ -93,10 +112,10 @@ impl Catalog {
         let must =
             object.encryption.as_deref().is_some_and(is_clients) && object.begun_with().is_some();
         if asked.clients_key.is_none() && !must {
-            return self.check_kept(object.encryption.as_deref());
+            return self.catalog.check_kept(object.encryption.as_deref());
         }
         let mut encryption = object.encryption.clone();
-        self.open_key(bucket, key, &mut encryption, asked.clients_key.as_ref()).await
+        self.catalog.open_key(bucket, key, &mut encryption, asked.clients_key.as_ref()).await
     }
 }
 

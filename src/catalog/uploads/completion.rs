@@ -29,27 +29,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::condition::WriteCondition;
 use crate::catalog::error::CatalogError;
 use crate::catalog::head::{NewHead, PutReceipt};
 use crate::catalog::keys::upload_row;
 use crate::catalog::objects::new_bytes;
 use crate::catalog::records::{NewObject, ObjectHead, UploadSummary};
 use crate::catalog::rows::{LiveObject, ObjectRow, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::Catalog;
 use crate::catalog::versions::started;
 use crate::causality::{HybridTime, Stamp};
-use crate::cipher::WrappingKey;
 use crate::directory::BucketRecord;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
 use crate::replication::{HeldBy, Level, Order, Outcome, Record, Served};
 use crate::types::{Key, UploadId};
 
-use super::assembly::same_parts;
-use super::parts::NamedPart;
+use super::assembly::{Completion, same_parts};
+use super::handle::Uploads;
 use super::standing::StandingHead;
-use super::whole_checksum::{WholeChecksum, same_checksum};
+use super::whole_checksum::same_checksum;
 
 /// Attempts to put parts together before their bytes could be taken back.
 const ASSEMBLIES_MAX: usize = 3;
@@ -61,25 +58,6 @@ enum Attempt {
     First,
     /// It was found begun.
     Again,
-}
-
-/// The request of a client that completes an upload.
-#[derive(Clone, Debug, Default)]
-pub struct Completion {
-    /// The parts that the object is made of, in their order.
-    pub parts: Vec<NamedPart>,
-    /// The client's demand on the checksum of the whole object.
-    pub checksum: Option<WholeChecksum>,
-    /// The client's demand on the object that stands under the key.
-    pub condition: WriteCondition,
-    /// The client's own key, if it came with the request.
-    pub clients_key: Option<WrappingKey>,
-}
-
-impl From<Vec<NamedPart>> for Completion {
-    fn from(parts: Vec<NamedPart>) -> Self {
-        Self { parts, ..Self::default() }
-    }
 }
 
 /// An upload as it was started.
@@ -109,7 +87,7 @@ struct Begun {
     stamp: Stamp,
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Makes an object of parts, if what stands under the key is as the client demands; repeated, it returns the
     /// same.
     ///
@@ -118,8 +96,8 @@ impl Catalog {
     /// [`CatalogError::PartTooSmall`], [`CatalogError::NoSuchUpload`], or unavailable;
     /// [`CatalogError::ChecksumMismatch`], or [`CatalogError::Refused`] if the checksum cannot be verified.
     /// If the condition does not hold, those of [`Catalog::put_object`]: the upload then stays open.
-    pub async fn complete_upload(
-        &self,
+    pub async fn complete(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
@@ -141,7 +119,7 @@ impl Catalog {
             UploadState::Completed { head, modified, .. } => {
                 same_parts(&head, &asked.parts)?;
                 same_checksum(&head.all_checksums(), asked.checksum.as_ref())?;
-                let version = self.version_made_of(bucket, key, &head).await?;
+                let version = self.catalog.version_made_of(bucket, key, &head).await?;
                 Ok(PutReceipt { head: ObjectHead { version, ..head.head(key, modified) }, served })
             }
             UploadState::Completing { head, .. } => {
@@ -175,10 +153,10 @@ impl Catalog {
         let standing = self.standing_head(bucket, key).await.map_err(unknown)?;
         let own = standing.filter(|head| head.upload == live.upload);
         // If it was overwritten or deleted since, nobody knows when it was made.
-        let now = self.coordinator.site().clock.wall();
+        let now = self.catalog.coordinator.site().clock.wall();
         let modified = own.map_or(now, |head| head.modified);
         let served = Served { level: bucket.level, degraded: false };
-        let version = self.version_made_of(bucket, key, live).await.map_err(unknown)?;
+        let version = self.catalog.version_made_of(bucket, key, live).await.map_err(unknown)?;
         Ok(PutReceipt { head: ObjectHead { version, ..live.head(key, modified) }, served })
     }
 
@@ -194,7 +172,7 @@ impl Catalog {
     ) -> Result<(), CatalogError> {
         let (head, modified) = (Box::new(live), receipt.head.modified);
         let kind = started.come_to(UploadState::Completed { head, modified, overtaken: false });
-        let (row, begun) = (upload_row(bucket, key, upload), self.coordinator.site().now());
+        let (row, begun) = (upload_row(bucket, key, upload), self.catalog.coordinator.site().now());
         self.write_upload(bucket, &row, kind, begun).await.map(drop)
     }
 
@@ -207,17 +185,17 @@ impl Catalog {
         started: Started,
         asked: &Completion,
     ) -> Result<UploadRow, CatalogError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.site().clock;
         // The shortest read grace is several times that.
-        let in_time = self.coordinator.patience().answer;
+        let in_time = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLIES_MAX {
             let read = clock.monotonic();
             // Before a list of its extents is stored.
-            let begun = self.coordinator.site().beginning();
+            let begun = self.catalog.coordinator.site().beginning();
             let (live, extents) =
                 self.assemble(bucket, key, upload, &started.object, asked).await?;
             let bytes = new_bytes(bucket, key, begun);
-            let live = LiveObject { body: self.place(bytes, extents).await?, ..live };
+            let live = LiveObject { body: self.catalog.place(bytes, extents).await?, ..live };
             let base = self.standing_head_at_quorum(bucket, key).await?.map(|head| head.order);
             if clock.monotonic().since(read) > in_time {
                 continue;
@@ -286,7 +264,7 @@ impl Catalog {
         probe::sometimes("a completion finds that it was given up");
         let standing = self.standing_head(asked, key).await?;
         let is_made = standing.is_some_and(|head| head.upload == Some(begun.upload))
-            || self.version_made_of(bucket, key, &begun.live).await?.is_some();
+            || self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some();
         if !is_made {
             self.mark_overtaken(bucket, key, &begun).await?;
             return Err(nobody_can_tell(begun.upload));
@@ -316,7 +294,7 @@ impl Catalog {
                     head.modified
                 } else {
                     // It was made, and then overwritten or deleted by a later request.
-                    self.coordinator.site().clock.wall()
+                    self.catalog.coordinator.site().clock.wall()
                 };
                 PutReceipt { head: begun.live.head(key, modified), served }
             }
@@ -326,11 +304,11 @@ impl Catalog {
             }
             head => {
                 let since = match head {
-                    Some(_) => self.coordinator.site().now(),
+                    Some(_) => self.catalog.coordinator.site().now(),
                     None => self.since_where_nothing_stands(&begun),
                 };
                 let new = NewHead { object: Some(begun.live.clone()), ..NewHead::default() };
-                let made = self.write_head_blindly(bucket, key, &new, since).await;
+                let made = self.catalog.write_head_blindly(bucket, key, &new, since).await;
                 self.unless_too_late(bucket, key, &begun, made).await?
             }
         };
@@ -352,8 +330,8 @@ impl Catalog {
         begun: &Begun,
     ) -> Result<PutReceipt, CatalogError> {
         let mut base = begun.base;
-        let site = self.coordinator.site();
-        let until = self.patience_ends();
+        let site = self.catalog.coordinator.site();
+        let until = self.catalog.patience_ends();
         loop {
             match self.replace_base(bucket, key, begun, base).await {
                 Err(CatalogError::Superseded) => {
@@ -362,7 +340,7 @@ impl Catalog {
                 // Not this time.
                 Err(CatalogError::Overtaken) if site.clock.monotonic() < until => {
                     probe::sometimes("a completion is overtaken by another write");
-                    self.pause_after_overtaking().await;
+                    self.catalog.pause_after_overtaking().await;
                     continue;
                 }
                 Err(CatalogError::ConditionFailed) if site.clock.monotonic() < until => {}
@@ -379,7 +357,7 @@ impl Catalog {
             }
             probe::sometimes("a completion finds something else than stood when it began");
             if begun.attempt == Attempt::Again {
-                if self.version_made_of(bucket, key, &begun.live).await?.is_some() {
+                if self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some() {
                     return self.made_before(bucket, key, &begun.live).await;
                 }
                 self.mark_overtaken(bucket, key, begun).await?;
@@ -428,18 +406,18 @@ impl Catalog {
             // No version may seem older than the parts that it is made of, whatever this node's clock says. What
             // is to be made was written down after them, and stamped by an owner with the right time.
             _ => {
-                let now = self.coordinator.site().now();
+                let now = self.catalog.coordinator.site().now();
                 now.max(started(begun.upload)).max(begun.stamp.time)
             }
         };
-        self.change_head(bucket, key, Arc::new(make), since).await
+        self.catalog.change_head(bucket, key, Arc::new(make), since).await
     }
 
     /// When the writing of an object began, where nothing stands. Who found its completion begun cannot
     /// tell whether it was made, and purged since: the owners can, if they are told of that beginning.
     fn since_where_nothing_stands(&self, begun: &Begun) -> HybridTime {
         match begun.attempt {
-            Attempt::First => self.coordinator.site().now(),
+            Attempt::First => self.catalog.coordinator.site().now(),
             Attempt::Again => begun.stamp.time,
         }
     }
@@ -467,11 +445,11 @@ impl Catalog {
         begun: &Begun,
     ) -> Result<(), CatalogError> {
         let head = Box::new(begun.live.clone());
-        let modified = self.coordinator.site().clock.wall();
+        let modified = self.catalog.coordinator.site().clock.wall();
         let state = UploadState::Completed { head, modified, overtaken: true };
         let (row, kind) =
             (upload_row(bucket, key, begun.upload), begun.started.clone().come_to(state));
-        self.write_upload(bucket, &row, kind, self.coordinator.site().now()).await.map(drop)
+        self.write_upload(bucket, &row, kind, self.catalog.coordinator.site().now()).await.map(drop)
     }
 }
 

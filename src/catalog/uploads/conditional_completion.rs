@@ -26,7 +26,6 @@ use crate::catalog::head::{NewHead, PutReceipt};
 use crate::catalog::keys::upload_row;
 use crate::catalog::objects::new_bytes;
 use crate::catalog::rows::{LiveObject, ObjectRow, Progress, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::Catalog;
 use crate::catalog::versions::started;
 use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
@@ -34,7 +33,9 @@ use crate::env::probe;
 use crate::replication::{Outcome, RowKey};
 use crate::types::{Key, OperationId, UploadId};
 
-use super::completion::{Completion, Started, is_made_as, nobody_can_tell};
+use super::assembly::Completion;
+use super::completion::{Started, is_made_as, nobody_can_tell};
+use super::handle::Uploads;
 
 /// How many completions on a condition an upload remembers. Few get further than the look at what stands.
 const NOTES_MAX: usize = 256;
@@ -58,7 +59,7 @@ struct Note {
     begun: HybridTime,
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Makes the object in one step, if what stands is as the condition demands. The upload has so many notes of
     /// such completions already.
     pub(super) async fn complete_at_once(
@@ -74,26 +75,26 @@ impl Catalog {
             let reason = format!("too many completions of upload {upload} failed: begin another");
             return Err(CatalogError::Refused { reason });
         }
-        let refusal = match self.check_condition(bucket, key, &asked.condition, Some(upload)).await
-        {
-            // A repetition may have made it, as a version that is not current any more.
-            Err(refusal @ (CatalogError::ConditionFailed | CatalogError::NoSuchKey))
-                if bucket.is_versioned() =>
-            {
-                Some(refusal)
-            }
-            checked => checked.map(|()| None)?,
-        };
-        let begun = self.coordinator.site().now();
+        let refusal =
+            match self.catalog.check_condition(bucket, key, &asked.condition, Some(upload)).await {
+                // A repetition may have made it, as a version that is not current any more.
+                Err(refusal @ (CatalogError::ConditionFailed | CatalogError::NoSuchKey))
+                    if bucket.is_versioned() =>
+                {
+                    Some(refusal)
+                }
+                checked => checked.map(|()| None)?,
+            };
+        let begun = self.catalog.coordinator.site().now();
         let (live, extents) = self.assemble(bucket, key, upload, &started.object, &asked).await?;
         if let Some(refusal) = refusal
-            && self.version_made_of(bucket, key, &live).await?.is_none()
+            && self.catalog.version_made_of(bucket, key, &live).await?.is_none()
         {
             return Err(refusal);
         }
         let bytes = new_bytes(bucket, key, begun);
-        let live = LiveObject { body: self.place(bytes, extents).await?, ..live };
-        let operation = OperationId::from_bytes(self.coordinator.site().entropy.next_id());
+        let live = LiveObject { body: self.catalog.place(bytes, extents).await?, ..live };
+        let operation = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
         let row = upload_row(bucket, key, upload);
         let open = started.clone().come_to(UploadState::Open);
         let note = Note { row, upload: open, operation, begun };
@@ -145,7 +146,10 @@ impl Catalog {
             ..UploadRow::new(bucket, note.upload.clone())
         };
         // As of the beginning: an upload that was taken back and forgotten since does not come back.
-        self.write_current(bucket, &note.row, make, &Bytes::new(), note.begun).await.map(drop)
+        self.catalog
+            .write_current(bucket, &note.row, make, &Bytes::new(), note.begun)
+            .await
+            .map(drop)
     }
 
     /// Makes the object where what stands is as the condition demands, unless a repetition of the request did.
@@ -155,12 +159,12 @@ impl Catalog {
         key: &Key,
         Wanted { upload, live, condition, begun }: Wanted<'_>,
     ) -> Result<PutReceipt, CatalogError> {
-        let site = self.coordinator.site();
-        let until = self.patience_ends();
+        let site = self.catalog.coordinator.site();
+        let until = self.catalog.patience_ends();
         loop {
             // Before the upload is read: whoever made the object marked that before anybody was told, so what
             // was written after it is another head than this.
-            let standing = self.read_head(bucket, key).await?.row;
+            let standing = self.catalog.read_head(bucket, key).await?.row;
             let (noted, _) = self.read_upload(bucket, key, upload).await?;
             // The note was written after all parts, and stamped by an owner with the right time.
             let noted_at = noted.version.stamp.time;
@@ -187,7 +191,7 @@ impl Catalog {
             if !is_made_as(standing.as_ref(), live)
                 && let Err(refusal) = condition.judge(standing.as_ref())
             {
-                return match self.version_made_of(bucket, key, live).await? {
+                return match self.catalog.version_made_of(bucket, key, live).await? {
                     Some(_) => self.made_before(bucket, key, live).await,
                     None => Err(refusal),
                 };
@@ -209,13 +213,13 @@ impl Catalog {
             };
             // No version may seem older than the parts that it is made of, whatever this node's clock says.
             let since = begun.max(started(upload)).max(noted_at);
-            match self.change_head(bucket, key, Arc::new(make), since).await {
+            match self.catalog.change_head(bucket, key, Arc::new(make), since).await {
                 Err(CatalogError::Superseded) => return self.made_before(bucket, key, live).await,
                 // Something else stands since: it is judged anew.
                 Err(CatalogError::ConditionFailed | CatalogError::Overtaken)
                     if site.clock.monotonic() < until =>
                 {
-                    self.pause_after_overtaking().await;
+                    self.catalog.pause_after_overtaking().await;
                 }
                 made => return made,
             }

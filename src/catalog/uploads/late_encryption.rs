@@ -19,18 +19,20 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 
-use crate::catalog::body::{BodyError, BodyMd5, BodySource, ByteStream, VerifiedBody};
+use crate::catalog::body::{BodyError, BodyMd5, BodySource, VerifiedBody};
 use crate::catalog::error::CatalogError;
 use crate::catalog::head::PutReceipt;
 use crate::catalog::keys::upload_row;
+use crate::catalog::object_keys::refuse_old_members;
+use crate::catalog::objects::ByteStream;
 use crate::catalog::records::{LateKey, NewObject, PartSummary, UploadSummary};
 use crate::catalog::rows::{UploadKind, UploadState};
-use crate::catalog::service::Catalog;
 use crate::cipher::Salt;
 use crate::directory::BucketRecord;
 use crate::replication::Outcome;
 use crate::types::{Key, UploadId};
 
+use super::handle::Uploads;
 use super::parts::{NamedPart, NewPart, StoredPart};
 
 fn retry(upload: UploadId) -> CatalogError {
@@ -40,20 +42,20 @@ fn retry(upload: UploadId) -> CatalogError {
     CatalogError::Unavailable { outcome: Outcome::None, reason }
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Stores a part whose bytes come from an encrypted object, and encrypts the upload first if necessary.
     ///
     /// # Errors
     /// As [`Catalog::put_part`].
     pub async fn put_encrypted_part(
-        &self,
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
         part: NewPart,
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
-        let mut open = self.upload(bucket, key, upload).await?;
+        let mut open = self.get(bucket, key, upload).await?;
         // A customer key that the upload does not have is rejected below, and must not change the upload.
         if open.object.encryption.is_none() && part.clients_key.is_none() {
             open = Box::pin(self.encrypt_upload(bucket, open)).await?;
@@ -67,10 +69,11 @@ impl Catalog {
         bucket: &BucketRecord,
         UploadSummary { key, upload, initiated, object }: UploadSummary,
     ) -> Result<UploadSummary, CatalogError> {
-        self.refuse_old_members()?;
+        refuse_old_members(&self.catalog.coordinator)?;
         if bucket.level.is_sloppy() {
             // An older node could complete the upload from a stale row, and serve the encrypted bytes as they are.
-            self.directory
+            self.catalog
+                .directory
                 .require_upgraded_members("copying an encrypted part into an unencrypted upload")?;
         }
         let seed = match object.late_key {
@@ -78,12 +81,14 @@ impl Catalog {
             // An older release created the upload.
             _ => Salt::new(*upload.as_bytes()),
         };
-        let under = self.directory.usual_key().await?;
-        let encryption = Some(Box::new(self.derive_encryption(bucket, &key, &under, seed)?));
+        let under = self.catalog.directory.usual_key().await?;
+        let encryption =
+            Some(Box::new(self.catalog.derive_encryption(bucket, &key, &under, seed)?));
         let late_key = Some(LateKey::Derived(under.generation));
         let object = NewObject { encryption, late_key, ..object };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
-        let (row, begun) = (upload_row(bucket, &key, upload), self.coordinator.site().now());
+        let (row, begun) =
+            (upload_row(bucket, &key, upload), self.catalog.coordinator.site().now());
         let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
         let open = written.summary(&key, upload).ok_or(CatalogError::NoSuchUpload)?;
         if open.object.encryption.is_some() { Ok(open) } else { Err(retry(upload)) }
@@ -98,7 +103,7 @@ impl Catalog {
         parts: &[StoredPart],
     ) -> Result<(), CatalogError> {
         if object.encryption.is_none() && parts.iter().any(|part| part.salt.is_some()) {
-            let open = self.upload(bucket, key, upload).await?;
+            let open = self.get(bucket, key, upload).await?;
             if open.object.encryption.is_none() {
                 Box::pin(self.encrypt_upload(bucket, open)).await?;
             }
@@ -122,7 +127,7 @@ impl Catalog {
         mut open: UploadSummary,
         named: &[NamedPart],
     ) -> Result<(), CatalogError> {
-        self.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
+        self.catalog.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
         let stored =
             self.scan_parts(bucket, &open.key, open.upload, 0, usize::from(u16::MAX)).await?;
         for StoredPart { summary, body, salt, .. } in stored {
@@ -131,11 +136,11 @@ impl Catalog {
             if salt.is_some() || !named.iter().any(is_named) {
                 continue;
             }
-            let extents = self.extents_of(bucket, &body).await?;
+            let extents = self.catalog.extents_of(bucket, &body).await?;
             let bytes = match summary.size {
                 0 => futures_util::stream::empty().boxed(),
                 size => {
-                    let bytes = self.blobs.read(&extents, usize::from(bucket.n), 0..size);
+                    let bytes = self.catalog.blobs.read(&extents, usize::from(bucket.n), 0..size);
                     bytes.map_err(CatalogError::from).boxed()
                 }
             };

@@ -6,11 +6,12 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::keys::{after_upload, upload_of, uploads_prefix};
 use crate::catalog::records::{PartSummary, UploadSummary};
 use crate::catalog::rows::UploadRow;
-use crate::catalog::service::Catalog;
 use crate::codec::decode_format;
 use crate::directory::{BucketRecord, shards};
 use crate::replication::{ScanEntry, ScanQuery, Served, Shown, TableId};
 use crate::types::{Key, UploadId};
+
+use super::handle::Uploads;
 
 /// Rows of open uploads that are looked at in one request.
 const UPLOADS_PER_SCAN: usize = 1000;
@@ -65,13 +66,13 @@ pub struct UploadsPage {
     pub served: Served,
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Lists a page of an upload's parts.
     ///
     /// # Errors
     /// [`CatalogError::NoSuchUpload`] if it is not open.
     pub async fn list_parts(
-        &self,
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
@@ -92,8 +93,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] if a shard has no quorum.
-    pub async fn list_uploads(
-        &self,
+    pub async fn list(
+        self,
         bucket: &BucketRecord,
         request: &ListUploads,
     ) -> Result<UploadsPage, CatalogError> {
@@ -119,7 +120,7 @@ impl Catalog {
                 level: bucket.level,
                 shown: Shown::Ordinary,
             };
-            let scanned = self.coordinator.scan(&query).await?;
+            let scanned = self.catalog.coordinator.scan(&query).await?;
             page.served.degraded |= scanned.served.degraded;
             for entry in scanned.entries {
                 let Some(summary) = open_upload(&entry)? else {

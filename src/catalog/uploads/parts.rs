@@ -22,12 +22,12 @@ use crate::catalog::head::PutReceipt;
 use crate::catalog::keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::catalog::locks::ObjectLock;
 use crate::catalog::objects::StoredBody;
-use crate::catalog::quotas::LetIn;
+use crate::catalog::quota_ledger::LetIn;
 use crate::catalog::records::{
     LateKey, NewObject, ObjectHead, ObjectSettings, PartSummary, UploadSummary,
 };
 use crate::catalog::rows::{BodyPlace, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::service::Copies;
 use crate::catalog::versions::CLOCKS_DIFFER_MAX;
 use crate::causality::HybridTime;
 use crate::cipher::{Salt, WrappingKey};
@@ -36,6 +36,8 @@ use crate::directory::settings::Amount;
 use crate::directory::{BucketRecord, routing_of};
 use crate::replication::{RowKey, ScanEntry, ScanQuery, Served, Shown, TableId, Want};
 use crate::types::{Key, UploadId};
+
+use super::handle::Uploads;
 
 /// A part as a completion names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,19 +80,19 @@ pub(super) struct UncommittedPart {
     begun: HybridTime,
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Starts a multipart upload.
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] with what is known of the outcome; [`CatalogError::Class`] if there are too few
     /// nodes for the object's class.
-    pub async fn create_upload(
-        &self,
+    pub async fn create(
+        self,
         bucket: &BucketRecord,
         key: Key,
         object: NewObject,
     ) -> Result<(UploadId, Served), CatalogError> {
-        let site = self.coordinator.site();
+        let site = self.catalog.coordinator.site();
         let initiated = site.clock.wall();
         // Milliseconds first, so that uploads of a key sort by their start. No version that is made of it may
         // seem older, whatever this node's clock says.
@@ -99,7 +101,7 @@ impl Catalog {
         let upload = UploadId::from_bytes(id);
         let class = object.class.unwrap_or(bucket.settings.class);
         // Told before the first part is sent.
-        self.code_of(class, bucket)?;
+        self.catalog.code_of(class, bucket)?;
         let seed = || LateKey::Seed(Salt::new(site.entropy.next_id()));
         let late_key = object.encryption.is_none().then(seed);
         let object = NewObject { class: Some(class), late_key, ..object.kept() };
@@ -118,7 +120,7 @@ impl Catalog {
         begun: HybridTime,
     ) -> Result<(UploadRow, Served), CatalogError> {
         let make = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
-        let receipt = self.write_current(bucket, row, make, &Bytes::new(), begun).await?;
+        let receipt = self.catalog.write_current(bucket, row, make, &Bytes::new(), begun).await?;
         Ok((decode_format(&receipt.record)?, receipt.served))
     }
 
@@ -129,7 +131,7 @@ impl Catalog {
         upload: UploadId,
     ) -> Result<(UploadRow, Served), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let read = self.read(&row, Copies::of(bucket), Want::Record).await?;
+        let read = self.catalog.read(&row, Copies::of(bucket), Want::Record).await?;
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
     }
 
@@ -137,8 +139,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::NoSuchUpload`] if it is not open.
-    pub async fn upload(
-        &self,
+    pub async fn get(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
@@ -152,8 +154,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
-    pub async fn upload_as_created(
-        &self,
+    pub async fn get_as_created(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
@@ -173,14 +175,14 @@ impl Catalog {
     /// body was refused; [`CatalogError::Encryption`] unless the client's key is that of the upload;
     /// [`CatalogError::QuotaExceeded`].
     pub async fn put_part(
-        &self,
+        self,
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
         part: impl Into<NewPart> + Send,
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
-        let open = self.upload(bucket, key, upload).await?;
+        let open = self.get(bucket, key, upload).await?;
         self.add_part(bucket, open, part.into(), body).await
     }
 
@@ -192,14 +194,16 @@ impl Catalog {
         NewPart { number, clients_key }: NewPart,
         body: &mut dyn BodySource,
     ) -> Result<PutReceipt, CatalogError> {
-        self.open_key(bucket, &open.key, &mut open.object.encryption, clients_key.as_ref()).await?;
+        self.catalog
+            .open_key(bucket, &open.key, &mut open.object.encryption, clients_key.as_ref())
+            .await?;
         let announced = body.length();
         let amount = |bytes| Amount { bytes, objects: 0 };
-        let reserved = self.let_in(bucket, amount(announced.unwrap_or(0))).await?;
+        let reserved = self.catalog.let_in(bucket, amount(announced.unwrap_or(0))).await?;
         let stored = self.store_part(bucket, &open, body).await?;
         let rest = match announced {
             Some(_) => None,
-            None => Some(self.let_in(bucket, amount(stored.body.size)).await?),
+            None => Some(self.catalog.let_in(bucket, amount(stored.body.size)).await?),
         };
         let receipt = self.commit_part(bucket, &open, number, stored).await?;
         rest.into_iter().chain([reserved]).for_each(LetIn::done);
@@ -213,15 +217,15 @@ impl Catalog {
         open: &UploadSummary,
         body: &mut dyn BodySource,
     ) -> Result<UncommittedPart, CatalogError> {
-        let _one_of_many = self.place_for_body()?;
+        let _one_of_many = self.catalog.bodies.try_acquire()?;
         // The version is as old as whoever completes it says.
-        self.coordinator.site().check_lead(CLOCKS_DIFFER_MAX / 2)?;
-        let begun = self.coordinator.site().beginning();
+        self.catalog.coordinator.site().check_lead(CLOCKS_DIFFER_MAX / 2)?;
+        let begun = self.catalog.coordinator.site().beginning();
         // Parts are extents of their own whatever their size: completion only names them.
         let class = open.object.class.unwrap_or_default();
-        let bytes = self.new_bytes_of(class, bucket, &open.key, begun)?;
+        let bytes = self.catalog.new_bytes_of(class, bucket, &open.key, begun)?;
         let encryption = open.object.encryption.clone();
-        let body = self.stream_body(bytes, Vec::new(), body, encryption).await?;
+        let body = self.catalog.stream_body(bytes, Vec::new(), body, encryption).await?;
         Ok(UncommittedPart { body, begun })
     }
 
@@ -247,7 +251,7 @@ impl Catalog {
         let row = part_row(bucket, key, upload, part);
         let (record, served) = self.write_upload(bucket, &row, kind, begun).await?;
         // A part that came after the upload was closed belongs to nothing.
-        self.upload(bucket, key, upload).await.map_err(CatalogError::after_a_durable_step)?;
+        self.get(bucket, key, upload).await.map_err(CatalogError::after_a_durable_step)?;
         let summary = record.part(part).ok_or(CatalogError::NoSuchUpload)?;
         let head = ObjectHead {
             key: key.clone(),
@@ -289,7 +293,7 @@ impl Catalog {
                 level: bucket.level,
                 shown: Shown::Ordinary,
             };
-            let page = self.coordinator.scan(&query).await?;
+            let page = self.catalog.coordinator.scan(&query).await?;
             for entry in page.entries {
                 parts.extend(stored_part(&entry)?);
             }

@@ -1,12 +1,13 @@
 //! The head under the key of an upload, as a completion has to know it.
 
 use crate::catalog::error::CatalogError;
-use crate::catalog::service::Catalog;
 use crate::causality::Stamp;
 use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
 use crate::replication::{HeldBy, Order};
 use crate::types::{Key, UploadId};
+
+use super::handle::Uploads;
 
 /// How often a completion looks again until owners agree about what stands.
 const LOOKS_MAX: usize = 10;
@@ -23,14 +24,14 @@ pub(super) struct StandingHead {
     pub(super) held_by: HeldBy,
 }
 
-impl Catalog {
+impl Uploads<'_> {
     /// Reads what stands under a key, tombstones included.
     pub(super) async fn standing_head(
         &self,
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<Option<StandingHead>, CatalogError> {
-        let read = self.read_head(bucket, key).await?;
+        let read = self.catalog.read_head(bucket, key).await?;
         Ok(read.row.map(|record| {
             let order = record.first_write();
             StandingHead {
@@ -57,7 +58,7 @@ impl Catalog {
                 break;
             }
             // The read that found them differ brings it to the others.
-            self.pause_after_overtaking().await;
+            self.catalog.pause_after_overtaking().await;
             standing = self.standing_head(bucket, key).await?;
         }
         Ok(standing)

@@ -6,10 +6,11 @@
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
-use crate::catalog::encryption::EncryptionError;
+use crate::catalog::encryption_error::EncryptionError;
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::kv_row;
-use crate::catalog::service::{Catalog, Copies};
+use crate::catalog::pages::scan_to_something;
+use crate::catalog::service::{Copies, read_row};
 use crate::causality::{CausalContext, Dot, Stamp};
 use crate::codec::{Crc32c, decode_format, encode_format};
 use crate::directory::settings::KvMode;
@@ -20,6 +21,7 @@ use crate::replication::{
 use crate::store::next_prefix;
 use crate::types::{ByteCount, Key};
 
+use super::handle::KvStore;
 use super::kv_row::{KvRow, KvSibling};
 use super::register_row::RegisterRow;
 
@@ -173,26 +175,26 @@ pub fn kv_after_prefix(prefix: &[u8]) -> Option<Bytes> {
     next_prefix(prefix).map(Bytes::from)
 }
 
-impl Catalog {
+impl<'a> KvStore<'a> {
     /// Reads a key.
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] if too few replicas answer: never "absent" for "unknown".
     /// [`CatalogError::Encryption`] if any value of the key cannot be decrypted.
-    pub async fn kv_get(
-        &self,
+    pub async fn get(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         level: Level,
     ) -> Result<KvRead, CatalogError> {
-        let PartialRead { read, undecryptable } = self.kv_get_partial(bucket, key, level).await?;
+        let PartialRead { read, undecryptable } = self.get_partial(bucket, key, level).await?;
         undecryptable.map_or(Ok(read), |error| Err(error.into()))
     }
 
     /// As [`Catalog::kv_get`], but also returns the readable values and the context of a key that has undecryptable
     /// values, so that a client can recover the key.
-    pub(crate) async fn kv_get_partial(
-        &self,
+    pub(crate) async fn get_partial(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         level: Level,
@@ -202,7 +204,7 @@ impl Catalog {
         }
         let row = kv_row(bucket, key);
         let copies = Copies { n: usize::from(bucket.n), level };
-        let read = self.read::<KvRow>(&row, copies, Want::Record).await?;
+        let read = read_row::<KvRow>(self.coordinator, &row, copies, Want::Record).await?;
         let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
         for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
             match value {
@@ -222,8 +224,8 @@ impl Catalog {
     /// done then, and the key stays readable. Where a key has one value,
     /// [`CatalogError::ConditionFailed`] if it is not what `base` says. [`CatalogError::Unconditional`]
     /// for [`KvBase::Nothing`] elsewhere.
-    pub async fn kv_put(
-        &self,
+    pub async fn put(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         (level, base): (Level, KvBase),
@@ -245,8 +247,8 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::kv_put`].
-    pub async fn kv_delete(
-        &self,
+    pub async fn delete(
+        self,
         bucket: &BucketRecord,
         key: &Key,
         (level, base): (Level, KvBase),
@@ -259,7 +261,9 @@ impl Catalog {
             KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
             KvBase::Anything => {
                 let copies = Copies { n: usize::from(bucket.n), level };
-                let found = self.read::<KvRow>(&kv_row(bucket, key), copies, Want::Record).await?;
+                let found =
+                    read_row::<KvRow>(self.coordinator, &kv_row(bucket, key), copies, Want::Record)
+                        .await?;
                 match found.row {
                     Some(row) if row.values().next().is_some() => row.context(),
                     // There is nothing to delete.
@@ -307,8 +311,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::Unavailable`] if a shard has no quorum.
-    pub async fn kv_scan(
-        &self,
+    pub async fn scan(
+        self,
         bucket: &BucketRecord,
         level: Level,
         scan: &KvScan,
@@ -328,15 +332,11 @@ impl Catalog {
             level,
             shown: Shown::Ordinary,
         };
-        let page = self.scan_to_something(query).await.map_err(CatalogError::without_condition)?;
+        let page = scan_to_something(self.coordinator, query)
+            .await
+            .map_err(CatalogError::without_condition)?;
         let entries = page.entries.iter().map(|row| entry(table, row)).collect::<Result<_, _>>()?;
         Ok(KvPage { entries, next: page.next, served: page.served })
-    }
-
-    /// How many bodies may be on their way in at once, those of objects included.
-    #[must_use]
-    pub fn bodies_max(&self) -> usize {
-        self.limits.bodies_max
     }
 
     /// A place among the bodies that may be on their way in; to be held while a value is written,
@@ -344,8 +344,8 @@ impl Catalog {
     ///
     /// # Errors
     /// [`CatalogError::SlowDown`] if there is none.
-    pub fn kv_place(&self) -> Result<KvPlace<'_>, CatalogError> {
-        Ok(KvPlace { _place: self.place_for_body()? })
+    pub fn reserve_body(self) -> Result<KvPlace<'a>, CatalogError> {
+        Ok(KvPlace { _place: self.bodies.try_acquire()? })
     }
 }
 

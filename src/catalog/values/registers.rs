@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::register_row;
-use crate::catalog::service::Catalog;
 use crate::causality::CausalContext;
 use crate::codec::{decode_format, encode_format};
 use crate::directory::BucketRecord;
@@ -20,6 +19,7 @@ use crate::replication::{
 };
 use crate::types::Key;
 
+use super::handle::KvStore;
 use super::kv::{KvBase, KvWritten, PartialRead};
 use super::kv_row::KvValue;
 use super::register_row::RegisterRow;
@@ -43,7 +43,7 @@ fn busy_if_overtaken(error: ReplicationError) -> CatalogError {
     }
 }
 
-impl Catalog {
+impl KvStore<'_> {
     pub(super) async fn read_register(
         &self,
         bucket: &BucketRecord,

@@ -1,0 +1,146 @@
+//! The lost-write reporter: sends each lost write to the first replica of its key, which counts it, and queries the
+//! lists of other replicas.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::directory::{ask, bucket_of};
+use crate::env::{Monotonic, Next, Step, Worker};
+use crate::replication::{Keepers, ReplicationError, RowKey, TableId};
+use crate::store::{Batch, Family};
+use crate::types::NodeId;
+
+use super::error::CatalogError;
+use super::lost_writes::{AT_ONCE, LOST, LostWrite, Place, UNTOLD, Untold, after};
+use super::remote::{CatalogReply, CatalogRequest};
+use super::service::Catalog;
+
+/// How often settled ones are told to the first owner of their row.
+const TELL_EVERY: Duration = Duration::from_secs(5);
+
+/// The longest pause, if much waits for owners that do not answer.
+const TELL_EVERY_MAX: Duration = Duration::from_secs(600);
+
+/// How often what is too old is looked for.
+const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+
+impl Catalog {
+    /// Tells the first owner of each row what was lost here, and removes what is too old.
+    pub(super) fn loss_teller(&self) -> Worker {
+        let step: Step<(Self, Monotonic)> =
+            |(catalog, swept)| catalog.tell_and_sweep(swept).map(Some).boxed();
+        let state = (self.clone(), self.coordinator.site().clock.monotonic());
+        Worker::new("lost writes", Next::after(TELL_EVERY), state, step)
+    }
+
+    async fn tell_and_sweep(&self, swept: &mut Monotonic) -> Next {
+        let told = self.tell_lost().await;
+        if let Err(error) = &told {
+            tracing::debug!(%error, "lost writes wait to be told");
+        }
+        let now = self.coordinator.site().clock.monotonic();
+        if now.since(*swept) >= SWEEP_EVERY {
+            *swept = now;
+            if let Err(error) = self.lost_writes.sweep().await {
+                tracing::warn!(%error, "old lost writes stay listed");
+            }
+        }
+        // All that is left is read again each time.
+        let left = told.as_ref().map_or(0, |left| *left);
+        let pages = u32::try_from(1 + left / AT_ONCE).unwrap_or(u32::MAX);
+        Next::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
+    }
+
+    /// Tells all that is to be told; how much of it still waits.
+    async fn tell_lost(&self) -> Result<usize, CatalogError> {
+        let (mut start, mut left, mut silent) = (vec![UNTOLD], 0, BTreeSet::new());
+        loop {
+            let page = self.lost_writes.untold(start).await.map_err(ReplicationError::from)?;
+            let Some(last) = page.last() else { return Ok(left) };
+            start = after(&last.key);
+            let is_last = page.len() < AT_ONCE;
+            let mut done = Batch::new();
+            for Untold { key, listed, lost } in page {
+                let told = self.tell_one(listed, lost, &mut silent).await;
+                let is_done = told.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "a lost write waits to be told");
+                    false
+                });
+                match is_done {
+                    true => done.delete(Family::Conflicts, key),
+                    false => left += 1,
+                }
+            }
+            self.lost_writes.rows.commit(done).await.map_err(ReplicationError::from)?;
+            if is_last {
+                return Ok(left);
+            }
+        }
+    }
+
+    /// Tells a lost write to the first owner of its row, unless that is one of the `silent`, whom
+    /// it joins if it does not answer. Whether there is nothing more to tell.
+    async fn tell_one(
+        &self,
+        key: Bytes,
+        lost: Bytes,
+        silent: &mut BTreeSet<NodeId>,
+    ) -> Result<bool, CatalogError> {
+        let Some(place) = Place::of(&key) else { return Ok(true) };
+        let bucket = bucket_of(&place.row.routing).and_then(|id| self.directory.bucket_by_id(id));
+        let Some(bucket) = bucket else { return Ok(true) };
+        let layout = self.coordinator.layout()?;
+        let keepers = Keepers::of(&layout, place.partition);
+        match keepers.owners(usize::from(bucket.n)).first() {
+            Some(&first) if first == self.coordinator.site().node => {
+                LOST.inc();
+                Ok(true)
+            }
+            Some(first) if silent.contains(first) => Ok(false),
+            Some(&first) => {
+                let request = CatalogRequest::TakeLost { key, lost };
+                let answer = ask(&self.coordinator, first, &request).await;
+                if answer.is_err() {
+                    silent.insert(first);
+                }
+                match answer? {
+                    CatalogReply::Failed { error } => Err(error.into()),
+                    _ => Ok(true),
+                }
+            }
+            None => Ok(true),
+        }
+    }
+
+    /// An object's lost writes, as one of its owners lists them.
+    pub(super) async fn lost_at(
+        &self,
+        owner: NodeId,
+        row: &RowKey,
+    ) -> Result<Vec<LostWrite>, CatalogError> {
+        let (routing, sort) = (row.routing.clone(), row.sort.clone());
+        if owner == self.coordinator.site().node {
+            return self.lost_here(routing, sort);
+        }
+        match ask(&self.coordinator, owner, &CatalogRequest::Lost { routing, sort }).await? {
+            CatalogReply::Lost { lost } => Ok(lost),
+            CatalogReply::Failed { error } => Err(error.into()),
+            other => Err(CatalogError::Internal { reason: format!("unexpected {other:?}") }),
+        }
+    }
+
+    /// An object's lost writes, as this node lists them.
+    pub(super) fn lost_here(
+        &self,
+        routing: Bytes,
+        sort: Bytes,
+    ) -> Result<Vec<LostWrite>, CatalogError> {
+        let row = RowKey { table: TableId::Objects, routing, sort };
+        let layout = self.coordinator.layout()?;
+        let lost = self.lost_writes.of_row(row.partition(&layout), &row);
+        Ok(lost.map_err(ReplicationError::from)?)
+    }
+}
