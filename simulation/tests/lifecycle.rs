@@ -225,7 +225,7 @@ fn a_node_whose_clock_is_far_ahead_names_uploads_by_the_others_and_takes_no_part
         lab.until(Duration::from_secs(30)).await;
 
         let (ahead, bucket) = (lab.catalog(1), Arc::clone(&lab.bucket));
-        let begun = ahead.create_upload(&bucket, key("k"), NewObject::default()).await.unwrap();
+        let begun = ahead.uploads().create(&bucket, key("k"), NewObject::default()).await.unwrap();
 
         let upload = begun.0;
         let now = lab.cluster.world().wall(Lab::id(2)).unwrap().now();
@@ -233,10 +233,10 @@ fn a_node_whose_clock_is_far_ahead_names_uploads_by_the_others_and_takes_no_part
             upload.as_bytes().iter().take(6).fold(0, |named, byte| named << 8 | u64::from(*byte));
         assert!(named <= now.0 + 1_000, "{named} at {now:?}");
         let mut body = ReadyBody::new("part");
-        let part = ahead.put_part(&bucket, &key("k"), upload, 1, &mut body).await;
+        let part = ahead.uploads().put_part(&bucket, &key("k"), upload, 1, &mut body).await;
         assert!(part.is_err_and(|error| error.to_string().contains("CLOCK_SKEW")));
         let mut body = ReadyBody::new("part");
-        lab.catalog(2).put_part(&bucket, &key("k"), upload, 1, &mut body).await.unwrap();
+        lab.catalog(2).uploads().put_part(&bucket, &key("k"), upload, 1, &mut body).await.unwrap();
     });
 }
 
@@ -250,16 +250,16 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
         let clock = lab.cluster.world().wall(Lab::id(1)).unwrap();
         clock.jump(3 * HOUR_MILLIS);
         // This request generates a timestamp while the clock is ahead.
-        drop(once_ahead.create_upload(bucket, key("other"), NewObject::default()).await);
+        drop(once_ahead.uploads().create(bucket, key("other"), NewObject::default()).await);
         clock.set_right();
         lab.until(Duration::from_secs(60)).await;
 
         let (upload, _) =
-            right.create_upload(bucket, key("k"), NewObject::default()).await.unwrap();
+            right.uploads().create(bucket, key("k"), NewObject::default()).await.unwrap();
         let mut body = ReadyBody::new(vec![7; 30_000]);
-        let part = once_ahead.put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
+        let part = once_ahead.uploads().put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-        let made = right.complete_upload(bucket, &key("k"), upload, named.into()).await.unwrap();
+        let made = right.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
         lab.put("k", NewObject::default()).await;
         // Replicas advance their fence with a lag of one hour. After this wait, all timestamps are
         // below the fence and unreferenced extents have been freed.
@@ -308,14 +308,14 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
             let begin = |number| {
                 let name = format!("{hundred:02}-{number:02}");
                 let (catalog, bucket) = (catalog.clone(), Arc::clone(&lab.bucket));
-                async move { catalog.create_upload(&bucket, key(&name), NewObject::default()).await }
+                async move { catalog.uploads().create(&bucket, key(&name), NewObject::default()).await }
             };
             let some = join_all((0..100).map(begin)).await;
             begun.extend(some.into_iter().map(|begun| begun.unwrap().0));
         }
         // Waits for the first scan after the uploads have expired.
         lab.until(DAY + Duration::from_secs(FIRST_LOOK - 5)).await;
-        while catalog.upload(&lab.bucket, &key("00-00"), begun[0]).await.is_ok() {
+        while catalog.uploads().get(&lab.bucket, &key("00-00"), begun[0]).await.is_ok() {
             lab.cluster.world().time().sleep(Duration::from_millis(10)).await;
         }
 
@@ -323,7 +323,7 @@ fn rules_that_are_taken_back_abort_no_uploads_of_later_pages() {
 
         lab.until(DAY + Duration::from_secs(FIRST_LOOK + 300)).await;
         let request = ListUploads { max: begun.len(), ..ListUploads::default() };
-        let left = catalog.list_uploads(&lab.bucket, &request).await.unwrap().uploads;
+        let left = catalog.uploads().list(&lab.bucket, &request).await.unwrap().uploads;
         assert_eq!(left.len(), 100);
     });
 }

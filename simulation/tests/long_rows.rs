@@ -72,11 +72,11 @@ impl Lab {
         (level, base): (Level, KvBase),
         value: Bytes,
     ) -> Result<KvWritten, CatalogError> {
-        self.node(via).catalog.kv_put(&self.bucket, &self.key, (level, base), value).await
+        self.node(via).catalog.kv().put(&self.bucket, &self.key, (level, base), value).await
     }
 
     async fn get(&self, via: u8) -> Result<KvRead, CatalogError> {
-        self.node(via).catalog.kv_get(&self.bucket, &self.key, Level::Quorum).await
+        self.node(via).catalog.kv().get(&self.bucket, &self.key, Level::Quorum).await
     }
 
     /// Returns the distinct states of the row across all replicas.

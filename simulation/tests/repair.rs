@@ -910,7 +910,7 @@ fn whoever_keeps_hints_says_so_until_the_last_is_delivered() {
         for number in 0..80 {
             let (level, value) = (Level::Eventual, Bytes::from(vec![7; 100_000]));
             let key = key(number);
-            let put = catalog.kv_put(&bucket, &key, (level, KvBase::Anything), value);
+            let put = catalog.kv().put(&bucket, &key, (level, KvBase::Anything), value);
             put.await.unwrap();
         }
         lab.sleep(2).await;
@@ -946,10 +946,10 @@ fn a_client_that_hangs_up_makes_no_key_s_history_longer() {
         // Level `All` waits for every replica, including the slow one.
         let put = async |number: u32, base: KvBase| {
             let value = Bytes::from_static(b"value");
-            node.catalog.kv_put(&bucket, &key(number), (Level::All, base), value).await
+            node.catalog.kv().put(&bucket, &key(number), (Level::All, base), value).await
         };
         let context = async || {
-            let read = node.catalog.kv_get(&bucket, &key(0), Level::All).await.unwrap();
+            let read = node.catalog.kv().get(&bucket, &key(0), Level::All).await.unwrap();
             read.context.unwrap()
         };
         put(0, KvBase::Anything).await.unwrap();
@@ -1228,7 +1228,7 @@ async fn put_values(lab: &Lab, via: u8, level: Level, word: &str) {
     for number in 0..20 {
         let key = Key::new(format!("{word}/{number}")).unwrap();
         let value = Bytes::from_static(b"value");
-        catalog.kv_put(&bucket, &key, (level, KvBase::Anything), value).await.unwrap();
+        catalog.kv().put(&bucket, &key, (level, KvBase::Anything), value).await.unwrap();
     }
 }
 
@@ -1301,15 +1301,15 @@ fn clients_of_a_node_whose_values_rotted_read_and_write_them_all_the_same() {
 
         let (catalog, bucket) = (lab.node(2).catalog.clone(), lab.bucket(2));
         let scan = KvScan { max: 100, ..KvScan::default() };
-        let page = catalog.kv_scan(&bucket, Level::Eventual, &scan).await.unwrap();
+        let page = catalog.kv().scan(&bucket, Level::Eventual, &scan).await.unwrap();
         assert_eq!(page.entries.len(), 20);
         for number in 0..20 {
             let (key, is_written) = (Key::new(format!("kept/{number}")).unwrap(), number % 2 == 0);
             if is_written {
                 let (anew, beside) = (Bytes::from_static(b"anew"), KvBase::Anything);
-                catalog.kv_put(&bucket, &key, (Level::Quorum, beside), anew).await.unwrap();
+                catalog.kv().put(&bucket, &key, (Level::Quorum, beside), anew).await.unwrap();
             }
-            let read = catalog.kv_get(&bucket, &key, Level::Quorum).await.unwrap();
+            let read = catalog.kv().get(&bucket, &key, Level::Quorum).await.unwrap();
             assert_eq!(read.values.len(), 1 + usize::from(is_written), "{key:?}");
         }
         lab.end();

@@ -172,7 +172,7 @@ impl KvFront {
                 let value = self.body(&head, body, &payload).await?;
                 // Take the permit only after the body has arrived, so that a slow sender cannot
                 // block object uploads.
-                let _place = catalog.kv_place()?;
+                let _place = catalog.kv().reserve_body()?;
                 value::put(&target, base, value).await
             }
             Operation::Delete => value::delete(&target, base).await,

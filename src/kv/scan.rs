@@ -180,7 +180,7 @@ pub(super) async fn scan(
         from: asked.from,
         max: asked.limit,
     };
-    let page = catalog.kv_scan(bucket, level, &scan).await?;
+    let page = catalog.kv().scan(bucket, level, &scan).await?;
     let mut served = page.served;
     let (entries, next) = match asked.values {
         Values::LeftOut => (page.entries.iter().map(line).collect(), page.next),
@@ -231,7 +231,7 @@ async fn with_values(
         .map(|entry| async move {
             let read = match &entry {
                 KvEntry::Key { key, .. } => {
-                    let found = catalog.kv_get_partial(bucket, key, level).await?;
+                    let found = catalog.kv().get_partial(bucket, key, level).await?;
                     if let Some(cause) = &found.undecryptable {
                         return Err(KvError::undecryptable(key, cause));
                     }

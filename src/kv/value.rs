@@ -112,7 +112,7 @@ impl SiblingDocument {
 /// Returns a 500 error with the context and the readable values if a value cannot be decrypted.
 pub(super) async fn get(target: &Target<'_>, headers: &HeaderMap) -> Result<Reply, KvError> {
     let PartialRead { read, undecryptable } =
-        target.catalog.kv_get_partial(target.bucket, &target.key, target.level).await?;
+        target.catalog.kv().get_partial(target.bucket, &target.key, target.level).await?;
     let context = target.text(read.context.as_ref());
     if let Some(cause) = undecryptable {
         let error = KvError::undecryptable(&target.key, &cause);
@@ -191,7 +191,7 @@ fn with_context(reply: &mut Reply, siblings: usize, context: Option<&str>) {
 /// a 412 error if the current value does not match `base`.
 pub(super) async fn put(target: &Target<'_>, base: KvBase, value: Bytes) -> Result<Reply, KvError> {
     let asked = (target.level, base);
-    let written = target.catalog.kv_put(target.bucket, &target.key, asked, value).await?;
+    let written = target.catalog.kv().put(target.bucket, &target.key, asked, value).await?;
     Ok(done(target, &written))
 }
 
@@ -201,7 +201,7 @@ pub(super) async fn put(target: &Target<'_>, base: KvBase, value: Bytes) -> Resu
 /// Returns the same errors as [`put`].
 pub(super) async fn delete(target: &Target<'_>, base: KvBase) -> Result<Reply, KvError> {
     let asked = (target.level, base);
-    let written = target.catalog.kv_delete(target.bucket, &target.key, asked).await?;
+    let written = target.catalog.kv().delete(target.bucket, &target.key, asked).await?;
     Ok(done(target, &written))
 }
 

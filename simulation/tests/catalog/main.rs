@@ -494,11 +494,11 @@ fn a_deleted_bucket_is_known_to_be_gone_after_its_name_was_taken_again_and_all_n
     with_cluster(3, 32, |rig| async move {
         let old = rig.bucket(Level::Strict).await;
         let (catalog, key) = (rig.node(1).catalog.clone(), Key::new(UPLOADED).unwrap());
-        let started = catalog.create_upload(&old, key.clone(), NewObject::default()).await;
+        let started = catalog.uploads().create(&old, key.clone(), NewObject::default()).await;
         let upload = started.unwrap().0;
         let mut body = ReadyBody::new(vec![7; 30_000]);
-        catalog.put_part(&old, &key, upload, 1, &mut body).await.unwrap();
-        catalog.abort_upload(&old, &key, upload).await.unwrap();
+        catalog.uploads().put_part(&old, &key, upload, 1, &mut body).await.unwrap();
+        catalog.uploads().abort(&old, &key, upload).await.unwrap();
         catalog.directory().delete_bucket(&old).await.unwrap();
         let new = rig.bucket(Level::Strict).await;
         assert_ne!(old.id, new.id);
@@ -579,12 +579,12 @@ const UPLOADED: &str = "made/of parts";
 async fn cut_off(node: &Node, bucket: &BucketRecord, patience: Duration) -> UploadId {
     let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
     let catalog = &node.catalog;
-    let started = catalog.create_upload(bucket, key.clone(), NewObject::default()).await;
+    let started = catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
     let upload = started.unwrap().0;
     let mut body = ReadyBody::new(vec![7; 30_000]);
-    let part = catalog.put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
+    let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
     let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-    let completing = std::pin::pin!(catalog.complete_upload(bucket, &key, upload, named.into()));
+    let completing = std::pin::pin!(catalog.uploads().complete(bucket, &key, upload, named.into()));
     let pause = node.seams.clock.sleep(patience);
     drop(futures_util::future::select(completing, pause).await);
     upload
@@ -602,7 +602,7 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
                 let (node, patience) = (rig.node(1), Duration::from_millis(step));
                 let upload = cut_off(&node, &bucket, patience).await;
                 rig.pause(1).await;
-                let open = node.catalog.upload(&bucket, &key, upload).await.is_ok();
+                let open = node.catalog.uploads().get(&bucket, &key, upload).await.is_ok();
                 let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
                 *count.lock() += u64::from(!open && !made);
 
@@ -611,7 +611,7 @@ fn a_completion_that_was_broken_off_is_done_or_was_never_begun() {
                 let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
                 assert_eq!(made, !open, "{level} after {patience:?}");
                 if open {
-                    node.catalog.abort_upload(&bucket, &key, upload).await.unwrap();
+                    node.catalog.uploads().abort(&bucket, &key, upload).await.unwrap();
                 } else {
                     gets_all(&node, &bucket, &key, 30_000).await;
                     node.catalog.delete_object(&bucket, &key, Deletion::default()).await.unwrap();
@@ -641,11 +641,11 @@ fn an_abort_of_what_was_to_be_completed_completes_it() {
             let node = rig.node(1);
             let upload = cut_off(&node, &bucket, Duration::from_millis(millis)).await;
             rig.pause(1).await;
-            let open = node.catalog.upload(&bucket, &key, upload).await.is_ok();
+            let open = node.catalog.uploads().get(&bucket, &key, upload).await.is_ok();
             let made = node.catalog.head_object(&bucket, &key, None).await.is_ok();
             *count.lock() += u64::from(!open && !made);
 
-            let aborted = node.catalog.abort_upload(&bucket, &key, upload).await;
+            let aborted = node.catalog.uploads().abort(&bucket, &key, upload).await;
 
             assert_eq!(aborted.is_ok(), open, "after {millis} ms: {aborted:?}");
             assert_eq!(node.catalog.head_object(&bucket, &key, None).await.is_ok(), !open);
@@ -886,7 +886,7 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
         for millis in 20..80 {
             let node = rig.node(1);
             let upload = cut_off(&node, &bucket, Duration::from_millis(millis)).await;
-            let closed = node.catalog.upload(&bucket, &key, upload).await.is_err();
+            let closed = node.catalog.uploads().get(&bucket, &key, upload).await.is_err();
             if closed && node.catalog.head_object(&bucket, &key, None).await.is_ok() {
                 overwritten += 1;
                 put(&node, &bucket, UPLOADED, 50).await.unwrap();
@@ -896,7 +896,7 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
             if overwritten == 8 {
                 break;
             }
-            drop(node.catalog.abort_upload(&bucket, &key, upload).await);
+            drop(node.catalog.uploads().abort(&bucket, &key, upload).await);
             drop(node.catalog.delete_object(&bucket, &key, Deletion::default()).await);
         }
         assert!(overwritten > 0, "no completion was interrupted after creating its object");
@@ -917,15 +917,15 @@ async fn left_at(
 ) -> (UploadId, Vec<NamedPart>) {
     let key = Key::new(UPLOADED).unwrap();
     let (node, catalog) = (World::node_id(1), rig.node(1).catalog.clone());
-    let started = catalog.create_upload(bucket, key.clone(), NewObject::default()).await;
+    let started = catalog.uploads().create(bucket, key.clone(), NewObject::default()).await;
     let upload = started.unwrap().0;
     let mut body = ReadyBody::new(vec![7; 30_000]);
-    let part = catalog.put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
+    let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
     let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
     rig.cluster.coverage().arm(Armed { node, point });
     let (bucket, parts) = (Arc::clone(bucket), named.clone());
     let work = async move {
-        drop(catalog.complete_upload(&bucket, &key, upload, parts.into()).await);
+        drop(catalog.uploads().complete(&bucket, &key, upload, parts.into()).await);
     };
     rig.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
     while rig.cluster.node(node).is_some() {
@@ -947,7 +947,7 @@ fn a_repeated_completion_does_not_undo_what_was_written_since_though_its_owners_
         rig.heal(&[3], &[1, 2]);
 
         let catalog = &rig.node(3).catalog;
-        while catalog.complete_upload(&bucket, &key, upload, named.clone().into()).await.is_err() {
+        while catalog.uploads().complete(&bucket, &key, upload, named.clone().into()).await.is_err() {
             rig.world().time().sleep(Duration::from_millis(10)).await;
         }
 
@@ -971,7 +971,7 @@ fn a_repeated_completion_replaces_no_later_version() {
             };
             put(&rig.node(2), &bucket, UPLOADED, 50).await.unwrap();
 
-            drop(catalog.complete_upload(&bucket, &key, upload, named.into()).await);
+            drop(catalog.uploads().complete(&bucket, &key, upload, named.into()).await);
 
             gets_all(&rig.node(3), &bucket, &key, 50).await;
         });
@@ -1001,7 +1001,7 @@ fn a_completion_that_was_broken_off_is_made_though_what_stood_before_has_other_t
             rig.pause(5).await;
 
             let catalog = rig.node(1).catalog.clone();
-            catalog.complete_upload(&bucket, &key, upload, named.into()).await.unwrap();
+            catalog.uploads().complete(&bucket, &key, upload, named.into()).await.unwrap();
 
             gets_all(&rig.node(1), &bucket, &key, 30_000).await;
         });
@@ -1018,12 +1018,12 @@ fn a_completion_of_which_nobody_can_tell_whether_it_was_made_is_answered_as_unkn
             let catalog = rig.node(2).catalog.clone();
             put(&rig.node(2), &bucket, UPLOADED, 50).await.unwrap();
             if aborts_first {
-                let aborted = catalog.abort_upload(&bucket, &key, upload).await;
+                let aborted = catalog.uploads().abort(&bucket, &key, upload).await;
                 assert!(matches!(aborted, Err(CatalogError::NoSuchUpload)), "{aborted:?}");
             }
 
             for _ in 0..2 {
-                let again = catalog.complete_upload(&bucket, &key, upload, named.clone().into());
+                let again = catalog.uploads().complete(&bucket, &key, upload, named.clone().into());
                 let again = again.await.unwrap_err();
                 let CatalogError::Unavailable { outcome, reason } = again else {
                     panic!("{again}")
@@ -1046,13 +1046,13 @@ fn a_completion_replaces_what_a_clock_that_was_ahead_has_stamped() {
         rig.world().wall(World::node_id(1)).unwrap().set_right();
         rig.pause(30).await;
         let catalog = rig.node(2).catalog.clone();
-        let upload = catalog.create_upload(&bucket, key.clone(), NewObject::default()).await;
+        let upload = catalog.uploads().create(&bucket, key.clone(), NewObject::default()).await;
         let upload = upload.unwrap().0;
         let mut body = ReadyBody::new(vec![7; 30_000]);
-        let part = catalog.put_part(&bucket, &key, upload, 1, &mut body).await.unwrap();
+        let part = catalog.uploads().put_part(&bucket, &key, upload, 1, &mut body).await.unwrap();
 
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-        catalog.complete_upload(&bucket, &key, upload, named.into()).await.unwrap();
+        catalog.uploads().complete(&bucket, &key, upload, named.into()).await.unwrap();
 
         gets_all(&rig.node(2), &bucket, &key, 30_000).await;
     });
@@ -1078,7 +1078,7 @@ fn a_repeated_completion_does_not_bring_back_what_was_deleted_and_purged() {
             }
 
             let catalog = &rig.node(2).catalog;
-            let again = catalog.complete_upload(&bucket, &key, upload, named.into()).await;
+            let again = catalog.uploads().complete(&bucket, &key, upload, named.into()).await;
 
             let unknown =
                 matches!(again, Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }));
@@ -1261,7 +1261,7 @@ fn a_scan_shows_each_folder_once_and_fills_its_pages() {
         let keys: Vec<Key> = (0..2_000).map(|number| Key::new(name(number)).unwrap()).collect();
         for some in keys.chunks(100) {
             let how = || (Level::Quorum, KvBase::Anything);
-            let puts = some.iter().map(|key| node.catalog.kv_put(&bucket, key, how(), "v".into()));
+            let puts = some.iter().map(|key| node.catalog.kv().put(&bucket, key, how(), "v".into()));
             for put in futures_util::future::join_all(puts).await {
                 put.unwrap();
             }
@@ -1272,7 +1272,7 @@ fn a_scan_shows_each_folder_once_and_fills_its_pages() {
         while let Some(start) = from {
             let delimiter = Some("/".into());
             let scan = KvScan { delimiter, from: start, max: 180, ..KvScan::default() };
-            let page = node.catalog.kv_scan(&bucket, Level::Quorum, &scan).await.unwrap();
+            let page = node.catalog.kv().scan(&bucket, Level::Quorum, &scan).await.unwrap();
             sizes.push(page.entries.len());
             shown.extend(page.entries);
             from = page.next;

@@ -21,9 +21,9 @@ const STEPS_OF_A_START: u64 = 16;
 /// Creates an upload with one part, and returns the upload ID and the part's ETag.
 async fn upload(lab: &Lab, name: &str, text: &str) -> (UploadId, String) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
-    let started = catalog.create_upload(bucket, key(name), NewObject::default()).await;
+    let started = catalog.uploads().create(bucket, key(name), NewObject::default()).await;
     let (upload, _) = started.unwrap();
-    let part = catalog.put_part(bucket, &key(name), upload, 1, &mut Text::new(text)).await;
+    let part = catalog.uploads().put_part(bucket, &key(name), upload, 1, &mut Text::new(text)).await;
     (upload, part.unwrap().head.etag)
 }
 
@@ -37,7 +37,7 @@ fn a_completion_that_was_acknowledged_is_not_lost_to_a_write_that_needed_its_abs
             let catalog = lab.node(1).catalog.clone();
             let named = vec![NamedPart { number: 1, etag, checksums: Vec::new() }];
             let key = key(&name);
-            let complete = catalog.complete_upload(&lab.bucket, &key, upload, named.into());
+            let complete = catalog.uploads().complete(&lab.bucket, &key, upload, named.into());
             let create = async {
                 lab.cluster.world().time().sleep(Duration::from_micros(race * 500)).await;
                 lab.put(2, &name, "created", WriteCondition::Absent).await

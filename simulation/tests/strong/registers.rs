@@ -27,7 +27,7 @@ fn text(read: &KvRead) -> Option<&str> {
 }
 
 async fn get(lab: &Lab, bucket: &BucketRecord, via: u8, name: &str) -> KvRead {
-    lab.node(via).catalog.kv_get(bucket, &key(name), Level::Strong).await.unwrap()
+    lab.node(via).catalog.kv().get(bucket, &key(name), Level::Strong).await.unwrap()
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_write_replaces_what_its_writer_has_read_and_nothing_else() {
         let bucket = bucket(&lab).await;
         let put = async |via: u8, base: KvBase, value: &'static str| {
             let value = Bytes::from_static(value.as_bytes());
-            lab.node(via).catalog.kv_put(&bucket, &key("k"), (Level::Strong, base), value).await
+            lab.node(via).catalog.kv().put(&bucket, &key("k"), (Level::Strong, base), value).await
         };
 
         let first = put(1, KvBase::Nothing, "first").await.unwrap();
@@ -53,7 +53,7 @@ fn a_write_replaces_what_its_writer_has_read_and_nothing_else() {
         assert_eq!(text(&get(&lab, &bucket, 2, "k").await), Some("third"));
 
         let delete = async |base: KvBase| {
-            lab.node(2).catalog.kv_delete(&bucket, &key("k"), (Level::Strong, base)).await
+            lab.node(2).catalog.kv().delete(&bucket, &key("k"), (Level::Strong, base)).await
         };
         assert!(matches!(delete(seen).await, Err(CatalogError::ConditionFailed)));
         delete(KvBase::from(get(&lab, &bucket, 1, "k").await.context)).await.unwrap();
@@ -68,11 +68,11 @@ async fn raise(lab: &Lab, bucket: &BucketRecord, via: u8, times: usize) -> usize
     let (catalog, key) = (lab.node(via).catalog.clone(), key("number"));
     let (mut raised, mut in_doubt) = (0, 0);
     while raised < times {
-        let Ok(read) = catalog.kv_get(bucket, &key, Level::Strong).await else { continue };
+        let Ok(read) = catalog.kv().get(bucket, &key, Level::Strong).await else { continue };
         let number: u64 = text(&read).unwrap_or("0").parse().unwrap();
         let base = read.context.map_or(KvBase::Nothing, KvBase::Seen);
         let next = Bytes::from((number + 1).to_string());
-        match catalog.kv_put(bucket, &key, (Level::Strong, base), next).await {
+        match catalog.kv().put(bucket, &key, (Level::Strong, base), next).await {
             Ok(_) => raised += 1,
             Err(CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => in_doubt += 1,
             Err(_) => {}
@@ -108,14 +108,14 @@ fn a_minority_neither_reads_nor_writes_strong_keys_whatever_the_objects_level() 
         let bucket = bucket(&lab).await;
         let (catalog, name) = (lab.node(1).catalog.clone(), key("k"));
         let asked = || (Level::Strong, KvBase::Anything);
-        catalog.kv_put(&bucket, &name, asked(), Bytes::from_static(b"v")).await.unwrap();
+        catalog.kv().put(&bucket, &name, asked(), Bytes::from_static(b"v")).await.unwrap();
         lab.cut(1);
 
-        lab.assert_unavailable(catalog.kv_get(&bucket, &name, Level::Strong)).await;
-        lab.assert_unavailable(catalog.kv_put(&bucket, &name, asked(), Bytes::new())).await;
-        lab.assert_unavailable(catalog.kv_delete(&bucket, &name, asked())).await;
+        lab.assert_unavailable(catalog.kv().get(&bucket, &name, Level::Strong)).await;
+        lab.assert_unavailable(catalog.kv().put(&bucket, &name, asked(), Bytes::new())).await;
+        lab.assert_unavailable(catalog.kv().delete(&bucket, &name, asked())).await;
         let scan = KvScan { max: 10, ..KvScan::default() };
-        lab.assert_unavailable(catalog.kv_scan(&bucket, Level::Strong, &scan)).await;
+        lab.assert_unavailable(catalog.kv().scan(&bucket, Level::Strong, &scan)).await;
     });
 }
 
@@ -125,16 +125,16 @@ fn a_bucket_with_strong_keys_is_not_empty_and_lists_them() {
         let bucket = bucket(&lab).await;
         let catalog = lab.node(2).catalog.clone();
         let asked = (Level::Strong, KvBase::Anything);
-        catalog.kv_put(&bucket, &key("k"), asked, Bytes::from_static(b"v")).await.unwrap();
+        catalog.kv().put(&bucket, &key("k"), asked, Bytes::from_static(b"v")).await.unwrap();
 
         let scan = KvScan { max: 10, ..KvScan::default() };
-        let page = catalog.kv_scan(&bucket, Level::Strong, &scan).await.unwrap();
+        let page = catalog.kv().scan(&bucket, Level::Strong, &scan).await.unwrap();
         assert_eq!(page.entries.len(), 1);
         let refused = catalog.directory().delete_bucket(&bucket).await;
         assert!(matches!(refused, Err(DirectoryError::BucketNotEmpty)), "{refused:?}");
 
         let asked = (Level::Strong, KvBase::Anything);
-        catalog.kv_delete(&bucket, &key("k"), asked).await.unwrap();
+        catalog.kv().delete(&bucket, &key("k"), asked).await.unwrap();
         catalog.directory().delete_bucket(&bucket).await.unwrap();
     });
 }

@@ -66,11 +66,11 @@ async fn with_an_old_version(lab: &Lab) -> Lab {
 
 async fn put(lab: &Lab, bucket: &BucketRecord, text: &'static str) {
     let (how, value) = ((Level::Strong, KvBase::Anything), Bytes::from_static(text.as_bytes()));
-    lab.node(1).catalog.kv_put(bucket, &key("k"), how, value).await.unwrap();
+    lab.node(1).catalog.kv().put(bucket, &key("k"), how, value).await.unwrap();
 }
 
 async fn get(lab: &Lab, bucket: &BucketRecord, via: u8) -> Bytes {
-    let read = lab.node(via).catalog.kv_get(bucket, &key("k"), Level::Strong).await.unwrap();
+    let read = lab.node(via).catalog.kv().get(bucket, &key("k"), Level::Strong).await.unwrap();
     read.values[0].value.clone()
 }
 

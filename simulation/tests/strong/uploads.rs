@@ -13,10 +13,10 @@ use crate::lab::{Lab, Text, id, key, with_lab};
 /// Creates an upload with one part, and returns its ID and the part list for completing it.
 async fn upload(lab: &Lab, name: &str) -> (UploadId, Vec<NamedPart>) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
-    let started = catalog.create_upload(bucket, key(name), NewObject::default()).await;
+    let started = catalog.uploads().create(bucket, key(name), NewObject::default()).await;
     let (upload, _) = started.unwrap();
     let mut text = Text::new("completed");
-    let part = catalog.put_part(bucket, &key(name), upload, 1, &mut text).await;
+    let part = catalog.uploads().put_part(bucket, &key(name), upload, 1, &mut text).await;
     let etag = part.unwrap().head.etag;
     (upload, vec![NamedPart { number: 1, etag, checksums: Vec::new() }])
 }
@@ -35,10 +35,10 @@ fn no_abort_is_acknowledged_while_a_completion_on_a_condition_makes_the_object()
             let (upload, named) = upload(&lab, &name).await;
             let (one, other, key) = (lab.node(1), lab.node(2), key(&name));
             let asked = if_absent(named);
-            let complete = one.catalog.complete_upload(&lab.bucket, &key, upload, asked);
+            let complete = one.catalog.uploads().complete(&lab.bucket, &key, upload, asked);
             let abort = async {
                 lab.cluster.world().time().sleep(Duration::from_millis(race)).await;
-                other.catalog.abort_upload(&lab.bucket, &key, upload).await
+                other.catalog.uploads().abort(&lab.bucket, &key, upload).await
             };
 
             let (completed, aborted) = futures_util::join!(complete, abort);
@@ -62,7 +62,7 @@ fn an_upload_whose_completion_lost_to_another_write_can_be_aborted() {
             let (upload, named) = upload(&lab, &name).await;
             let (catalog, key) = (lab.node(1).catalog.clone(), key(&name));
             let asked = if_absent(named);
-            let complete = catalog.complete_upload(&lab.bucket, &key, upload, asked);
+            let complete = catalog.uploads().complete(&lab.bucket, &key, upload, asked);
             let create = async {
                 lab.cluster.world().time().sleep(Duration::from_millis(race)).await;
                 lab.put(2, &name, "created", WriteCondition::Absent).await
@@ -72,7 +72,7 @@ fn an_upload_whose_completion_lost_to_another_write_can_be_aborted() {
 
             if matches!(completed, Err(CatalogError::ConditionFailed | CatalogError::Overtaken)) {
                 lost += 1;
-                catalog.abort_upload(&lab.bucket, &key, upload).await.unwrap();
+                catalog.uploads().abort(&lab.bucket, &key, upload).await.unwrap();
             }
         }
         assert!(lost > 0, "no completion lost its race");
@@ -90,7 +90,7 @@ fn an_abort_after_a_gateway_died_in_a_completion_does_not_say_that_nothing_was_m
             let work = async move {
                 let asked = if_absent(named);
                 let key = key("k");
-                drop(catalog.complete_upload(&bucket, &key, upload, asked).await);
+                drop(catalog.uploads().complete(&bucket, &key, upload, asked).await);
             };
             lab.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
             while lab.cluster.node(id(1)).is_some() {
@@ -101,7 +101,7 @@ fn an_abort_after_a_gateway_died_in_a_completion_does_not_say_that_nothing_was_m
                 lab.put(2, "k", "later", WriteCondition::Always).await.unwrap();
             }
 
-            let aborted = lab.node(2).catalog.abort_upload(&lab.bucket, &key("k"), upload).await;
+            let aborted = lab.node(2).catalog.uploads().abort(&lab.bucket, &key("k"), upload).await;
 
             let is_right = match &aborted {
                 Err(CatalogError::NoSuchUpload) => !is_overwritten,

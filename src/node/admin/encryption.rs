@@ -75,7 +75,7 @@ impl Control {
         query: KeyUsageQuery,
     ) -> Result<KeyUsageReport, AdminError> {
         let limit = query.seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
-        let census = self.node.catalog.key_census(limit).await;
+        let census = self.node.catalog.key_rotation().census(limit).await;
         Ok(self.usage_report(census.map_err(|error| self.untold(error))?))
     }
 
@@ -85,7 +85,7 @@ impl Control {
     ) -> Result<RetireReport, AdminError> {
         let (name, generation) = (&request.name, request.generation);
         let when_in_use = if request.force { WhenInUse::LoseData } else { WhenInUse::Refuse };
-        let error = match self.node.catalog.retire_generation(name, generation, when_in_use).await {
+        let error = match self.node.catalog.key_rotation().retire(name, generation, when_in_use).await {
             Ok(lost) => {
                 let encryption = report(&self.node.directory);
                 return Ok(RetireReport { encryption, lost: self.usage_report(lost) });
@@ -155,7 +155,7 @@ impl Control {
     ) -> Result<RewrapReport, AdminError> {
         let bucket = self.bucket_record(&request.bucket)?;
         let after = (Bytes::from(request.after.unwrap_or_default().0), None);
-        let done = self.node.catalog.rewrap_keys(&bucket, after).await;
+        let done = self.node.catalog.key_rotation().rewrap(&bucket, after).await;
         let done = done.map_err(|error| self.untold(error))?;
         let text = |key: Bytes| String::from_utf8_lossy(&key).into_owned();
         let next = done.next.map(|(key, id)| (text(key), id.map(|id| id.to_string())));

@@ -89,7 +89,7 @@ impl Call {
         upload: UploadId,
     ) -> Result<(Self, UploadSummary), S3Error> {
         let bucket = self.access.target()?.bucket_to_search();
-        let found = self.catalog().upload_as_created(bucket, key, upload).await?;
+        let found = self.catalog().uploads().get_as_created(bucket, key, upload).await?;
         let access = self.access.with_upload(UploadCreation::of(&found))?;
         Ok((Self { access, ..self }, found))
     }

@@ -89,7 +89,7 @@ impl CompleteMultipartUpload {
         let Self { key, upload, checksum, condition, .. } = self;
         let clients_key = encryption::OF_OBJECT.of(&call.request)?;
         let asked = Completion { parts, checksum, condition, clients_key };
-        let receipt = catalog.complete_upload(bucket, &key, upload, asked).await?;
+        let receipt = catalog.uploads().complete(bucket, &key, upload, asked).await?;
         let mut xml = Xml::document("CompleteMultipartUploadResult");
         xml.text("Location", &reply::location(&call.request));
         xml.text("Bucket", bucket.name.as_str()).text("Key", key.as_str());
@@ -116,7 +116,7 @@ impl CompleteMultipartUpload {
             let request = ListParts { after, max: 1000 };
             let page = match call
                 .catalog()
-                .list_parts(call.bucket()?, &self.key, self.upload, request)
+                .uploads().list_parts(call.bucket()?, &self.key, self.upload, request)
                 .await
             {
                 Err(CatalogError::NoSuchUpload) => return Ok(()),

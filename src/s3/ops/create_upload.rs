@@ -41,7 +41,7 @@ impl CreateMultipartUpload {
         let bucket = call.bucket()?;
         let checksum = object.checksum;
         let begun = call.shared.clock.wall();
-        let (upload, served) = call.catalog().create_upload(bucket, key.clone(), object).await?;
+        let (upload, served) = call.catalog().uploads().create(bucket, key.clone(), object).await?;
         let mut xml = Xml::document("InitiateMultipartUploadResult");
         xml.text("Bucket", bucket.name.as_str()).text("Key", key.as_str());
         xml.text("UploadId", &upload.to_string());

@@ -48,10 +48,10 @@ impl ListParts {
         let page = match max {
             0 => {
                 let page = Page { after, max: 0 };
-                let page = call.catalog().list_parts(bucket, &key, upload, page).await?;
+                let page = call.catalog().uploads().list_parts(bucket, &key, upload, page).await?;
                 PartsPage { truncated: false, ..page }
             }
-            _ => call.catalog().list_parts(bucket, &key, upload, Page { after, max }).await?,
+            _ => call.catalog().uploads().list_parts(bucket, &key, upload, Page { after, max }).await?,
         };
         if let Some(clients) = encryption::OF_OBJECT.of(&call.request)? {
             let mut encryption = page.upload.object.encryption.clone();

@@ -85,7 +85,7 @@ impl ListMultipartUploads {
             after_upload: self.upload_marker,
             max: self.listing.max,
         };
-        Ok(call.catalog().list_uploads(call.bucket()?, &request).await?)
+        Ok(call.catalog().uploads().list(call.bucket()?, &request).await?)
     }
 }
 

@@ -57,9 +57,9 @@ impl UploadPartCopy {
             let catalog = own.catalog();
             let receipt = match reader.head.encryption {
                 Some(_) => {
-                    catalog.put_encrypted_part(bucket, &key, upload, part, &mut body).await?
+                    catalog.uploads().put_encrypted_part(bucket, &key, upload, part, &mut body).await?
                 }
-                None => catalog.put_part(bucket, &key, upload, part, &mut body).await?,
+                None => catalog.uploads().put_part(bucket, &key, upload, part, &mut body).await?,
             };
             let mut xml = Xml::document("CopyPartResult");
             xml.text("LastModified", &dates::iso_of_second(receipt.head.modified))

@@ -101,7 +101,7 @@ impl Face {
         key: &Key,
     ) -> Result<Vec<u64>, CatalogError> {
         if self == Self::Kv {
-            let read = node.catalog.kv_get(bucket, key, Level::Strict).await?;
+            let read = node.catalog.kv().get(bucket, key, Level::Strict).await?;
             let number = |bytes: &[u8]| std::str::from_utf8(bytes).ok()?.parse().ok();
             return Ok(read.values.iter().map(|v| number(&v.value).unwrap_or(0)).collect());
         }
@@ -272,11 +272,11 @@ impl<'a> Hand<'a> {
         let context = match self.standing {
             // An absent key needs no causal context.
             Standing::Gone | Standing::Untouched => None,
-            _ => node.catalog.kv_get(bucket, &self.key, Level::Strict).await?.context,
+            _ => node.catalog.kv().get(bucket, &self.key, Level::Strict).await?.context,
         };
         let value = Bytes::from(number.to_string());
         let asked = (Level::Strict, context.into());
-        node.catalog.kv_put(bucket, &self.key, asked, value).await.map(drop)
+        node.catalog.kv().put(bucket, &self.key, asked, value).await.map(drop)
     }
 
     async fn delete_once(&self) -> Option<Result<(), Outcome>> {
@@ -284,7 +284,7 @@ impl<'a> Hand<'a> {
         let bucket = node.directory.bucket(BUCKET)?;
         if self.face == Face::Kv {
             let level = (Level::Strict, KvBase::Anything);
-            let deleted = node.catalog.kv_delete(&bucket, &self.key, level);
+            let deleted = node.catalog.kv().delete(&bucket, &self.key, level);
             return Some(self.outcome(Box::pin(deleted)).await);
         }
         let deleted = node.catalog.delete_object(&bucket, &self.key, Deletion::default());

@@ -310,7 +310,7 @@ impl Client {
         let content = Content::Object(0);
         let write = self.state.history.lock().begin(key, content, self.gateway, self.now());
         let catalog = &self.node.catalog;
-        let created = catalog.create_upload(bucket, key.clone(), Self::new_object(write)).await;
+        let created = catalog.uploads().create(bucket, key.clone(), Self::new_object(write)).await;
         self.complain("create upload", &created);
         let Ok((upload, _)) = created else {
             return self.not_even_begun(write);
@@ -357,7 +357,7 @@ impl Client {
         if self.entropy.below(4) == 0 {
             let mut other =
                 self.body(bytes_of(WriteId(write.0 | 1 << 40), 700), [1; 16], End::Whole);
-            let replaced = catalog.put_part(bucket, key, upload, number, &mut other).await;
+            let replaced = catalog.uploads().put_part(bucket, key, upload, number, &mut other).await;
             self.complain("part", &replaced);
             if replaced.is_err() {
                 // The failed part may still arrive later and overwrite its replacement.
@@ -365,13 +365,13 @@ impl Client {
             }
         }
         let mut body = self.body(bytes, md5_of(write, number), End::Whole);
-        let put = catalog.put_part(bucket, key, upload, number, &mut body).await;
+        let put = catalog.uploads().put_part(bucket, key, upload, number, &mut body).await;
         self.complain("part", &put);
         if put.is_err() {
             return false;
         }
         let request = ListParts { after: number - 1, max: 1 };
-        if let Ok(page) = catalog.list_parts(bucket, key, upload, request).await {
+        if let Ok(page) = catalog.uploads().list_parts(bucket, key, upload, request).await {
             let etag = page.parts.first().map(|part| part.etag.clone());
             if etag != Some(hex_of(md5_of(write, number))) {
                 let what =
@@ -393,7 +393,7 @@ impl Client {
         let mut fate = Fate::Never;
         let mut detail = String::new();
         for _ in 0..3 {
-            let done = catalog.complete_upload(bucket, key, upload, named.clone().into()).await;
+            let done = catalog.uploads().complete(bucket, key, upload, named.clone().into()).await;
             self.complain("complete", &done);
             match done {
                 Ok(_) => {
@@ -417,7 +417,7 @@ impl Client {
         };
         self.note("upload", write.0, word);
         if fate == Fate::Acknowledged && self.entropy.below(3) == 0 {
-            let again = catalog.complete_upload(bucket, key, upload, named.into()).await;
+            let again = catalog.uploads().complete(bucket, key, upload, named.into()).await;
             if matches!(again, Err(CatalogError::NoSuchUpload | CatalogError::InvalidPart { .. })) {
                 let what = format!("a repeated completion of write {} was rejected", write.0);
                 self.state.history.lock().violate_key(key, &what);
@@ -434,11 +434,11 @@ impl Client {
         named: Vec<NamedPart>,
     ) {
         let catalog = &self.node.catalog;
-        let aborted = catalog.abort_upload(bucket, key, upload).await;
+        let aborted = catalog.uploads().abort(bucket, key, upload).await;
         self.complain("abort", &aborted);
         self.not_even_begun(write);
         if aborted.is_ok() {
-            let after = catalog.complete_upload(bucket, key, upload, named.into()).await;
+            let after = catalog.uploads().complete(bucket, key, upload, named.into()).await;
             if after.is_ok() {
                 let what = "I2: an aborted upload was completed";
                 self.state.history.lock().violate_key(key, what);

@@ -167,10 +167,10 @@ impl SiblingWriter {
         let number = self.state.siblings.lock().begin(key, asked, shown);
         let asked = (bucket.level, context.into());
         let result = if deletes {
-            self.node.catalog.kv_delete(bucket, key, asked).await
+            self.node.catalog.kv().delete(bucket, key, asked).await
         } else {
             let value = Bytes::from(number.to_string());
-            self.node.catalog.kv_put(bucket, key, asked, value).await
+            self.node.catalog.kv().put(bucket, key, asked, value).await
         };
         let word = self.state.siblings.lock().end(number, &result);
         self.state.count(word);
@@ -184,7 +184,7 @@ impl SiblingWriter {
     }
 
     async fn read(&mut self, bucket: &BucketRecord, key: &Key) -> Option<Seen> {
-        let read = self.node.catalog.kv_get(bucket, key, bucket.level).await.ok()?;
+        let read = self.node.catalog.kv().get(bucket, key, bucket.level).await.ok()?;
         let seen = (read.context.clone(), numbers(&read));
         self.remembered.insert(key.clone(), seen.clone());
         Some(seen)
@@ -204,7 +204,7 @@ pub(super) async fn none_is_lost(cluster: &Arc<Cluster>, state: &State) -> anyho
     for node in cluster.all_up(Duration::from_secs(5)).await? {
         let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
-            let read = node.catalog.kv_get(&bucket, key, Level::All).await;
+            let read = node.catalog.kv().get(&bucket, key, Level::All).await;
             let read =
                 read.map_err(|error| anyhow!("cannot read '{key}' after healing: {error}"))?;
             let values = numbers(&read);

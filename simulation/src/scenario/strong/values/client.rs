@@ -151,7 +151,7 @@ impl Client {
     ) -> Result<(Content, KvBase), CatalogError> {
         let about = self.about("read");
         let call = self.state.values.lock().begin(key, about, Meaning::plain(Views::NOTHING));
-        let result = self.node.catalog.kv_get(bucket, key, Level::Strong).await;
+        let result = self.node.catalog.kv().get(bucket, key, Level::Strong).await;
         if let Ok(read) = &result {
             let saw = Views::of_value(Action::Read(number_of(read)));
             self.state.values.lock().means(call, saw);
@@ -182,8 +182,8 @@ impl Client {
         let call = self.state.values.lock().begin(key, self.about("write"), meaning);
         let (catalog, asked) = (&self.node.catalog, (Level::Strong, base));
         let result = match new {
-            Some(new) => catalog.kv_put(bucket, key, asked, Bytes::from(new.to_string())).await,
-            None => catalog.kv_delete(bucket, key, asked).await,
+            Some(new) => catalog.kv().put(bucket, key, asked, Bytes::from(new.to_string())).await,
+            None => catalog.kv().delete(bucket, key, asked).await,
         };
         let (ending, told) = self.judge("write", &result);
         self.state.values.lock().end(call, ending, told);
