@@ -1,4 +1,5 @@
-//! The extents that any row of one key names: its head, its uploads and their parts, versions that are not current.
+//! Reference lookup for one key. It collects the extents that the key's object record, uploads,
+//! parts and noncurrent versions reference.
 
 use std::collections::BTreeSet;
 
@@ -22,20 +23,20 @@ use crate::types::ExtentId;
 use super::handle::GarbageCollector;
 use super::unref::{Namers, names_of_place, place_of_upload};
 
-/// Rows of one key that are asked for at once.
+/// The number of rows requested per scan.
 const PAGE: usize = 1024;
 
-/// The extents that all rows of one key name.
+/// The extents referenced by all rows of one key.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Claims {
-    /// Named by a head, a part or an upload.
+    /// Extents that an object record, a version, a part or an upload references directly.
     pub(super) direct: BTreeSet<ExtentId>,
-    /// Lists of extents, which are named too.
+    /// Referenced manifests. The extents that they list are also referenced.
     pub(super) manifests: Vec<Vec<ExtentRef>>,
 }
 
 impl Claims {
-    /// Takes in what a body names.
+    /// Adds the extents that a body references.
     pub(super) fn add(&mut self, place: &BodyPlace) {
         self.direct.extend(names_of_place(place).keys());
         if let BodyPlace::Manifest(list) = place {
@@ -43,7 +44,7 @@ impl Claims {
         }
     }
 
-    /// As [`Claims::add`], if there is a body.
+    /// Calls [`Claims::add`] if `place` is `Some`.
     pub(super) fn add_if(&mut self, place: Option<&BodyPlace>) {
         if let Some(place) = place {
             self.add(place);
@@ -52,10 +53,11 @@ impl Claims {
 }
 
 impl GarbageCollector {
-    /// The extents that all rows of a key name, of its versions the `namers`; `None` if that is not certain now.
+    /// Returns the extents referenced by all rows of a key, or `None` if a quorum does not confirm
+    /// them. Noncurrent versions are read only if `namers` selects them.
     ///
     /// # Errors
-    /// If their owners cannot be asked.
+    /// Returns an error if too few replicas respond.
     pub(super) async fn claims_of(
         &self,
         object: &ObjectName,
@@ -66,8 +68,9 @@ impl GarbageCollector {
         if self.is_of_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
             return Ok(Some(claims));
         }
-        // The head last: a completion moves names from uploads to it, and never back, so what is
-        // named nowhere here was named by nothing at some moment.
+        // Read the object record after the uploads. A completion moves references from the upload
+        // to the object record and never back, so an extent found in neither place was unreferenced
+        // at some instant.
         for prefix in uploads_of_key(&object.sort) {
             self.scan_uploads(object, copies.n, prefix, &mut |_, row| {
                 claims.add_if(place_of_upload(&row));
@@ -80,13 +83,15 @@ impl GarbageCollector {
         }
         let Some(head) = read.row else { return Ok(Some(claims)) };
         claims.add_if(head.object.as_ref().map(|live| &live.body));
-        // After the head: versions go from it to rows of their own, and never back.
+        // Read the versions after the object record, because a version moves from the object record
+        // to its own row and never back.
         let is_certain = head.lineup.is_none()
             || self.claim_versions(&mut claims, object, copies, namers).await?;
         Ok(is_certain.then_some(claims))
     }
 
-    /// Adds what such versions of a key name; false if that is not certain now.
+    /// Adds the extents referenced by the selected versions. Returns `false` if a quorum does not
+    /// confirm them.
     async fn claim_versions(
         &self,
         claims: &mut Claims,
@@ -113,7 +118,8 @@ impl GarbageCollector {
                 }
                 claims.add_if(body_of(&row));
             }
-            // The version from before the bucket kept any has no time in its name.
+            // The version written before versioning was enabled has no timestamp in its name, so it
+            // is always checked.
             single.push(VersionName::FIRST);
         }
         single.sort_unstable();
@@ -129,7 +135,7 @@ impl GarbageCollector {
         Ok(true)
     }
 
-    /// Shows the rows of the uploads table that begin so.
+    /// Calls `show` for each row of the uploads table whose sort key starts with `prefix`.
     pub(super) async fn scan_uploads(
         &self,
         object: &ObjectName,
@@ -163,7 +169,8 @@ impl GarbageCollector {
         }
     }
 
-    /// Whether nothing of an object is taken in any more, whatever its rows say.
+    /// Returns whether the object's bucket was deleted. Such a bucket accepts no writes, and its
+    /// rows do not count as references.
     pub(super) fn is_of_deleted_bucket(&self, object: &ObjectName) -> bool {
         bucket_of(&object.routing).is_some_and(|bucket| self.catalog.directory.is_deleted(bucket))
     }

@@ -1,24 +1,28 @@
-//! The collector: frees bytes that nothing names any more.
+//! The collector, a background worker that processes the garbage collection (GC) queue and frees
+//! unreferenced extents.
 //!
-//! # What can go wrong, and what answers it
-//! - *A reader has just read the head that was replaced.* Nothing is freed before the read grace
-//!   is over, which is at least twice the longest that a request goes without progress.
-//! - *The write that replaced the head is not what stands.* The head is read anew, from the owners
-//!   themselves, and must stand at a quorum of them; whatever it names stays.
-//! - *A write that was not acknowledged names the bytes, on an owner that is away, and wins when
-//!   it is back.* As long as an owner is away nothing of its keys is freed, for
-//!   [`AWAY_GRACES`] graces; a write that is minted again above a newer one is acknowledged by
-//!   a majority of the owners only, so that a read of a quorum sees it.
-//! - *A part's bytes belong to the object that was made of it.* All rows of the key are asked:
-//!   the head, the uploads that are being completed, the parts.
-//! - *A completion was broken off, and nobody repeats it.* It keeps its bytes: it is done at last.
-//! - *A list of extents cannot be read.* Then nobody knows what it names: nothing is freed.
-//! - *This node dies in the middle.* What it did not come to is still noted; what is freed twice
-//!   is freed once.
-//! - *All owners do the same work.* Each has noted it; the later in the list, the longer it waits,
-//!   and what it finds gone it strikes off.
-//! - *The object became a version that is not current.* Its row is asked after the head.
-//! - *A bucket was deleted.* Its rows name nothing.
+//! # Failure cases
+//! - *A reader has just read the replaced object record.* No extent is freed before the read grace
+//!   period ends. That period is at least twice the longest time that a request can go without
+//!   progress.
+//! - *The write that replaced the object record is not the current one.* The collector reads the
+//!   record again from the replicas, without fallback nodes, and requires a quorum to hold it.
+//!   Every extent that the record references is retained.
+//! - *An unacknowledged write on an unreachable replica references the extent, and wins when that
+//!   replica returns.* While a replica is down, no extent of its keys is freed, for up to
+//!   [`AWAY_GRACES`] grace periods. A write that is assigned a new version above a newer write
+//!   needs a majority of the replicas for its acknowledgement, so a quorum read sees it.
+//! - *A part's extents now belong to the completed object.* The collector checks all rows of the
+//!   key: the object record, the uploads that are being completed, and the parts.
+//! - *A completion was interrupted, and the client does not retry it.* Its extents are retained,
+//!   and the collector eventually finishes the completion.
+//! - *A manifest cannot be read.* Its references are unknown, so nothing is freed.
+//! - *This node crashes during a pass.* Unprocessed entries remain in the queue, and freeing an
+//!   extent is idempotent.
+//! - *All replicas have queued the same work.* A replica waits longer the later it is in the
+//!   preference list, and removes the entries of extents that are already freed.
+//! - *The object became a noncurrent version.* The version's row is read after the object record.
+//! - *The bucket was deleted.* Its rows do not count as references.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,53 +50,64 @@ use super::handle::GarbageCollector;
 use super::unref::{Holding, Namers, UnrefName, UnrefRow, Unreferenced, upload_id};
 
 static PENDING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
-    metrics::gauge("quorate_unrefs", "Extents and uploads that this node is to look at and free.")
+    metrics::gauge(
+        "quorate_unrefs",
+        "Entries in this node's garbage collection queue (extents, uploads and versions).",
+    )
 });
 
 static FREED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_extents_freed_total", "Extents that nothing named and were freed.")
+    metrics::counter("quorate_extents_freed_total", "Unreferenced extents that this node freed.")
 });
 
 static FREED_BYTES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_freed_bytes_total", "Bytes of extents that were freed, one copy.")
+    metrics::counter(
+        "quorate_freed_bytes_total",
+        "Bytes of the extents that this node freed, counting each extent once regardless of its \
+         replicas.",
+    )
 });
 
-/// The use of the disk, in percent, from which the read grace is as short as it may be.
+/// The disk usage, in percent, at which the collector switches to the minimum read grace period.
 const TIGHT_PERCENT: u64 = 90;
 
-/// The grace stays short for this long after a disk was last tight. Otherwise the first bytes that are freed would
-/// make the rest of the same bulk deletion wait for the full grace.
+/// How long the minimum grace period stays in effect after free space was last low. Without this
+/// delay, freeing the first extents of a bulk deletion would make the remaining ones wait for the
+/// full grace period.
 const TIGHT_HOLD: Duration = Duration::from_secs(600);
 
-/// How many graces an owner may be away before the others decide without it.
+/// The number of grace periods for which a replica may be down before the other replicas proceed
+/// without it.
 const AWAY_GRACES: u32 = 24;
 
-/// The later owners of a list wait for a fraction of the grace more, each.
+/// The stagger between replicas. Each replica waits `grace / STEPS_PER_GRACE` longer than the
+/// previous one in the preference list.
 const STEPS_PER_GRACE: u32 = 60;
 
-/// Keys worked on at once.
+/// The number of keys processed concurrently.
 const AT_ONCE: usize = 16;
 
-/// The longest pause after a key, each of those at once for itself. Longer ones would let bytes be forgotten
-/// slower than busy clients replace them.
+/// The longest pause after each key, per concurrent task. With a longer pause, busy clients could
+/// overwrite data faster than the collector frees it.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// At most one of so many parts of the time goes into looking for what is due.
+/// The limit on scanning: the search for due entries takes at most `1 / PARTS_LOOKING` of the time.
 const PARTS_LOOKING: u32 = 10;
 
-/// Rows looked at in one go, and rows of one key.
+/// The number of queue entries read per page.
 const PAGE: usize = 1024;
 
-/// When to free what.
+/// Timing settings for garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionSettings {
-    /// How long bytes are kept that lost their name. Default 1 h.
+    /// How long an extent is retained after its last reference is dropped. The default is 1 hour.
     pub read_grace: Duration,
-    /// The same when the disk is nearly full: twice the longest that a request may take.
+    /// The read grace period when a disk is nearly full: twice the longest time that a request may
+    /// take. The default is 60 seconds.
     pub read_grace_min: Duration,
-    /// How long a closed upload is remembered. Default 7 days.
+    /// How long the record of a completed or aborted upload is retained. The default is 7 days.
     pub uploads_kept: Duration,
-    /// The length of a day in lifecycle rules: shorter in tests.
+    /// The length of a day in lifecycle rules. Tests shorten it.
     pub lifecycle_day: Duration,
 }
 
@@ -107,44 +122,46 @@ impl Default for CollectionSettings {
     }
 }
 
-/// How long what is noted waits.
+/// The delays before queue entries become due.
 #[derive(Clone, Copy)]
 struct Waits {
-    /// Bytes, and the parts of closed uploads.
+    /// The delay for extents and for the parts of closed uploads.
     grace: Duration,
-    /// The same where there is room.
+    /// The full read grace period, regardless of free space.
     whole: Duration,
-    /// Completions that were begun: no longer than that whoever began one may still go on.
+    /// The delay for unfinished completions. It only needs to outlast the request that started the
+    /// completion.
     completing: Duration,
-    /// Closed uploads.
+    /// The delay for the records of closed uploads.
     kept: Duration,
-    /// The longest pause after a key: none if the room is needed now.
+    /// The longest pause after a key. It is zero when free space is low.
     pause: Duration,
 }
 
-/// Where the collector stands.
+/// The state of the collector between passes.
 struct Collection {
     settings: CollectionSettings,
-    /// How long what is noted waits in the next round, from the first pause on.
+    /// The delays for the next pass, or `None` before the first pause.
     waits: Option<Waits>,
-    /// How long the last round took to find what is due.
+    /// The time that the last pass spent finding due entries.
     looked: Duration,
-    /// When a disk was last tight.
+    /// The last time at which free space was low.
     tight_at: Option<Monotonic>,
 }
 
-/// The notes of one key that are due.
+/// The due queue entries of one key.
 struct Due {
     object: ObjectName,
     n: usize,
-    /// Whether an owner that is away is waited for.
+    /// The consistency level of the reference check, which determines whether all replicas must
+    /// respond.
     level: Level,
-    /// Whether an earlier owner of the list has had the time to do the work.
+    /// Whether an earlier replica in the preference list has had time to process the entries.
     is_late: bool,
     rows: Vec<(Bytes, UnrefRow, [u8; 16])>,
 }
 
-/// An extent that is perhaps to be freed.
+/// An extent that is freed if it turns out to be unreferenced.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::catalog) struct Candidate {
     pub(in crate::catalog) extent: ExtentRef,
@@ -152,7 +169,7 @@ pub(in crate::catalog) struct Candidate {
 }
 
 impl GarbageCollector {
-    /// Frees what nothing names any more.
+    /// Returns the worker that frees unreferenced extents.
     pub(in crate::catalog) fn collector(&self, settings: CollectionSettings) -> Worker {
         let step: Step<(Self, Collection)> =
             |(gc, collection)| gc.collect_next(collection).map(Some).boxed();
@@ -170,7 +187,7 @@ impl GarbageCollector {
             collected = self.collect_once(waits).await.map(|time| collection.looked = time);
         }
         if let Err(error) = &collected {
-            tracing::warn!(%error, "the collector's round broke off");
+            tracing::warn!(%error, "garbage collection pass failed");
         }
         let settings = collection.settings;
         let now = self.catalog.coordinator.site().clock.monotonic();
@@ -186,7 +203,7 @@ impl GarbageCollector {
             kept: settings.uploads_kept,
             pause: if is_tight { Duration::ZERO } else { PAUSE_MAX },
         });
-        // Often enough that the pause adds little to the grace.
+        // Run often enough that the pause adds little to the grace period.
         let most = grace / 10;
         let pause = most.clamp(Duration::from_millis(500), Duration::from_secs(30));
         let looked = collection.looked * (PARTS_LOOKING - 1);
@@ -198,7 +215,7 @@ impl GarbageCollector {
             || self.catalog.blobs.used_percent().await.is_ok_and(|used| used >= TIGHT_PERCENT)
     }
 
-    /// Goes once through all that is noted. Returns how long it took to find what is due.
+    /// Makes one pass over the queue. Returns the time spent finding due entries.
     async fn collect_once(&self, waits: Waits) -> Result<Duration, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
         let mut from = Some(Vec::new());
@@ -227,11 +244,11 @@ impl GarbageCollector {
         Ok(looked)
     }
 
-    /// Works off what is due of one key, and pauses so that clients do not feel the next. What cannot be done now
-    /// stays noted.
+    /// Processes the due entries of one key, then pauses to limit the impact on clients. Entries
+    /// that fail remain in the queue.
     async fn work_off_gently(&self, due: Due, pause_max: Duration) {
         if let Err(error) = Box::pin(self.work_off(&due)).await {
-            tracing::debug!(%error, "unnamed bytes wait to be freed");
+            tracing::debug!(%error, "garbage collection of a key failed and will be retried");
         }
         let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.catalog
@@ -242,7 +259,8 @@ impl GarbageCollector {
             .await;
     }
 
-    /// A page of what is noted, whole keys only unless one has more than a page.
+    /// Reads one page of the queue. A page ends at a key boundary unless it has reached 16 times
+    /// the page size.
     async fn noted(
         &self,
         start: Vec<u8>,
@@ -253,7 +271,7 @@ impl GarbageCollector {
             let mut next = None;
             meta.scan(Family::Unrefs, &KeyRange { start, end: None }, &mut |key, value| {
                 let Some(name) = UnrefName::parse(key) else {
-                    tracing::error!("a note of unnamed bytes cannot be read: it is left out");
+                    tracing::error!("skipped a garbage collection entry with an invalid key");
                     return Visit::Next;
                 };
                 let another = rows.last().is_none_or(|(last, _)| last.object != name.object);
@@ -269,19 +287,20 @@ impl GarbageCollector {
         Ok(page.await.map_err(ReplicationError::from)?)
     }
 
-    /// Those of these notes that are due, by key.
+    /// Returns the entries that are due, grouped by key.
     fn due(
         &self,
         rows: Vec<(UnrefName, Bytes)>,
         Waits { grace, whole, completing, kept, .. }: Waits,
     ) -> Result<Vec<Due>, CatalogError> {
-        // By a clock that is ahead, bytes would go that owners who are away may have named since.
+        // Use the time checked against peers. A fast local clock could free extents that
+        // unreachable replicas have referenced since.
         let now = self.catalog.coordinator.site().time_of_day().0;
         let layout = self.catalog.coordinator.layout()?;
         let mut due: Vec<Due> = Vec::new();
         for (name, value) in rows {
             let Ok(row) = decode_format::<UnrefRow>(&value) else {
-                tracing::error!("a note of unnamed bytes is damaged: it is left out");
+                tracing::error!("skipped a corrupt garbage collection entry");
                 continue;
             };
             let wait = match row.what {
@@ -290,7 +309,8 @@ impl GarbageCollector {
                 Unreferenced::Parts | Unreferenced::Extent { .. } | Unreferenced::Version => grace,
             };
             let age = Duration::from_millis(now.saturating_sub(row.since.millis()));
-            // Most wait for an hour, and are met in every round until then.
+            // Return early, because most entries wait for an hour and are visited in every pass
+            // until then.
             if age < wait {
                 continue;
             }
@@ -298,9 +318,11 @@ impl GarbageCollector {
             let partition = layout.partition_of(&name.object.routing);
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
             let (place, mut away) = self.place_among(&plan);
-            // Who takes a seat, or has left and not handed on all, may know of a head that the owners do not.
+            // A joining replica, or a former replica that has not finished its handoff, may hold an
+            // object record that the current replicas lack.
             away |= !layout.shift(partition).is_none_or(Shift::is_over);
-            // An orphan that another's note is about may be a list: whoever knows that frees first what it names.
+            // An orphan may be a manifest that another node has queued as such. That node must free
+            // the listed extents first, so a non-replica waits for the full grace period.
             let is_owner = plan.is_owner(self.catalog.coordinator.site().node);
             let wait = if is_owner { wait } else { wait.max(whole) };
             let wait = wait + grace / STEPS_PER_GRACE * place;
@@ -326,7 +348,7 @@ impl GarbageCollector {
         Ok(due)
     }
 
-    /// How many living owners come before this node, and whether any owner is away.
+    /// Returns the number of live replicas that precede this node, and whether any replica is down.
     fn place_among(&self, plan: &ReplicaPlan) -> (u32, bool) {
         let me = self.catalog.coordinator.site().node;
         let peers = self.catalog.coordinator.peers();
@@ -396,14 +418,15 @@ impl GarbageCollector {
         Ok(())
     }
 
-    /// Frees what a list names that is itself to be freed: first, or nobody would know of it.
+    /// Frees the extents listed in unreferenced manifests. This must happen before the manifests
+    /// are freed, or the list would be lost.
     async fn free_lists(
         &self,
         due: &Due,
         candidates: &[(&Bytes, &UnrefRow, Candidate)],
         named: &BTreeSet<ExtentId>,
     ) -> Result<(), CatalogError> {
-        // A list fits in one extent: that of an object of 5 TB has 80,000 entries.
+        // A manifest fits in one extent: even a 5 TB object has only 80,000 entries.
         let lists: Vec<ExtentRef> = candidates
             .iter()
             .filter(|(_, _, candidate)| candidate.holding == Holding::Manifest)
@@ -422,8 +445,8 @@ impl GarbageCollector {
         Ok(())
     }
 
-    /// Whether an extent is gone already: by this node's own row, or by the owners' if somebody
-    /// else was to free it.
+    /// Returns whether an extent is already freed. Checks the local row, or queries the extent's
+    /// replicas if there is no local row and another node may have freed the extent.
     async fn is_gone(&self, due: &Due, candidate: &Candidate) -> Result<bool, CatalogError> {
         let row = row_of(&due.object, candidate);
         let partition = row.partition(&*self.catalog.coordinator.layout()?);
@@ -441,7 +464,7 @@ impl GarbageCollector {
         Ok(row.is_some_and(|row| row.state == ExtentState::Gone))
     }
 
-    /// Frees an extent, and counts it.
+    /// Frees an extent and updates the metrics.
     async fn free(
         &self,
         object: &ObjectName,
@@ -451,9 +474,9 @@ impl GarbageCollector {
         self.catalog.blobs.free(&row_of(object, candidate), candidate.extent, (object, n)).await?;
         FREED.inc();
         probe::sometimes("an extent is freed");
-        probe::crash_point("extent freed, note not struck off");
+        probe::crash_point("extent freed, queue entry not removed");
         FREED_BYTES.inc_by(candidate.extent.length);
-        tracing::debug!(extent = %candidate.extent.id, "nothing names an extent: it is freed");
+        tracing::debug!(extent = %candidate.extent.id, "freed an unreferenced extent");
         Ok(())
     }
 
@@ -470,7 +493,7 @@ impl GarbageCollector {
         self.change_note(key, seen, Some(UnrefRow { what, ..*seen })).await
     }
 
-    /// Replaces a note by another, or by none, if it was not made anew meanwhile.
+    /// Replaces or removes a queue entry, unless the entry has changed since it was read.
     async fn change_note(
         &self,
         key: &Bytes,
@@ -494,7 +517,7 @@ impl GarbageCollector {
         changed.await.map_err(ReplicationError::from)?
     }
 
-    /// The partition of an object's rows.
+    /// Returns the partition that stores an object's rows.
     pub(in crate::catalog) fn partition_of(
         &self,
         object: &ObjectName,
@@ -503,7 +526,7 @@ impl GarbageCollector {
     }
 }
 
-/// The row of an extent that `object` named.
+/// Returns the row key of an extent that `object` referenced.
 fn row_of(object: &ObjectName, candidate: &Candidate) -> RowKey {
     let id = candidate.extent.id;
     match candidate.holding {

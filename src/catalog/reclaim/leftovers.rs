@@ -1,12 +1,16 @@
-//! Leftovers. Of an upload that was completed or aborted the parts are taken back, which lets
-//! go of the bytes that no object took over, and at last the upload itself. Of a version without an id
-//! that was replaced the row is.
+//! Cleanup of closed uploads and replaced `null` versions.
 //!
-//! # What can go wrong, and what answers it
-//! - *A part arrives after its upload was closed.* Parts are looked for twice, the second time
-//!   before the upload goes; a part that comes after it was taken back loses to that.
-//! - *A completion is repeated.* The upload is kept for days, with what was answered.
-//! - *The bucket is deleted meanwhile.* It takes no writes any more; its rows name nothing.
+//! For a completed or aborted upload, the collector first deletes the parts, which releases the
+//! extents that no object references. It deletes the upload's own row later. For a replaced `null`
+//! version, it deletes the version's row.
+//!
+//! # Failure cases
+//! - *A part arrives after its upload was closed.* The parts are scanned twice, the second time
+//!   just before the upload is deleted. A part that arrives after its tombstone loses the merge.
+//! - *A completion is retried.* The upload is retained for days, together with the original
+//!   response.
+//! - *The bucket is deleted concurrently.* It accepts no more writes, and its rows do not count as
+//!   references.
 
 use bytes::Bytes;
 
@@ -26,10 +30,10 @@ use crate::types::{Key, UploadId};
 use super::handle::GarbageCollector;
 
 impl GarbageCollector {
-    /// Does what is left of a completion that was broken off; nothing if it is done.
+    /// Finishes an interrupted completion. Does nothing if the completion has already finished.
     ///
     /// # Errors
-    /// If its owners cannot be asked.
+    /// Returns an error if too few replicas respond.
     pub(super) async fn finish_completion(
         &self,
         object: &ObjectName,
@@ -50,14 +54,15 @@ impl GarbageCollector {
             return Ok(());
         };
         Box::pin(self.catalog.uploads().go_on(&bucket, &key, upload, None)).await?;
-        tracing::info!(%upload, %key, "a completion that was broken off is done");
+        tracing::info!(%upload, %key, "finished an interrupted multipart completion");
         Ok(())
     }
 
-    /// Takes the parts of a closed upload back.
+    /// Deletes the parts of a closed upload.
     ///
     /// # Errors
-    /// If it cannot be read, or is not closed as far as its owners know.
+    /// Returns an error if the upload cannot be read, or if its replicas do not report it as
+    /// closed.
     pub(super) async fn take_back_parts(
         &self,
         object: &ObjectName,
@@ -87,10 +92,10 @@ impl GarbageCollector {
         Ok(())
     }
 
-    /// Takes back what is left of a closed upload.
+    /// Deletes a closed upload and any remaining parts.
     ///
     /// # Errors
-    /// As [`Catalog::take_back_parts`].
+    /// Returns the same errors as [`Self::take_back_parts`].
     pub(super) async fn take_back_upload(
         &self,
         object: &ObjectName,
@@ -109,10 +114,10 @@ impl GarbageCollector {
         }
     }
 
-    /// Deletes the row of a version without an id that was replaced, unless the head names it.
+    /// Deletes the row of a replaced `null` version, unless the object record still references it.
     ///
     /// # Errors
-    /// If its owners cannot be asked.
+    /// Returns an error if too few replicas respond.
     pub(super) async fn forget_version(
         &self,
         object: &ObjectName,
@@ -130,7 +135,7 @@ impl GarbageCollector {
         if lineup.is_some_and(|lineup| lineup.null() == Some(name) || lineup.name == name) {
             return Ok(());
         }
-        // One that was overtaken while it had no id may have been written again with one.
+        // A write that lost a race as a `null` version may have been retried with a version ID.
         let is_forgotten = |row: &VersionRow| row.kept.as_ref().is_some_and(|kept| kept.is_null);
         let place = version_row_of(object, name);
         let row = self.catalog.read::<VersionRow>(&place, copies, Want::Record).await?.row;

@@ -1,22 +1,29 @@
-//! Lifecycle: expires objects, deletes old versions, aborts forgotten uploads, and moves what is cold to other storage
-//! classes ([`transitions`](super::transitions)), as owners' rules say.
+//! The lifecycle worker. It applies each bucket's lifecycle rules: it expires objects, deletes
+//! noncurrent versions, aborts incomplete uploads, and moves objects to other storage classes
+//! ([`transitions`](super::transitions)).
 //!
-//! Each index shard of a bucket is looked after by the first of its owners that is up, in scans of their
-//! own; uploads by who looks after the first shard. Whatever is done is done as a client would do it.
+//! The first live replica of each index shard scans that shard. The node responsible for the first
+//! shard also handles the bucket's uploads. Every action uses the same code path as a client
+//! request.
 //!
-//! # What can go wrong, and what answers it
-//! - *The object was written anew since it was seen.* It is deleted only if it is the very write that was
-//!   seen.
-//! - *An old version became current again, another is called `null`, a delete marker hides something.* What
-//!   is to be deleted is looked at again: it must be the version that was seen, and stand where it stood.
-//! - *Two nodes look after one shard, because they see different nodes up.* What is deleted twice is
-//!   deleted once: an expired object does not get two delete markers, for the second finds another write.
-//! - *A version is locked.* It stays; the next look comes to it again.
-//! - *This node's clock is ahead.* It goes by its peers' (`Site::time_of_day`).
-//! - *A shard has no quorum, something cannot be ended now.* The rest goes on; the next look comes to it again.
-//! - *A key has many versions that are over.* They go one after the other, so that its writers wait for one at most.
-//! - *A node dies in the middle.* The next look begins from the start.
-//! - *Another bucket of that name, or other rules.* Rules are read for each page.
+//! # Failure cases
+//! - *The object was overwritten after it was listed.* The deletion is conditional on the exact
+//!   write that was listed.
+//! - *A noncurrent version became current, another version became `null`, or a delete marker now
+//!   hides a version.* The deletion checks that the version is the listed one and still has the
+//!   same rank.
+//! - *Two nodes scan one shard because their liveness views differ.* Deletions are idempotent. An
+//!   expired object does not get two delete markers, because the second deletion finds a different
+//!   write.
+//! - *A version is locked.* The version is retained, and the next scan checks it again.
+//! - *This node's clock is ahead.* The worker uses the time checked against its peers
+//!   (`Site::time_of_day`).
+//! - *A shard has no quorum, or an action fails.* The scan continues with the rest, and the next
+//!   scan retries.
+//! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
+//!   at most one deletion.
+//! - *A node crashes during a scan.* The next scan starts from the beginning.
+//! - *The bucket is recreated, or its rules change.* The rules are read again for each page.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -40,36 +47,39 @@ use super::handle::GarbageCollector;
 pub(super) static EXPIRED: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_lifecycle_actions_total",
-        "What lifecycle rules ended (objects, versions, delete markers, uploads), and what they moved.",
+        "Actions taken by lifecycle rules. The label 'what' is object, version or marker for an \
+         expiration, upload for an abort, or moved for a transition.",
         &["what"],
     )
 });
 
-/// So often in a day each bucket is looked through, and the shortest pause before that.
+/// The number of scans of each bucket per day, and the shortest pause between scans.
 const LOOKS_PER_DAY: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Versions, or uploads, that are looked at in one go.
+/// The number of versions or uploads listed per page.
 const PAGE: usize = 1_000;
 
-/// Keys whose versions are deleted at once.
+/// The number of keys whose versions are deleted concurrently.
 const AT_ONCE: usize = 16;
 
-/// So many failures end a page: each may have taken as long as a request may.
+/// The number of failures after which the rest of a page is skipped. Each failure may have taken a
+/// full request timeout.
 pub(super) const FAILURES_MAX: usize = 32;
 
-/// The versions of one key while they are listed, newest first.
+/// The state that assigns a rank to each version of a key. Versions arrive newest first.
 #[derive(Default)]
 struct Walk {
     key: Option<Key>,
-    /// When the version above the next one was written, and how many were replaced after it.
+    /// The time at which the previously listed version was written, and the number of noncurrent
+    /// versions listed so far.
     above: Option<(UnixMillis, u32)>,
-    /// A delete marker that has nothing below it so far.
+    /// The current delete marker, as long as no older version has been listed.
     marker: Option<ListedVersion>,
 }
 
 impl Walk {
-    /// Takes the next version; what can be judged now comes back with its rank.
+    /// Adds the next version. Returns the versions whose rank is now known.
     fn take(&mut self, version: ListedVersion) -> Vec<(ListedVersion, Rank)> {
         let modified = version.head.modified;
         if self.key.as_ref() != Some(&version.head.key) {
@@ -88,21 +98,22 @@ impl Walk {
         vec![(version, Rank::Noncurrent { since, newer })]
     }
 
-    /// The version that is left to judge when no more come.
+    /// Finishes the current key. Returns its delete marker if the key has no other version.
     fn end(&mut self) -> Vec<(ListedVersion, Rank)> {
         let marker = self.marker.take();
         marker.map(|marker| (marker, Rank::LoneMarker)).into_iter().collect()
     }
 }
 
-/// A version as rules look at it.
+/// Returns the properties of a version that lifecycle rules evaluate.
 pub(super) fn aging((version, rank): &(ListedVersion, Rank)) -> Aging<'_> {
     let head = &version.head;
     let object = (!version.is_marker).then_some((head.size, &head.settings.tags));
     Aging { key: head.key.as_str(), object, written: head.modified, rank: *rank }
 }
 
-/// Whether a version has had its time, and may be deleted. An object that is only hidden may be locked.
+/// Returns whether a version has expired and may be deleted. Object lock does not protect the
+/// current version from expiring, because expiration only adds a delete marker.
 fn is_to_end(
     bucket: &BucketRecord,
     listed: &(ListedVersion, Rank),
@@ -114,16 +125,17 @@ fn is_to_end(
             || version.head.lock.allow_deletion(Bypass::Nothing, now).is_ok())
 }
 
-/// Says that something stays until the next look.
+/// Logs the failures that the next scan will retry.
 pub(super) fn tell_left(bucket: &BucketRecord, left: &[CatalogError]) {
     if let Some(error) = left.first() {
         let (bucket, left) = (&bucket.name, left.len());
-        tracing::warn!(%bucket, left, %error, "what has had its time could not be ended yet");
+        tracing::warn!(%bucket, left, %error, "lifecycle actions failed and will be retried in the next scan");
     }
 }
 
 impl GarbageCollector {
-    /// Follows lifecycle rules, by days of that length.
+    /// Returns the worker that applies lifecycle rules. `day` is the length of a day in those
+    /// rules.
     pub(in crate::catalog) fn lifecycle(&self, day: Duration) -> Worker {
         let step: Step<(Self, Duration)> = |(gc, day)| {
             async move {
@@ -132,7 +144,7 @@ impl GarbageCollector {
             }
             .boxed()
         };
-        // Soon after the start, for nodes that never live through a whole pause.
+        // Run the first scan early, so that a node that restarts frequently still scans.
         let first = (day / LOOKS_PER_DAY / LOOKS_PER_DAY).max(PAUSE_MIN);
         Worker::new("lifecycle", Next::after(first), (self.clone(), day), step)
     }
@@ -140,12 +152,12 @@ impl GarbageCollector {
     async fn look_through_all(&self, day: Duration) {
         for bucket in self.catalog.directory.buckets() {
             if let Err(error) = self.look_through(bucket.id, day).await {
-                tracing::warn!(bucket = %bucket.name, %error, "lifecycle rules wait for the next look");
+                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
             }
         }
     }
 
-    /// Looks through the shards of a bucket that are this node's to look after.
+    /// Scans the index shards of a bucket for which this node is responsible.
     async fn look_through(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
         let Some(bucket) = self.with_rules(bucket) else { return Ok(()) };
         for (number, shard) in shards(&bucket).into_iter().enumerate() {
@@ -161,13 +173,13 @@ impl GarbageCollector {
                 Ok(())
             };
             for error in [expired, aborted].into_iter().filter_map(Result::err) {
-                tracing::warn!(bucket = %bucket.name, %error, "a part of a bucket waits for the next look");
+                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
             }
         }
         Ok(())
     }
 
-    /// A bucket as it is now, if it has rules to be followed.
+    /// Returns the current bucket record if the bucket is strong and has an enabled rule.
     fn with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.directory.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
@@ -208,7 +220,7 @@ impl GarbageCollector {
         }
     }
 
-    /// Deletes these versions, those of some keys at once.
+    /// Deletes the given versions, processing several keys concurrently.
     async fn expire_all(&self, bucket: &BucketRecord, versions: &[(ListedVersion, Rank)]) {
         let mut keys = versions.chunk_by(|(one, _), (next, _)| one.head.key == next.head.key);
         let mut under_way = FuturesUnordered::new();
@@ -226,7 +238,7 @@ impl GarbageCollector {
         tell_left(bucket, &left);
     }
 
-    /// Deletes versions of one key, until one cannot be deleted.
+    /// Deletes versions of one key in order, and stops at the first failure.
     async fn expire_each(
         &self,
         bucket: &BucketRecord,
@@ -253,10 +265,10 @@ impl GarbageCollector {
         match self.catalog.delete_object(bucket, &version.head.key, deletion).await {
             Ok(_) => {
                 EXPIRED.with_label_values(&[what]).inc();
-                probe::sometimes("a lifecycle rule ends something");
+                probe::sometimes("a lifecycle rule expires a version");
                 Ok(())
             }
-            // It was written anew, or must stay.
+            // The version was overwritten, deleted or locked.
             Err(CatalogError::ConditionFailed | CatalogError::NoSuchKey | CatalogError::Locked) => {
                 Ok(())
             }
@@ -287,9 +299,10 @@ impl GarbageCollector {
                 match self.catalog.uploads().abort(&bucket, &upload.key, upload.upload).await {
                     Ok(_) => EXPIRED.with_label_values(&["upload"]).inc(),
                     Err(CatalogError::NoSuchUpload) => {}
-                    // So it may be for ever: that is no news at each look.
+                    // The outcome may remain unknown permanently, so do not warn about it in every
+                    // scan.
                     Err(error @ CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => {
-                        tracing::debug!(upload = %upload.upload, %error, "nobody can tell what became of an old upload");
+                        tracing::debug!(upload = %upload.upload, %error, "abort of an expired upload ended with an unknown outcome");
                     }
                     Err(error) => left.push(error),
                 }

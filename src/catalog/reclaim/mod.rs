@@ -1,4 +1,5 @@
-//! Takes back what clients need no more: bytes that nothing names, closed uploads, objects that have had their time.
+//! Garbage collection and lifecycle rules. Background workers free unreferenced extents, delete
+//! closed uploads, and expire or transition objects.
 
 mod claims;
 mod collector;

@@ -1,25 +1,30 @@
-//! Orphans: bytes whose writer died before it named them, or whose put was refused at its end.
+//! The orphan scanner. An orphan is an extent that was never referenced, because its writer crashed
+//! or its PUT was rejected after the body was stored.
 //!
-//! Every write carries when it began, before its first byte was stored, and no owner takes in one
-//! that began before the fence of its partition. So once the purge floor of an object's partition
-//! has passed the beginning of an extent, whatever may ever name the extent is there for a quorum
-//! to see. What nothing names then is noted for the collector, which frees it. Each extent is looked at
-//! once, when the floor passes it: what was named loses its name only under the eyes of the collector.
+//! Every write carries its start time, taken before its first byte is stored, and replicas reject a
+//! write that started before the partition's fence. Once the purge watermark of an object's
+//! partition has passed an extent's start time, a quorum read therefore sees every record that can
+//! ever reference the extent. An extent that is unreferenced at that point is queued for the
+//! collector. Each extent is checked only once, when the watermark passes it, because dropping a
+//! reference later also queues the extent.
 //!
-//! # What can go wrong, and what answers it
-//! - *A put that takes longer than the floor lags behind.* Its head is refused, and says so.
-//! - *The bytes lost their name a moment ago.* Somebody may still read them, or be about to name them
-//!   once more: the collector waits for the read grace.
-//! - *Nearly all extents are named.* Most are by this node's own copy of the head, and then nobody
-//!   else is asked: whatever takes the name away here notes the extent in the same batch.
-//! - *The owners of the object cannot be asked.* The extent is looked at again in the next round.
-//! - *The object's owners are not those of the extent.* They are asked for their floor.
-//! - *A bucket is deleted with uploads in it.* What belongs to it is judged at once: nothing
-//!   names it any more.
-//! - *This node dies in the middle.* How far each partition was looked through is durable only
-//!   when a whole round is.
-//! - *An extent's row was purged before this node had registered its bytes.* It is judged by the
-//!   same rule, and only this node's copy is forgotten.
+//! # Failure cases
+//! - *A PUT takes longer than the watermark lags.* Its object record is rejected, and the error
+//!   reports the cause.
+//! - *The last reference was just dropped.* A request may still read the extent or reference it
+//!   again, so the collector waits for the read grace period.
+//! - *Nearly all extents are referenced.* The local replica of the object record confirms most of
+//!   them without a remote query. This is safe because a write that drops the local reference
+//!   queues the extent in the same batch.
+//! - *The object's replicas are unreachable.* The extent is checked again in the next pass.
+//! - *The object and the extent have different replicas.* The scanner requests the watermark from
+//!   the object's replicas.
+//! - *A bucket is deleted while it has uploads.* Its extents are checked immediately, because they
+//!   are no longer referenced.
+//! - *This node crashes during a pass.* The progress of each partition is stored only after a
+//!   complete pass.
+//! - *An extent's row was purged before this node registered its data.* The same rule applies, and
+//!   only the local replica of the extent is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -53,27 +58,29 @@ use super::unref::{Holding, Namers, UnrefName, UnrefRow, Unreferenced, names_of_
 static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_orphan_extents_total",
-        "Extents that nothing named when their time was over.",
+        "Orphaned extents found: extents that were still unreferenced when the purge watermark \
+         passed them.",
     )
 });
 
-/// How far each partition was looked through, in [`Family::Local`].
+/// The key in [`Family::Local`] that stores the scan progress of each partition.
 const SEEN_KEY: &[u8] = b"orphans_seen";
 
-/// Extents looked at in one go.
+/// The number of extents read per page.
 const PAGE: usize = 256;
 
-/// Between two rounds, at least and at most.
+/// The bounds of the base interval between passes.
 const EVERY_MIN: Duration = Duration::from_secs(5);
 const EVERY_MAX: Duration = Duration::from_secs(600);
 
-/// At most one of so many parts of the time goes into reading rows: each round reads all of them.
+/// The limit on scanning. Each pass reads all extent rows, and this takes at most
+/// `1 / PARTS_READING` of the time.
 const PARTS_READING: u32 = 10;
 
-/// Between two keys of which others were asked.
+/// The pause after each key that required remote reads.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Up to which floor the extents of each partition's objects were looked at.
+/// The watermark up to which the extents of each partition's objects have been checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Seen {
     #[serde(rename = "p")]
@@ -85,36 +92,37 @@ impl Format for Seen {
     const NUMBER: u16 = 1;
 }
 
-/// One round through the extents of this node.
+/// The state of one pass over this node's extents.
 #[derive(Default)]
 struct Round {
-    /// Up to where each partition was looked through before.
+    /// The watermark that earlier passes reached in each partition.
     seen: BTreeMap<Partition, HybridTime>,
-    /// The floors that were asked for in this round.
+    /// The watermarks fetched in this pass.
     floors: BTreeMap<Partition, HybridTime>,
-    /// Partitions of which something could not be judged.
+    /// Partitions in which a check failed.
     unsettled: BTreeSet<Partition>,
-    /// How long rows of extents were read.
+    /// The time spent reading extent rows.
     reading: Duration,
 }
 
-/// An extent whose time has come.
+/// An extent that is due for a reference check.
 pub(super) struct Suspect {
     pub(super) candidate: Candidate,
     pub(super) n: usize,
-    /// When its writer's request began.
+    /// The start time of the request that wrote the extent.
     pub(super) begun: HybridTime,
 }
 
 impl GarbageCollector {
-    /// Looks for orphans, at most every `grace`.
+    /// Returns the worker that scans for orphans. The interval is `grace`, clamped to between 5
+    /// seconds and 10 minutes.
     pub(in crate::catalog) fn orphanage(&self, grace: Duration) -> Worker {
         let least = grace.clamp(EVERY_MIN, EVERY_MAX);
         let step: Step<(Self, Duration, Duration)> = |(gc, least, reading)| {
             async move {
                 let looked = gc.look_for_orphans().await.map(|time| *reading = time);
                 if let Err(error) = &looked {
-                    tracing::debug!(%error, "the search for orphans broke off");
+                    tracing::debug!(%error, "orphan scan failed");
                 }
                 let pause = (*least).max(*reading * (PARTS_READING - 1));
                 Some(Next::after(pause).telling(&looked))
@@ -126,7 +134,7 @@ impl GarbageCollector {
             .counting("extents", || ORPHANS.get())
     }
 
-    /// One round. Returns how long it took to read the rows.
+    /// Runs one pass. Returns the time spent reading rows.
     async fn look_for_orphans(&self) -> Result<Duration, CatalogError> {
         let mut round = Round { seen: self.seen()?, ..Round::default() };
         let mut from = Some(Vec::new());
@@ -139,7 +147,7 @@ impl GarbageCollector {
                     continue;
                 }
                 if let Err(error) = self.judge(&object, suspects).await {
-                    tracing::debug!(%error, "an orphan waits to be judged");
+                    tracing::debug!(%error, "reference check of a possible orphan failed and will be retried");
                     round.unsettled.insert(self.partition_of(&object)?);
                 }
                 self.rest(PAUSE).await;
@@ -152,7 +160,7 @@ impl GarbageCollector {
         self.note_seen(round).await.map(|()| reading)
     }
 
-    /// Pauses for that long, and longer while clients wait.
+    /// Sleeps for `pause`, plus an additional delay while the node is busy with client requests.
     pub(super) async fn rest(&self, pause: Duration) {
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.catalog.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
@@ -163,7 +171,7 @@ impl GarbageCollector {
         let Some(stored) = stored.map_err(ReplicationError::from)? else {
             return Ok(BTreeMap::new());
         };
-        // If it cannot be read, all partitions are looked through once more.
+        // If the progress record is corrupt, all partitions are scanned again.
         let seen = decode_format::<Seen>(&stored).unwrap_or_default();
         Ok(seen.partitions.into_iter().map(|(number, time)| (number.into(), time)).collect())
     }
@@ -180,7 +188,7 @@ impl GarbageCollector {
         Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
     }
 
-    /// The next rows of extents on this node, by their keys.
+    /// Returns the keys of the next page of local extent rows.
     async fn page_of_extents(
         &self,
         start: Vec<u8>,
@@ -210,7 +218,7 @@ impl GarbageCollector {
         Ok(page.await.map_err(ReplicationError::from)?)
     }
 
-    /// Those of these extents that the floor has passed since they were looked at last.
+    /// Returns the extents among `rows` that the watermark has passed since the previous check.
     async fn suspects(
         &self,
         rows: Vec<RowKey>,
@@ -233,7 +241,7 @@ impl GarbageCollector {
                 continue;
             };
             let n = usize::from(row.n).max(1);
-            // A deleted bucket takes nothing in, and its rows are not taken back one by one.
+            // A deleted bucket accepts no writes, and its rows are not deleted individually.
             let closed = self.is_of_deleted_bucket(&object);
             if !closed && !self.has_passed(&object, n, row.begun, round).await? {
                 continue;
@@ -246,8 +254,8 @@ impl GarbageCollector {
         Ok(suspects)
     }
 
-    /// Whether the floor of an object's partition has passed `begun`, and had not when it was
-    /// looked at before.
+    /// Returns whether the watermark of the object's partition has passed `begun` since the
+    /// previous check.
     async fn has_passed(
         &self,
         object: &ObjectName,
@@ -271,7 +279,8 @@ impl GarbageCollector {
         Ok(begun <= floor || is_planted(Mutation::OrphansEarly))
     }
 
-    /// The purge floor of a partition, asking its owners if this node is none of them.
+    /// Returns the purge watermark of a partition. Queries the partition's replicas if this node is
+    /// not one of them.
     async fn floor_of(&self, partition: Partition, n: usize) -> Result<HybridTime, CatalogError> {
         let layout = self.catalog.coordinator.layout()?;
         let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
@@ -281,7 +290,7 @@ impl GarbageCollector {
         let request = CatalogRequest::PurgeFloor { partition: partition.as_u32() };
         let me = self.catalog.coordinator.site().node;
         for owner in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
-            // Any owner's floor will do; one that cannot be asked leaves it to the next.
+            // The watermark of any replica is sufficient, so try the next replica on failure.
             if let Ok(CatalogReply::PurgeFloor { floor }) =
                 ask(&self.catalog.coordinator, owner, &request).await
             {
@@ -291,9 +300,9 @@ impl GarbageCollector {
         Ok(HybridTime::default())
     }
 
-    /// Those of an object's extents that this node's own copy of its head does not name.
+    /// Returns the extents that the local replica of the object record does not reference.
     async fn unnamed_here(&self, object: &ObjectName, mut suspects: Vec<Suspect>) -> Vec<Suspect> {
-        // The heads of a deleted bucket name nothing any more.
+        // The object records of a deleted bucket do not count as references.
         if self.is_of_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
             return suspects;
         }
@@ -305,7 +314,8 @@ impl GarbageCollector {
         suspects
     }
 
-    /// Notes those of an object's extents that nothing names, as if they lost their name now: perhaps they did.
+    /// Queues the unreferenced extents for collection. They get a full grace period, because a
+    /// reference may have just been dropped.
     async fn judge(&self, object: &ObjectName, suspects: Vec<Suspect>) -> Result<(), CatalogError> {
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
         let named = self.named(object, n, &suspects).await?;
@@ -317,7 +327,8 @@ impl GarbageCollector {
         for Suspect { candidate, n, begun } in suspects {
             let (ExtentRef { id, length, code }, holding) = (candidate.extent, candidate.holding);
             let key = UnrefName { partition, object: object.clone(), id: *id.as_bytes() }.key();
-            // An extent that is noted already waits since then: some are met here in every round.
+            // Keep the timestamp of an existing entry, because some extents are visited in every
+            // pass.
             if named.contains(&id)
                 || rows.fetch(Family::Unrefs, &key).await.map_err(ReplicationError::from)?.is_some()
             {
@@ -336,9 +347,12 @@ impl GarbageCollector {
         Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
     }
 
-    /// Which versions may name an extent whose writer began then: none that are older, for a part is as old as its
-    /// gateway said, and the version as whoever completed it. But any where bodies are coded: lifecycle rules store
-    /// the bytes of old versions anew.
+    /// Returns the versions that may reference an extent whose write started at `begun`.
+    ///
+    /// Older versions cannot reference it, allowing for clock skew: a part is timestamped by its
+    /// gateway, but the version by the node that completes the upload. If the bucket uses erasure
+    /// codes, any version may reference it, because lifecycle transitions rewrite the data of old
+    /// versions.
     fn namers(&self, object: &ObjectName, begun: HybridTime) -> Namers {
         let bucket =
             bucket_of(&object.routing).and_then(|id| self.catalog.directory.bucket_by_id(id));
@@ -346,7 +360,8 @@ impl GarbageCollector {
         Namers::Since(if are_moved { HybridTime::default() } else { by_any_clock(begun) })
     }
 
-    /// The extents that all rows of a key name; lists are looked into only if something is not named yet.
+    /// Returns the extents referenced by all rows of a key. Manifests are read only while one of
+    /// the `suspects` has no known reference.
     pub(super) async fn named(
         &self,
         object: &ObjectName,
@@ -354,7 +369,7 @@ impl GarbageCollector {
         suspects: &[Suspect],
     ) -> Result<BTreeSet<ExtentId>, CatalogError> {
         let unclear = || {
-            let reason = "the head does not stand at a quorum".to_owned();
+            let reason = "the object record is not yet stored on a quorum of replicas".to_owned();
             CatalogError::Internal { reason }
         };
         let namers: Vec<_> =
@@ -373,13 +388,14 @@ impl GarbageCollector {
         Ok(named)
     }
 
-    /// Forgets bytes on this node whose rows were purged, if nothing names them.
+    /// Deletes local extent data whose row was purged, if the extent is unreferenced.
     async fn judge_outlived(&self, round: &mut Round) -> Result<(), CatalogError> {
         for (extent, record) in self.catalog.blobs.outlived() {
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);
             let object = origin.object;
-            // It may lie below what was looked through already: its row was not here then.
+            // The extent may be older than the recorded progress, because its row was missing
+            // during earlier passes.
             round.seen.remove(&self.partition_of(&object)?);
             if !self.has_passed(&object, n, record.begun, round).await? {
                 continue;

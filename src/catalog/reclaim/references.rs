@@ -1,6 +1,8 @@
-//! Background check of whether any object refers to the extents that this node cannot fetch or hand off.
+//! The reference checker for stranded extents, which are extents that this node cannot fetch or
+//! hand off.
 //!
-//! The check separates lost data from the remains of failed PUTs. It deletes nothing.
+//! It checks whether any object references them, to distinguish lost data from the remains of
+//! failed PUTs. It deletes nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,17 +22,17 @@ use super::unref::Holding;
 /// The shortest time between two checks of the same extent.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
-/// Repeated checks take at most one part in this many of the time.
+/// The factor by which the pause between rechecks exceeds the duration of a recheck.
 const RECHECK_TIME_SHARE: u32 = 20;
 
-/// The delay that collects extents which become stranded together into one step.
+/// The delay that batches extents which become stranded at about the same time.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
 
 /// A stranded extent and the result of its last check.
 type Tracked = (StrandedExtent, Option<Reference>);
 
 impl GarbageCollector {
-    /// The worker that checks stranded extents.
+    /// Returns the worker that checks stranded extents.
     #[must_use]
     pub fn reference_checker(&self) -> Worker {
         let step: Step<(Self, Option<Monotonic>)> =
@@ -39,7 +41,8 @@ impl GarbageCollector {
         Worker::new("extent references", first, (self.clone(), None), step)
     }
 
-    /// Checks new extents, and all others too once `recheck_at` has passed: objects are committed and deleted.
+    /// Checks newly stranded extents. Once `recheck_at` has passed, it also rechecks the others,
+    /// because objects may have been committed or deleted.
     async fn check_references(&self, recheck_at: &mut Option<Monotonic>) -> Next {
         let next = Next::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
         let stranded = self.catalog.blobs.stranded_extents();

@@ -1,4 +1,4 @@
-//! Lifecycle rules that move objects to other storage classes.
+//! Lifecycle transitions, which move objects to other storage classes.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::env::UnixMillis;
 use super::handle::GarbageCollector;
 use super::lifecycle::{EXPIRED, FAILURES_MAX, aging, tell_left};
 
-/// Versions that move at once: clients are to feel nothing.
+/// The number of concurrent transitions. It is low to limit the impact on clients.
 const AT_ONCE: usize = 2;
 
-/// The class to which a version is to be moved by now.
+/// Returns the storage class to which a version is due to move, if any.
 fn is_due(
     bucket: &BucketRecord,
     listed: &(ListedVersion, Rank),
@@ -28,7 +28,7 @@ fn is_due(
 }
 
 impl GarbageCollector {
-    /// Moves those of these versions whose time has come.
+    /// Moves each version whose transition is due.
     pub(super) async fn move_all(
         &self,
         bucket: &BucketRecord,
@@ -62,7 +62,7 @@ impl GarbageCollector {
     ) -> Result<(), CatalogError> {
         match self.catalog.move_to_class(bucket, version, class).await {
             Ok(()) => EXPIRED.with_label_values(&["moved"]).inc(),
-            // It was written anew, or is gone: the next look judges what stands then.
+            // The version was overwritten or deleted. The next scan evaluates the new state.
             Err(
                 CatalogError::ConditionFailed
                 | CatalogError::NoSuchKey

@@ -1,14 +1,18 @@
-//! Bytes that lost their name: what a replaced head, part or upload no longer names is noted in
-//! the batch that replaces it. The collector looks later whether anything else of the
-//! same key names it, and frees it if not.
+//! The garbage collection queue. When a write drops a reference to an extent, the same batch queues
+//! that extent. The collector later checks whether another row of the same key references the
+//! extent, and frees it otherwise.
 //!
-//! What names an extent: the head of its object, a version of it that is a row, a part that was not
-//! taken back, and an upload that is being completed. An extent belongs to one key and was named by
-//! one write of it, so also by one version only. That one need not have the name that a head gives
-//! it: a write that was overtaken begins again with a higher one, and an owner that took in the
-//! first is not told. The bytes of parts may be named by several versions: an upload that was
-//! completed twice, with other parts before anybody was told of the first, is two objects. A version may name bytes
-//! that are younger than itself, if they were stored anew in another storage class.
+//! An extent can be referenced by its object record, by a noncurrent version, by a part that has
+//! not been deleted, or by an upload that is being completed. An extent belongs to one key and was
+//! committed by one write, so normally only one version references it. There are three
+//! complications:
+//!
+//! - The version's name may differ from the name in an object record. A write that loses a race is
+//!   retried with a higher name, and a replica that accepted the first attempt is not notified.
+//! - Several versions may reference the extents of a part. An upload that is completed twice with
+//!   different parts, before the first completion is acknowledged, produces two objects.
+//! - A version may reference extents that are newer than itself, if it was moved to another storage
+//!   class.
 
 use std::collections::BTreeMap;
 
@@ -30,21 +34,21 @@ use crate::ring::Partition;
 use crate::store::{Batch, Family};
 use crate::types::{Code, ExtentId, UploadId};
 
-/// How a head names an extent.
+/// The role of an extent in the body that references it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::catalog) enum Holding {
-    /// As a piece of its body, placed by its own id.
+    /// A piece of the body, placed by its own ID.
     #[serde(rename = "o")]
     Own,
-    /// As its whole body, placed with the object.
+    /// The entire body, stored on the replicas of the object record.
     #[serde(rename = "a")]
     Attached,
-    /// As a piece of the list of its extents.
+    /// A piece of the manifest, which lists the body's extents.
     #[serde(rename = "m")]
     Manifest,
 }
 
-/// An extent that something names.
+/// The properties of a referenced extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::catalog) struct Named {
     pub(in crate::catalog) length: u64,
@@ -52,61 +56,63 @@ pub(in crate::catalog) struct Named {
     pub(in crate::catalog) holding: Holding,
 }
 
-/// Extents by id, and how they are named.
+/// Referenced extents by ID.
 pub(in crate::catalog) type Names = BTreeMap<ExtentId, Named>;
 
-/// Which versions of its key may name an extent.
+/// The object versions that may reference an extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::catalog) enum Namers {
-    /// Only this one.
+    /// Only this version.
     #[serde(rename = "v")]
     One(VersionName),
-    /// Only those that were written since.
+    /// Only versions written at or after this time.
     #[serde(rename = "s")]
     Since(HybridTime),
 }
 
-/// A thing that lost its name, or is closed.
+/// The kind of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::catalog) enum Unreferenced {
-    /// An extent is no longer named by a row.
+    /// A row dropped its reference to an extent.
     #[serde(rename = "x")]
     Extent {
         #[serde(rename = "l")]
         length: u64,
         #[serde(rename = "h")]
         holding: Holding,
-        /// It has other owners than the row that named it.
+        /// The erasure code, if any. An erasure-coded extent has a different replica set than the
+        /// row that referenced it.
         #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
         code: Option<Code>,
     },
-    /// An upload was completed or aborted: its parts are to be taken back.
+    /// An upload was completed or aborted, so its parts must be deleted.
     #[serde(rename = "u")]
     Parts,
-    /// A completion was begun: if it is not done by then, it is done.
+    /// A completion was started. The collector finishes it if it is still unfinished when the entry
+    /// is due.
     #[serde(rename = "c")]
     Completing,
-    /// The parts of a closed upload were taken back: at last it goes itself.
+    /// The parts of a closed upload were deleted, so the upload's own row is next.
     #[serde(rename = "g")]
     Upload,
-    /// A version without an id was replaced, and its row is there still.
+    /// A `null` version was replaced, and its row still exists.
     #[serde(rename = "n")]
     Version,
 }
 
-/// A row of [`Family::Unrefs`].
+/// A queue entry, stored in [`Family::Unrefs`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::catalog) struct UnrefRow {
-    /// The thing that it is about.
+    /// The kind of the entry.
     #[serde(rename = "w")]
     pub(in crate::catalog) what: Unreferenced,
-    /// Copies of the row that named it.
+    /// The replication factor of the row that held the reference.
     #[serde(rename = "n")]
     pub(in crate::catalog) n: u8,
-    /// When that changed.
+    /// The time at which the entry was queued.
     #[serde(rename = "s")]
     pub(in crate::catalog) since: HybridTime,
-    /// Which versions may name an extent; any, if it is not said.
+    /// The versions that may reference the extent. `None` means any version.
     #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
     pub(in crate::catalog) namers: Option<Namers>,
 }
@@ -116,17 +122,18 @@ impl Format for UnrefRow {
     const NUMBER: u16 = 1;
 }
 
-/// The key of an [`UnrefRow`]: all of one object lie together.
+/// The key of an [`UnrefRow`]. The entries of one object are adjacent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::catalog) struct UnrefName {
     pub(in crate::catalog) partition: Partition,
     pub(in crate::catalog) object: ObjectName,
-    /// The extent's, upload's or version's id.
+    /// The ID of the extent, upload or version.
     pub(in crate::catalog) id: [u8; 16],
 }
 
 impl UnrefName {
-    /// Partition, routing key and object key with their lengths, id.
+    /// Encodes the key: the partition, the length-prefixed routing key, the length-prefixed object
+    /// key, and the ID.
     pub(in crate::catalog) fn key(&self) -> Bytes {
         let ObjectName { routing, sort } = &self.object;
         let mut key = BytesMut::with_capacity(24 + routing.len() + sort.len());
@@ -154,7 +161,7 @@ impl UnrefName {
     }
 }
 
-/// The extents that a body names.
+/// Returns the extents that a body references.
 pub(super) fn names_of_place(place: &BodyPlace) -> Names {
     let named = |extents: &[ExtentRef], holding| {
         let named = |extent: &ExtentRef| {
@@ -171,33 +178,34 @@ pub(super) fn names_of_place(place: &BodyPlace) -> Names {
     }
 }
 
-/// The extents that a head names.
+/// Returns the extents that an object record references.
 pub(in crate::catalog) fn names_of_head(row: &ObjectRow) -> Names {
     row.object.as_ref().map(|object| names_of_place(&object.body)).unwrap_or_default()
 }
 
-/// The body that a row of the uploads table names.
+/// Returns the body that a row of the uploads table references.
 pub(super) fn place_of_upload(row: &UploadRow) -> Option<&BodyPlace> {
     match &row.kind {
         UploadKind::Part { body, .. } => Some(body),
         UploadKind::Upload { state: UploadState::Completing { head, .. }, .. } => Some(&head.body),
-        // A completed upload's object has a head of its own, or had.
+        // After completion, the object record holds the references.
         UploadKind::Upload { .. } | UploadKind::Gone => None,
     }
 }
 
-/// The extents that a version names which is a row.
+/// Returns the extents that a version row references.
 pub(in crate::catalog) fn names_of_version(row: &VersionRow) -> Names {
     let object = row.kept.as_ref().and_then(|kept| kept.object.as_ref());
     object.map(|object| names_of_place(&object.body)).unwrap_or_default()
 }
 
-/// The extents that a row of the uploads table names.
+/// Returns the extents that a row of the uploads table references.
 pub(in crate::catalog) fn names_of_upload(row: &UploadRow) -> Names {
     place_of_upload(row).map(names_of_place).unwrap_or_default()
 }
 
-/// The extents that a change takes the name of: named before, or by the incoming record, and not after.
+/// Returns the extents that the previous or the incoming record references, but the merged record
+/// does not.
 pub(in crate::catalog) fn dropped(before: Names, incoming: Names, after: &Names) -> Names {
     let mut dropped = before;
     dropped.extend(incoming);
@@ -209,7 +217,7 @@ fn decoded<T: Format>(
     change: &Change<'_>,
     names: impl Fn(&T) -> Names,
 ) -> Result<(Option<T>, T, Names), ReplicationError> {
-    // What a record named that rotted here is noted by the other owners.
+    // If the previous record is corrupt on this node, the other replicas queue its extents.
     let before = change.before.and_then(|before| decode_format::<T>(before).ok());
     let after = decode_format::<T>(change.after)?;
     let incoming = if change.incoming == change.after {
@@ -222,12 +230,13 @@ fn decoded<T: Format>(
     Ok((before, after, lost))
 }
 
-/// No version is older than this that names bytes of these heads, whatever it was called when it was
-/// decided: no write tries a name that is lower than one it tried before.
+/// Returns a lower bound on the time of any version that references the extents of these records.
+/// The bound holds for whichever name was committed, because a retried write never uses a lower
+/// name.
 fn named_since(before: Option<&ObjectRow>, incoming: &ObjectRow) -> HybridTime {
     let since = |row: &ObjectRow| {
         let name = HybridTime(Lineup::of(row)?.name.not_before());
-        // An upload is completed by whoever comes to it: each begins with a name of its own.
+        // Any node may complete an upload, and each node picks its own version name.
         let upload = row.object.as_ref()?.upload;
         Some(upload.map_or(name, |upload| name.min(started(upload))))
     };
@@ -243,10 +252,10 @@ fn is_closed(row: &UploadRow) -> bool {
     matches!(state, UploadState::Aborted | UploadState::Completed { .. })
 }
 
-/// Adds to the batch of a change what loses its name by it.
+/// Adds a queue entry to `batch` for everything that `change` leaves unreferenced or closes.
 ///
 /// # Errors
-/// If a record cannot be read.
+/// Returns an error if a record cannot be decoded.
 pub(in crate::catalog) fn note_unrefs(
     change: &Change<'_>,
     now: HybridTime,
@@ -266,7 +275,7 @@ pub(in crate::catalog) fn note_unrefs(
     let (object, lost, namers) = if is_upload(change) {
         let (before, after, lost) = decoded::<UploadRow>(change, names_of_upload)?;
         let Some((sort, upload)) = upload_part_of(&change.row.sort) else {
-            return Err(ReplicationError::Damaged("no upload's key".into()));
+            return Err(ReplicationError::Damaged("invalid row key in the uploads table".into()));
         };
         let object = ObjectName { routing, sort };
         if is_closed(&after) && !before.as_ref().is_some_and(is_closed) {
@@ -274,12 +283,12 @@ pub(in crate::catalog) fn note_unrefs(
         } else if is_completing(&after) && !before.as_ref().is_some_and(is_completing) {
             put(&object, *upload.as_bytes(), (Unreferenced::Completing, None))?;
         }
-        // No version that was made of it is older.
+        // No version completed from the upload is older than the upload.
         (object, lost, Namers::Since(started(upload)))
     } else if change.row.table == TableId::Versions {
         let (before, _, lost) = decoded::<VersionRow>(change, names_of_version)?;
         let Some((sort, name)) = version_of(&change.row.sort) else {
-            return Err(ReplicationError::Damaged("no version's key".into()));
+            return Err(ReplicationError::Damaged("invalid row key in the versions table".into()));
         };
         let incoming = match lost.is_empty() {
             true => None,
@@ -302,7 +311,7 @@ pub(in crate::catalog) fn note_unrefs(
         if let Some(name) = forgotten.filter(|_| has_versions) {
             put(&object, name.to_bytes(), (Unreferenced::Version, None))?;
         }
-        // A version that became a row names its bytes there.
+        // If the previous version was moved to its own row, that row now holds the references.
         let is_kept =
             before.is_some_and(|before| after.is_some_and(|after| after.kept == Some(before.name)));
         let namers = match before {
@@ -326,7 +335,7 @@ fn damaged(error: &dyn std::fmt::Display) -> ReplicationError {
     ReplicationError::Damaged(error.to_string())
 }
 
-/// The upload that an id of an [`UnrefName`] names.
+/// Converts the ID of an [`UnrefName`] to an upload ID.
 pub(in crate::catalog) fn upload_id(id: [u8; 16]) -> UploadId {
     UploadId::from_bytes(id)
 }

@@ -1,4 +1,4 @@
-//! Extents lose their names, and that is noted.
+//! Tests for the detection of dropped references and for the keys of the garbage collection queue.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,7 @@ proptest! {
 
 #[test]
 fn a_write_that_lost_drops_what_it_brought() {
-    // It was held already, and stays.
+    // The stored record wins the merge.
     let lost = dropped(names(&[1]), names(&[2]), &names(&[1]));
 
     assert_eq!(lost, names(&[2]));
@@ -109,17 +109,17 @@ fn lost_bytes_are_looked_for_in_all_versions_that_may_have_them() {
     };
     let version = |order: u64| {
         let VersionId::Named(name) = format!("{order:016x}{:016x}", 3).parse().unwrap() else {
-            panic!("a version without a name")
+            panic!("expected a named version")
         };
         let lineup = Lineup::of(&unversioned).map(|lineup| Lineup { name, ..lineup });
         ObjectRow { lineup, ..unversioned.clone() }
     };
     let marker = ObjectRow { object: None, ..version(2) };
 
-    // One that was overtaken began again with a higher name.
+    // A write that lost a race was retried with a higher name.
     assert_eq!(named_since(Some(&version(9)), &version(12)), HybridTime(9));
     assert_eq!(named_since(Some(&version(9)), &version(5)), HybridTime(5));
-    // It may have begun before the bucket had versions.
+    // The write may have started before versioning was enabled.
     assert_eq!(named_since(Some(&unversioned), &version(9)), HybridTime(0));
     assert_eq!(named_since(Some(&marker), &version(9)), HybridTime(9));
 }
