@@ -1,4 +1,4 @@
-//! Giving an upload up.
+//! The abort operation of multipart uploads.
 
 use std::time::Duration;
 
@@ -11,16 +11,17 @@ use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
 
-/// Pauses between two looks whether a completion has come to its end.
+/// The initial and the maximum interval for polling a concurrent completion.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(1);
 
 impl Uploads<'_> {
-    /// Gives an open upload up. No object is made of it any more, unless the bucket is sloppy.
+    /// Aborts an open upload. After a successful abort the upload cannot be completed, unless the
+    /// bucket uses a sloppy quorum.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchUpload`] if it is not open; [`CatalogError::Unavailable`] if an object may be made
-    /// of it yet.
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open, or
+    /// [`CatalogError::Unavailable`] if a concurrent completion may still create the object.
     pub async fn abort(
         self,
         bucket: &BucketRecord,
@@ -32,10 +33,10 @@ impl Uploads<'_> {
             return Err(CatalogError::NoSuchUpload);
         };
         if matches!(state, UploadState::Completing { .. })
-            // It was to be completed first, and somebody may have been told that it is.
+            // The completion came first and may have been acknowledged, so finish it.
             && let Err(error) = Box::pin(self.go_on(bucket, key, upload, None)).await
         {
-            // Whether its object was made may be unknown for ever; that it is closed is certain then.
+            // The upload may be closed even though it is unknown whether its object was created.
             let (row, _) = self.read_upload(bucket, key, upload).await?;
             if is_completing(&row) {
                 return Err(error);
@@ -55,8 +56,8 @@ impl Uploads<'_> {
         }
     }
 
-    /// Whether no object was made of an upload that was just aborted, nor will be. A completion may have come
-    /// first: what stands is what is answered.
+    /// Returns whether the abort that was just written took effect, so that no object was or will
+    /// be created. A concurrent completion may have won, and the response must reflect that.
     async fn is_given_up(
         &self,
         bucket: &BucketRecord,
@@ -74,15 +75,16 @@ impl Uploads<'_> {
             if row.conditional.values().all(|progress| *progress == Progress::Failed) {
                 return Ok(true);
             }
-            // The gateway that makes it marks the upload afterwards, or dies before that.
+            // The completing gateway marks the upload only after it creates the object, and may
+            // crash in between.
             let standing = self.standing_head(bucket, key).await?;
             if standing.is_some_and(|head| head.upload == Some(upload)) {
                 return Ok(false);
             }
             if clock.monotonic() >= until {
                 let reason = format!(
-                    "a completion of upload {upload} on a condition was begun, and none can tell whether it has \
-                     made the object or will: look at the key"
+                    "cannot abort upload {upload}: a conditional completion was started and its \
+                     outcome is unknown; check whether the object exists"
                 );
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
             }

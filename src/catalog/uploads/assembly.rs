@@ -1,4 +1,5 @@
-//! The object of a completed upload is put together of the parts that its client names, as they were uploaded.
+//! Assembly of a multipart object. It validates the parts that the client lists and builds the
+//! object's metadata from them, without copying data.
 
 use crate::blob::ExtentRef;
 use crate::catalog::checksum::{Checksum, apart};
@@ -17,22 +18,22 @@ use super::handle::Uploads;
 use super::parts::{NamedPart, StoredPart};
 use super::whole_checksum::{WholeChecksum, whole_checksum};
 
-/// Every part but the last has at least so many bytes (S3 user guide, multipart limits).
+/// The minimum size of every part except the last (S3 user guide, multipart limits).
 const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
 
-/// Objects of more parts keep no checksum of each.
+/// The maximum number of parts for which per-part checksums are stored.
 const PARTS_WITH_CHECKSUMS_MAX: usize = 64;
 
-/// The request of a client that completes an upload.
+/// A client's request to complete an upload.
 #[derive(Clone, Debug, Default)]
 pub struct Completion {
-    /// The parts that the object is made of, in their order.
+    /// The parts of the object, in ascending order.
     pub parts: Vec<NamedPart>,
-    /// The client's demand on the checksum of the whole object.
+    /// The expected checksum of the complete object.
     pub checksum: Option<WholeChecksum>,
-    /// The client's demand on the object that stands under the key.
+    /// The precondition on the key's current object.
     pub condition: WriteCondition,
-    /// The client's own key, if it came with the request.
+    /// The customer-provided key (SSE-C), if the request has one.
     pub clients_key: Option<WrappingKey>,
 }
 
@@ -43,8 +44,8 @@ impl From<Vec<NamedPart>> for Completion {
 }
 
 impl Uploads<'_> {
-    /// Checks what the client names against what was uploaded and makes the head of it; the
-    /// extents of its body are still to be placed.
+    /// Validates the listed parts against the stored parts. Returns the object's metadata and its
+    /// extents, which the caller must still place in the body.
     pub(super) async fn assemble(
         &self,
         bucket: &BucketRecord,
@@ -94,7 +95,8 @@ impl Uploads<'_> {
             class: object.class.unwrap_or_default(),
             encryption,
         };
-        // The bytes count towards quotas already, as parts of an open upload.
+        // The data already counts towards quotas as parts of an open upload, so only the object is
+        // added.
         self.catalog.let_in(bucket, Amount::one(0)).await?.done();
         Ok((live, extents))
     }
@@ -119,7 +121,7 @@ impl Uploads<'_> {
     }
 }
 
-/// Whether a repeated completion names the parts that the object was made of.
+/// Checks that a retried completion lists the same parts as the completed object.
 pub(super) fn same_parts(live: &LiveObject, named: &[NamedPart]) -> Result<(), CatalogError> {
     if named.len() != live.parts.len() {
         return Err(CatalogError::InvalidPart { part: named.last().map_or(0, |part| part.number) });
@@ -139,7 +141,7 @@ fn facts_of(part: &PartSummary) -> PartFacts {
     PartFacts::new(part.number, part.size, part.checksums.clone())
 }
 
-/// The stored parts that a completion names, in its order.
+/// Returns the stored parts that a completion lists, in the listed order.
 fn choose_parts(
     stored: Vec<StoredPart>,
     named: &[NamedPart],

@@ -1,28 +1,35 @@
-//! Completing a multipart upload: one object made of its parts.
+//! Completion of multipart uploads.
 //!
-//! # What can go wrong, and what answers it
-//! - *The gateway dies between the two steps.* What is to be made was written down first: a
-//!   repeated completion, an abort, or the collector makes it.
-//! - *A completion is repeated after a later write of the key.* The head that stands tells: it was
-//!   not there when the completion began, or is stamped above its beginning. The object counts as
-//!   made and overwritten, and the later write stays.
-//! - *What stood before has other tags or headers since.* It is still what stood before: heads are told
-//!   apart by the write that brought their bytes.
-//! - *The bucket is sloppy, and one owner has not heard.* Whether a completion found half done went
-//!   further is asked of the owners themselves, a majority of them.
-//! - *Two nodes finish one completion in a strong bucket.* The round that writes the head sees what
-//!   stands: the object itself, or what stood before the completion began, and only that is replaced.
-//! - *Something else stands by then.* Whoever began the completion replaces that too, unless the upload
-//!   was marked meanwhile. Who found it begun cannot tell whether the object was made and overwritten:
-//!   it makes none, closes the upload, and says that the outcome is unknown, then and ever after.
-//! - *The object was made and deleted, and that is purged by then.* Nothing stands, as if it had never
-//!   been made. Who found the completion begun writes it as of that beginning: the owners closed that
-//!   time before they purged anything of it, and refuse.
-//! - *Something newer stands on one owner alone.* Reads bring it to the others; until it is there, who
-//!   found the completion begun makes nothing.
-//! - *Another completion, or an abort, closes the upload while the parts are put together.* Their
-//!   bytes are kept for the read grace; whoever takes longer reads them again, and what stands
-//!   after the first step is what is made.
+//! A completion has two steps. It first records the intended object in the upload's row. It then
+//! writes the object record and marks the upload as completed. The *base* is the write that was
+//! current under the key at the first step. A request *resumes* a completion if another request
+//! took the first step.
+//!
+//! # Failure cases
+//! - *The gateway crashes between the two steps.* The intent is durable, so a retried completion,
+//!   an abort or the collector finishes it.
+//! - *A completion is retried after a later write of the key.* The current object record differs
+//!   from the base, or has a later timestamp than the first step. The object counts as created and
+//!   overwritten, and the later write is retained.
+//! - *The tags or headers of the base have changed.* It still counts as the base, because object
+//!   records are identified by the write that stored their data.
+//! - *The bucket uses a sloppy quorum, and one replica is stale.* A resumed completion reads from a
+//!   majority of the replicas, without fallback nodes, to learn how far it got.
+//! - *Two nodes finish one completion in a strong bucket.* The Paxos round that writes the object
+//!   record sees the current value. It replaces only the base, and detects an object that was
+//!   already created.
+//! - *Another write has replaced the base.* The original request replaces that write too, unless
+//!   the upload was marked in the meantime. A resuming request cannot determine whether the object
+//!   was created and overwritten. It creates no object and closes the upload, and this and all
+//!   later responses report an unknown outcome.
+//! - *The object was created and deleted, and the tombstone was purged.* The key looks as if it had
+//!   never been written. A resuming request therefore writes with the start time of the first step.
+//!   The replicas fenced that time before they purged the tombstone, so they reject the write.
+//! - *A newer write exists on only one replica.* Read repair spreads it to the others. Until then,
+//!   a resuming request creates no object.
+//! - *Another completion or an abort closes the upload during assembly.* The parts' extents are
+//!   retained for the read grace period, and a slower request reads the parts again. The state that
+//!   results from the first step determines which object is created.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -48,19 +55,19 @@ use super::handle::Uploads;
 use super::standing::StandingHead;
 use super::whole_checksum::same_checksum;
 
-/// Attempts to put parts together before their bytes could be taken back.
+/// The maximum number of attempts to assemble the parts before their extents could be collected.
 const ASSEMBLIES_MAX: usize = 3;
 
-/// Whether a completion was begun by this request.
+/// Whether this request started the completion or resumes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
-    /// It was.
+    /// This request took the first step.
     First,
-    /// It was found begun.
+    /// Another request took the first step.
     Again,
 }
 
-/// An upload as it was started.
+/// The properties that an upload was created with.
 #[derive(Clone, Debug)]
 pub(super) struct Started {
     pub(super) initiated: UnixMillis,
@@ -68,7 +75,7 @@ pub(super) struct Started {
 }
 
 impl Started {
-    /// The upload in that state.
+    /// Returns the upload's row contents for `state`.
     pub(super) fn come_to(self, state: UploadState) -> UploadKind {
         UploadKind::Upload { initiated: self.initiated, object: self.object, state }
     }
@@ -79,23 +86,27 @@ struct Begun {
     upload: UploadId,
     attempt: Attempt,
     started: Started,
-    /// The object that is to be made.
+    /// The object to create.
     live: LiveObject,
-    /// The write that had brought what stood under the key before.
+    /// The write that was current under the key at the first step.
     base: Option<Order>,
-    /// When the first step was taken.
+    /// The HLC timestamp of the first step.
     stamp: Stamp,
 }
 
 impl Uploads<'_> {
-    /// Makes an object of parts, if what stands under the key is as the client demands; repeated, it returns the
-    /// same.
+    /// Creates an object from the upload's parts if the request's precondition holds. A retry
+    /// returns the same result.
     ///
     /// # Errors
-    /// [`CatalogError::InvalidPart`], [`CatalogError::InvalidPartOrder`],
-    /// [`CatalogError::PartTooSmall`], [`CatalogError::NoSuchUpload`], or unavailable;
-    /// [`CatalogError::ChecksumMismatch`], or [`CatalogError::Refused`] if the checksum cannot be verified.
-    /// If the condition does not hold, those of [`Catalog::put_object`]: the upload then stays open.
+    /// - [`CatalogError::InvalidPart`], [`CatalogError::InvalidPartOrder`] or
+    ///   [`CatalogError::PartTooSmall`] if the part list is invalid.
+    /// - [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
+    /// - [`CatalogError::ChecksumMismatch`] if the checksum differs, or [`CatalogError::Refused`]
+    ///   if it cannot be verified.
+    /// - [`CatalogError::Unavailable`] if too few replicas respond.
+    /// - The errors of [`Catalog::put_object`](crate::catalog::Catalog::put_object) if the
+    ///   precondition fails. The upload then stays open.
     pub async fn complete(
         self,
         bucket: &BucketRecord,
@@ -123,7 +134,7 @@ impl Uploads<'_> {
                 Ok(PutReceipt { head: ObjectHead { version, ..head.head(key, modified) }, served })
             }
             UploadState::Completing { head, .. } => {
-                probe::sometimes("a completion is taken up again");
+                probe::sometimes("a completion is resumed");
                 same_parts(&head, &asked.parts)?;
                 same_checksum(&head.all_checksums(), asked.checksum.as_ref())?;
                 let made = Box::pin(self.go_on(bucket, key, upload, None)).await;
@@ -141,8 +152,8 @@ impl Uploads<'_> {
         }
     }
 
-    /// The answer to a completion whose object was made before. If that cannot be read, the outcome is
-    /// unknown to the client, and never that nothing was done.
+    /// Builds the response for a completion whose object was already created. If a read fails, the
+    /// error reports an unknown outcome and never claims that nothing was changed.
     pub(super) async fn made_before(
         &self,
         bucket: &BucketRecord,
@@ -152,7 +163,7 @@ impl Uploads<'_> {
         let unknown = CatalogError::after_a_durable_step;
         let standing = self.standing_head(bucket, key).await.map_err(unknown)?;
         let own = standing.filter(|head| head.upload == live.upload);
-        // If it was overwritten or deleted since, nobody knows when it was made.
+        // If the object has since been overwritten or deleted, its creation time is unknown.
         let now = self.catalog.coordinator.site().clock.wall();
         let modified = own.map_or(now, |head| head.modified);
         let served = Served { level: bucket.level, degraded: false };
@@ -160,7 +171,7 @@ impl Uploads<'_> {
         Ok(PutReceipt { head: ObjectHead { version, ..live.head(key, modified) }, served })
     }
 
-    /// Marks an upload whose object is there.
+    /// Marks an upload as completed after its object was created.
     pub(super) async fn mark_completed(
         &self,
         bucket: &BucketRecord,
@@ -176,7 +187,7 @@ impl Uploads<'_> {
         self.write_upload(bucket, &row, kind, begun).await.map(drop)
     }
 
-    /// The first step: writes down what is to be made.
+    /// Performs the first step, which records the intended object in the upload's row.
     async fn begin_completion(
         &self,
         bucket: &BucketRecord,
@@ -186,11 +197,11 @@ impl Uploads<'_> {
         asked: &Completion,
     ) -> Result<UploadRow, CatalogError> {
         let clock = &self.catalog.coordinator.site().clock;
-        // The shortest read grace is several times that.
+        // The minimum read grace period is several times this timeout.
         let in_time = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLIES_MAX {
             let read = clock.monotonic();
-            // Before a list of its extents is stored.
+            // Take the start time before a manifest is stored.
             let begun = self.catalog.coordinator.site().beginning();
             let (live, extents) =
                 self.assemble(bucket, key, upload, &started.object, asked).await?;
@@ -203,15 +214,15 @@ impl Uploads<'_> {
             let state = UploadState::Completing { head: Box::new(live), base, aborted: false };
             let (row, kind) = (upload_row(bucket, key, upload), started.come_to(state));
             let (written, _) = self.write_upload(bucket, &row, kind, begun).await?;
-            probe::crash_point("completion written down, object not made");
+            probe::crash_point("completion recorded, object not created");
             return Ok(written);
         }
-        let reason = "the parts could not be put together in time".to_owned();
+        let reason = "assembling the parts timed out".to_owned();
         Err(CatalogError::SlowDown { reason })
     }
 
-    /// Goes on with a completion that was begun: by this request, which then hands over the row that it has
-    /// `written`, or by another.
+    /// Continues a completion after its first step. `written` is the row that this request wrote,
+    /// or `None` if another request took the first step.
     pub(in crate::catalog) async fn go_on(
         &self,
         bucket: &BucketRecord,
@@ -225,7 +236,8 @@ impl Uploads<'_> {
             Attempt::Again => by_its_owners(bucket),
         };
         let (found, served) = self.read_upload(&asked, key, upload).await?;
-        // Others may have gone on, or begun too: all make what the rows merge to.
+        // Other requests may have started or continued a completion. All of them follow the merged
+        // row.
         let row = match written {
             Some(written) => written.merge(found),
             None => found,
@@ -252,8 +264,8 @@ impl Uploads<'_> {
         }
     }
 
-    /// Closes an upload that was given up while its completion was on its way. The client was told that it is
-    /// given up, so no object is made any more; one that was made in time stays.
+    /// Closes an upload that was aborted concurrently with its completion. The abort may have been
+    /// acknowledged, so no object is created. An object that was already created is retained.
     async fn close_aborted(
         &self,
         bucket: &BucketRecord,
@@ -261,7 +273,7 @@ impl Uploads<'_> {
         asked: &BucketRecord,
         begun: Begun,
     ) -> Result<PutReceipt, CatalogError> {
-        probe::sometimes("a completion finds that it was given up");
+        probe::sometimes("a completion finds that the upload was aborted");
         let standing = self.standing_head(asked, key).await?;
         let is_made = standing.is_some_and(|head| head.upload == Some(begun.upload))
             || self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some();
@@ -275,8 +287,8 @@ impl Uploads<'_> {
         Ok(receipt)
     }
 
-    /// The second step: makes the object, unless that was done already, and marks the upload.
-    /// The head is read as of the bucket `asked`.
+    /// Performs the second step: creates the object unless it already exists, and marks the upload.
+    /// The object record is read at the consistency level of `asked`.
     async fn make_object(
         &self,
         bucket: &BucketRecord,
@@ -293,13 +305,14 @@ impl Uploads<'_> {
                 let modified = if head.upload == Some(begun.upload) {
                     head.modified
                 } else {
-                    // It was made, and then overwritten or deleted by a later request.
+                    // The object was created, and a later request overwrote or deleted it.
                     self.catalog.coordinator.site().clock.wall()
                 };
                 PutReceipt { head: begun.live.head(key, modified), served }
             }
             Some(head) if is_unclear(bucket, &head, &begun) => {
-                let reason = "what stands there is not on enough owners yet".to_owned();
+                let reason = "the current object record is not yet stored on a quorum of replicas"
+                    .to_owned();
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
             }
             head => {
@@ -312,17 +325,17 @@ impl Uploads<'_> {
                 self.unless_too_late(bucket, key, &begun, made).await?
             }
         };
-        probe::crash_point("object made, upload not marked");
+        probe::crash_point("object created, upload not marked");
         let Begun { upload, started, live, .. } = begun;
-        // Nobody is told that it is made before: another request for the same may be on its way, and would make
-        // it once more above what is written from then on.
+        // Mark the upload before responding. Otherwise an in-flight retry could create the object
+        // again and overwrite later writes.
         self.mark_completed(bucket, key, upload, started, live, &receipt)
             .await
             .map_err(CatalogError::after_a_durable_step)?;
         Ok(receipt)
     }
 
-    /// Makes the object unless it was made.
+    /// Creates the object in a Paxos round, unless it was already created.
     async fn make_in_round(
         &self,
         bucket: &BucketRecord,
@@ -337,25 +350,28 @@ impl Uploads<'_> {
                 Err(CatalogError::Superseded) => {
                     return self.made_before(bucket, key, &begun.live).await;
                 }
-                // Not this time.
+                // This attempt wrote nothing, so retry.
                 Err(CatalogError::Overtaken) if site.clock.monotonic() < until => {
-                    probe::sometimes("a completion is overtaken by another write");
+                    probe::sometimes("a completion loses a race with another write");
                     self.catalog.pause_after_overtaking().await;
                     continue;
                 }
                 Err(CatalogError::ConditionFailed) if site.clock.monotonic() < until => {}
-                // No condition of the client's.
+                // The failed condition is internal, so it must not be reported as a failed client
+                // precondition.
                 Err(CatalogError::ConditionFailed) => {
-                    let reason = "the key was written again and again meanwhile".to_owned();
+                    let reason =
+                        "the key was overwritten repeatedly during the completion".to_owned();
                     return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
                 }
                 made => {
                     let made = self.unless_too_late(bucket, key, begun, made).await;
-                    // The object is written down already: others may make it yet.
+                    // The intent is already recorded, so another request may still create the
+                    // object.
                     return made.map_err(CatalogError::after_a_durable_step);
                 }
             }
-            probe::sometimes("a completion finds something else than stood when it began");
+            probe::sometimes("a completion finds that its base was replaced");
             if begun.attempt == Attempt::Again {
                 if self.catalog.version_made_of(bucket, key, &begun.live).await?.is_some() {
                     return self.made_before(bucket, key, &begun.live).await;
@@ -363,11 +379,12 @@ impl Uploads<'_> {
                 self.mark_overtaken(bucket, key, begun).await?;
                 return Err(nobody_can_tell(begun.upload));
             }
-            // Before the upload is read: what is written after somebody else was told that the object is
-            // made must not be taken for what it replaces.
+            // Read the object record before the upload. Otherwise a write that follows another
+            // request's acknowledged completion could be mistaken for the base.
             let standing = self.standing_head(bucket, key).await?.map(|head| head.order);
             let (row, served) = self.read_upload(bucket, key, begun.upload).await?;
-            // Somebody else went on with it, and made the object: who could not tell made none.
+            // Another request finished the completion and created the object. With `overtaken` set,
+            // it would have created none.
             if let UploadKind::Upload {
                 state: UploadState::Completed { head, modified, overtaken: false },
                 ..
@@ -379,7 +396,7 @@ impl Uploads<'_> {
         }
     }
 
-    /// Makes the object if `base` stands.
+    /// Creates the object if `base` is still the current write.
     async fn replace_base(
         &self,
         bucket: &BucketRecord,
@@ -388,8 +405,9 @@ impl Uploads<'_> {
         base: Option<Order>,
     ) -> Result<PutReceipt, CatalogError> {
         let live = begun.live.clone();
-        // Where every write stays, the object may be made whatever stands. But who found its completion
-        // begun does not know what became of it, nor whether versions were kept then.
+        // A versioned bucket retains every write, so the base does not matter there. A resuming
+        // request still needs the base, because it knows neither the outcome of the first attempt
+        // nor whether versioning was enabled at the time.
         let needs_base = !bucket.is_versioned() || begun.attempt == Attempt::Again;
         let new = NewHead { object: Some(begun.live.clone()), ..NewHead::default() };
         let make = move |standing: Option<&ObjectRow>, _: &Bytes| {
@@ -403,8 +421,9 @@ impl Uploads<'_> {
         };
         let since = match base {
             None if needs_base => self.since_where_nothing_stands(begun),
-            // No version may seem older than the parts that it is made of, whatever this node's clock says. What
-            // is to be made was written down after them, and stamped by an owner with the right time.
+            // A version must not appear older than its parts, even if this node's clock is wrong.
+            // The intent was recorded after the parts and timestamped by a replica with a correct
+            // clock.
             _ => {
                 let now = self.catalog.coordinator.site().now();
                 now.max(started(begun.upload)).max(begun.stamp.time)
@@ -413,8 +432,10 @@ impl Uploads<'_> {
         self.catalog.change_head(bucket, key, Arc::new(make), since).await
     }
 
-    /// When the writing of an object began, where nothing stands. Who found its completion begun cannot
-    /// tell whether it was made, and purged since: the owners can, if they are told of that beginning.
+    /// Returns the start time for writing the object to a key that has no record.
+    ///
+    /// A resuming request cannot detect that the object was created, deleted and purged. It uses
+    /// the time of the first step, so that the replicas reject the write in that case.
     fn since_where_nothing_stands(&self, begun: &Begun) -> HybridTime {
         match begun.attempt {
             Attempt::First => self.catalog.coordinator.site().now(),
@@ -422,7 +443,8 @@ impl Uploads<'_> {
         }
     }
 
-    /// Closes the upload if the owners refused its object because the completion began too long ago.
+    /// Closes the upload if the replicas rejected its object because the completion started too
+    /// long ago.
     async fn unless_too_late(
         &self,
         bucket: &BucketRecord,
@@ -437,7 +459,7 @@ impl Uploads<'_> {
         made
     }
 
-    /// Closes an upload of which nobody can tell whether its object was made and overwritten.
+    /// Closes an upload when it is unknown whether its object was created and then overwritten.
     async fn mark_overtaken(
         &self,
         bucket: &BucketRecord,
@@ -453,7 +475,8 @@ impl Uploads<'_> {
     }
 }
 
-/// The bucket as it is asked what stands: of a majority of the owners themselves.
+/// Returns the bucket with a consistency level that reads a majority of the replicas, without
+/// fallback nodes.
 fn by_its_owners(bucket: &BucketRecord) -> Cow<'_, BucketRecord> {
     match bucket.level.is_sloppy() {
         true => Cow::Owned(BucketRecord { level: Level::Strict, ..bucket.clone() }),
@@ -461,37 +484,38 @@ fn by_its_owners(bucket: &BucketRecord) -> Cow<'_, BucketRecord> {
     }
 }
 
-/// The answer to a completion that was found begun, when what stood before it is gone: its object may have
-/// been made and overwritten, or deleted.
+/// Returns the error for a resumed completion whose base was replaced. The object may have been
+/// created and then overwritten or deleted.
 pub(super) fn nobody_can_tell(upload: UploadId) -> CatalogError {
     let reason = format!(
-        "none can tell any more whether the object of upload {upload} was made before its key was written \
-         again: look at the key, and upload the object again if it is missed"
+        "cannot determine whether upload {upload} was completed before its key was overwritten; \
+         check the key, and upload the object again if necessary"
     );
     CatalogError::Unavailable { outcome: Outcome::Unknown, reason }
 }
 
-/// Whether what stands was made by that completion, or by a repetition of it.
+/// Returns whether the current object was created by this completion or by a retry of it.
 pub(in crate::catalog) fn is_made_as(standing: Option<&ObjectRow>, live: &LiveObject) -> bool {
     let object = standing.and_then(|row| row.object.as_ref());
     object.is_some_and(|object| object.is_made_as(live))
 }
 
-/// Whether an object was made by a completion already, going by what stands under its key.
+/// Returns whether the current object record shows that the completion has already created its
+/// object.
 fn is_made(bucket: &BucketRecord, head: &StandingHead, begun: &Begun) -> bool {
     if bucket.level.is_sloppy() {
-        // The head before may have been read from an owner that had not heard of the object.
+        // The base may have been read from a stale replica, so also compare timestamps.
         let is_later = Some(head.order) != begun.base && head.stamp > begun.stamp;
         return head.upload == Some(begun.upload) || is_later;
     }
-    // A head on one owner alone is no proof: it could go with that owner. A write that is older than what stood
-    // has replaced nothing: the other is gone.
+    // A record on a single replica is not proof, because it could be lost with that replica. A
+    // write older than the base has not replaced the base; it only shows that the base was lost.
     let is_later = Some(head.order) > begun.base;
     (head.upload == Some(begun.upload) || is_later) && head.held_by == HeldBy::Quorum
 }
 
-/// Whether a completion that was found begun may have made its object, going by what stands on too few
-/// owners to stay: neither can it be told that it was made, nor may it be made again.
+/// Returns whether a resumed completion must wait because a different record is stored on less than
+/// a quorum. In that state the completion can neither report success nor create the object again.
 fn is_unclear(bucket: &BucketRecord, head: &StandingHead, begun: &Begun) -> bool {
     let is_other = Some(head.order) != begun.base && head.upload != Some(begun.upload);
     let is_settled = bucket.level.is_sloppy() || head.held_by == HeldBy::Quorum;

@@ -1,5 +1,5 @@
-//! ETags and checksums of multipart objects, from those of their parts (pure; S3 user guide,
-//! "Checking object integrity").
+//! ETags and checksums of multipart objects, computed from the values of their parts (S3 user
+//! guide, "Checking object integrity"). This module performs no I/O.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,36 +9,37 @@ use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Summin
 use crate::catalog::records::PartFacts;
 use crate::codec::Md5;
 
-/// Why parts do not combine.
+/// An error in combining the ETags or checksums of parts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CompositeError {
-    /// A part's ETag is no MD5 in hexadecimal.
-    #[error("the ETag '{etag}' of a part is no MD5 in hexadecimal")]
+    /// A part's ETag is not a hexadecimal MD5 digest.
+    #[error("part ETag '{etag}' is not a hexadecimal MD5 digest")]
     NoMd5 {
-        /// The ETag.
+        /// The invalid ETag.
         etag: String,
     },
-    /// A part has no checksum of the algorithm, or one of another width.
-    #[error("part {index} (from 0) has no usable {algorithm:?} checksum")]
+    /// A part has no checksum of the algorithm, or its checksum has the wrong length.
+    #[error("the part at index {index} has no valid {algorithm:?} checksum")]
     NoChecksum {
-        /// Which part, in order, from 0.
+        /// The zero-based position of the part.
         index: usize,
-        /// The algorithm.
+        /// The requested algorithm.
         algorithm: ChecksumAlgorithm,
     },
-    /// Only the CRC of a whole can be had from those of its parts.
-    #[error("a {algorithm:?} of all bytes cannot be combined from those of the parts")]
+    /// The algorithm is not a CRC, so a full-object checksum cannot be computed from part
+    /// checksums.
+    #[error("a full-object {algorithm:?} checksum cannot be computed from part checksums")]
     NotLinear {
-        /// The algorithm.
+        /// The requested algorithm.
         algorithm: ChecksumAlgorithm,
     },
 }
 
-/// The ETag of an object made of parts with these ETags (MD5 in hexadecimal, without quotes,
-/// in order): MD5 over the parts' raw MD5s, with `-<parts>` behind it.
+/// Computes the ETag of a multipart object: the MD5 of the parts' raw MD5 digests, followed by
+/// `-<parts>`. `etags` are the parts' unquoted hexadecimal ETags, in order.
 ///
 /// # Errors
-/// [`CompositeError::NoMd5`].
+/// Returns [`CompositeError::NoMd5`] if an ETag is invalid.
 pub(super) fn multipart_etag<'a>(
     etags: impl IntoIterator<Item = &'a str>,
 ) -> Result<String, CompositeError> {
@@ -54,13 +55,13 @@ pub(super) fn multipart_etag<'a>(
     Ok(format!("{}-{parts}", hex::encode(md5.finish())))
 }
 
-/// The checksum of an object made of `parts`, in order.
+/// Computes the checksum of an object that consists of `parts`, in order.
 ///
-/// Composite: the algorithm over the parts' raw checksums, with `-<parts>` behind it. Full
-/// object: the checksum of all bytes, which only CRCs allow.
+/// A composite checksum is the checksum of the parts' raw checksums, followed by `-<parts>`. A
+/// full-object checksum covers all bytes and is available only for CRCs.
 ///
 /// # Errors
-/// [`CompositeError::NoChecksum`], [`CompositeError::NotLinear`].
+/// Returns [`CompositeError::NoChecksum`] or [`CompositeError::NotLinear`].
 pub(super) fn combined_checksum(
     algorithm: ChecksumAlgorithm,
     kind: ChecksumKind,
@@ -86,8 +87,8 @@ pub(super) fn combined_checksum(
     Ok(Checksum { algorithm, kind, value })
 }
 
-/// Whether a client that demands this value means that checksum: some leave out the number of parts
-/// behind a composite one, and S3 takes both.
+/// Returns whether a client's expected value matches `found`. Like S3, it accepts a composite
+/// checksum with or without the `-<parts>` suffix.
 pub(in crate::catalog) fn is_meant(found: &Checksum, demanded: &str) -> bool {
     let short = found.value.rsplit_once('-').filter(|_| found.kind == ChecksumKind::Composite);
     found.value == demanded || short.is_some_and(|(sum, _)| sum == demanded)
@@ -98,7 +99,7 @@ fn raw_sum(algorithm: ChecksumAlgorithm, part: &PartFacts) -> Option<Vec<u8>> {
     STANDARD.decode(&sum.value).ok().filter(|raw| raw.len() == algorithm.width())
 }
 
-/// A CRC's bytes, big-endian, as the number that the arithmetic wants.
+/// Converts the big-endian bytes of a CRC to an integer.
 fn number(raw: &[u8]) -> u64 {
     raw.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
@@ -122,7 +123,7 @@ mod tests {
         Checksum { algorithm, kind: ChecksumKind::FullObject, value }
     }
 
-    /// Parts of these bytes, sent with their checksums.
+    /// Returns one part for each body, with its checksum.
     fn parts<'a>(
         algorithm: ChecksumAlgorithm,
         bodies: impl IntoIterator<Item = &'a [u8]>,
@@ -135,7 +136,7 @@ mod tests {
 
     #[test]
     fn the_etag_is_the_md5_of_the_parts_md5s() {
-        // md5("a"), md5("b"); the result computed with Python's hashlib.
+        // The inputs are md5("a") and md5("b"). The result was computed with Python's hashlib.
         let etag = multipart_etag([
             "0cc175b9c0f1b6a831c399e269772661",
             "92eb5ffee6ae2fec3ad71c777531578f",

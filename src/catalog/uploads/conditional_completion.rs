@@ -1,19 +1,22 @@
-//! Completing a multipart upload if what stands under its key is as the client demands: in strong buckets.
+//! Conditional completion of multipart uploads, which is available in strong buckets only.
 //!
-//! The condition is judged in the round that writes the head, and what is to be made is not written down before:
-//! whoever repeats the request finds the object. The upload only tells that there is such a completion, until it
-//! has made the object or failed.
+//! The condition is evaluated in the Paxos round that writes the object record. Unlike an
+//! unconditional completion, this one does not record the intended object first; a retry detects
+//! the object itself. The upload's row only records that an attempt is in progress, until the
+//! attempt creates the object or fails.
 //!
-//! # What can go wrong, and what answers it
-//! - *A repetition made the object, and it was deleted since.* The upload was marked before anybody was told, and
-//!   is read after the head that the round then demands: what is gone does not come back.
-//! - *The gateway dies before it marks the upload, and another part is sent.* What is made of other parts is
-//!   another object, and the condition is judged as usual.
-//! - *The upload is aborted while the round runs.* The completion is noted in the upload before the upload is looked
-//!   at for the last time. Who aborts marks the upload first and looks for completions then. So the completion sees
-//!   the abort and makes nothing, or the abort sees the completion and waits for its end.
-//! - *The gateway dies while its completion is noted.* Nobody can tell whether the round comes through: an abort is
-//!   answered so, unless the object stands.
+//! # Failure cases
+//! - *A retry created the object, which was then deleted.* The upload was marked before any
+//!   response was sent, and it is read after the object record that the round expects. A deleted
+//!   object is therefore never recreated.
+//! - *The gateway crashes before it marks the upload, and the client uploads another part.*
+//!   Different parts form a different object, and the condition is evaluated as usual.
+//! - *The upload is aborted during the round.* A completion registers its attempt before it reads
+//!   the upload for the last time. An abort marks the upload before it checks for attempts. Either
+//!   the completion sees the abort and creates nothing, or the abort sees the attempt and waits for
+//!   it.
+//! - *The gateway crashes while its attempt is registered.* It is unknown whether the round will
+//!   commit. An abort reports an unknown outcome unless the object exists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,31 +40,32 @@ use super::assembly::Completion;
 use super::completion::{Started, is_made_as, nobody_can_tell};
 use super::handle::Uploads;
 
-/// How many completions on a condition an upload remembers. Few get further than the look at what stands.
+/// The maximum number of conditional attempts recorded per upload. Most failing attempts stop at
+/// the initial check and are not recorded.
 const NOTES_MAX: usize = 256;
 
-/// The object that is to be made.
+/// The object to create and its precondition.
 struct Wanted<'a> {
     upload: UploadId,
     live: &'a LiveObject,
     condition: WriteCondition,
-    /// When the completion began.
+    /// The start time of the completion.
     begun: HybridTime,
 }
 
-/// The note that a completion makes of itself in its upload.
+/// The data with which a completion registers its attempt in the upload's row.
 struct Note {
     row: RowKey,
-    /// The upload as it was found: open.
+    /// The upload in the open state in which it was read.
     upload: UploadKind,
     operation: OperationId,
-    /// When the completion began.
+    /// The start time of the completion.
     begun: HybridTime,
 }
 
 impl Uploads<'_> {
-    /// Makes the object in one step, if what stands is as the condition demands. The upload has so many notes of
-    /// such completions already.
+    /// Creates the object in a single step if the precondition holds. `notes` is the number of
+    /// attempts that the upload has already recorded.
     pub(super) async fn complete_at_once(
         &self,
         bucket: &BucketRecord,
@@ -72,12 +76,15 @@ impl Uploads<'_> {
         asked: Completion,
     ) -> Result<PutReceipt, CatalogError> {
         if notes >= NOTES_MAX {
-            let reason = format!("too many completions of upload {upload} failed: begin another");
+            let reason = format!(
+                "too many conditional completions of upload {upload} have failed; start a new \
+                 upload"
+            );
             return Err(CatalogError::Refused { reason });
         }
         let refusal =
             match self.catalog.check_condition(bucket, key, &asked.condition, Some(upload)).await {
-                // A repetition may have made it, as a version that is not current any more.
+                // A retry may have created the object as a version that is no longer current.
                 Err(refusal @ (CatalogError::ConditionFailed | CatalogError::NoSuchKey))
                     if bucket.is_versioned() =>
                 {
@@ -100,15 +107,16 @@ impl Uploads<'_> {
         let note = Note { row, upload: open, operation, begun };
         let wanted = Wanted { upload, live: &live, condition: asked.condition, begun };
         let receipt = self.make_noted(bucket, key, wanted, note).await?;
-        probe::crash_point("object made in a round, upload not marked");
-        // Nobody is told before: a repetition that is on its way would make it once more.
+        probe::crash_point("object created conditionally, upload not marked");
+        // Mark the upload before responding. Otherwise an in-flight retry could create the object
+        // again.
         self.mark_completed(bucket, key, upload, started, live, &receipt)
             .await
             .map_err(CatalogError::after_a_durable_step)?;
         Ok(receipt)
     }
 
-    /// Makes the object while the upload tells that it may be made.
+    /// Registers the attempt in the upload's row, then tries to create the object.
     async fn make_noted(
         &self,
         bucket: &BucketRecord,
@@ -119,7 +127,8 @@ impl Uploads<'_> {
         let upload = wanted.upload;
         let made = match self.note_progress(bucket, &note, Progress::UnderWay).await {
             Ok(()) => self.make_if(bucket, key, wanted).await,
-            // Whatever became of the note: no round was begun.
+            // No round was started, so no object was created, whether or not the registration was
+            // stored.
             Err(CatalogError::Unavailable { reason, .. }) => {
                 Err(CatalogError::Unavailable { outcome: Outcome::None, reason })
             }
@@ -128,13 +137,13 @@ impl Uploads<'_> {
         if made.as_ref().is_err_and(has_made_nothing)
             && let Err(error) = self.note_progress(bucket, &note, Progress::Failed).await
         {
-            // A client that aborts the upload waits in vain then, and is told that the outcome is unknown.
-            tracing::debug!(%upload, %error, "a completion that failed is not noted so");
+            // A later abort will time out waiting for this attempt and report an unknown outcome.
+            tracing::debug!(%upload, %error, "failed to record the failure of a conditional completion");
         }
         made
     }
 
-    /// Tells in the upload how far the completion has come.
+    /// Records the attempt's progress in the upload's row.
     async fn note_progress(
         &self,
         bucket: &BucketRecord,
@@ -145,14 +154,16 @@ impl Uploads<'_> {
             conditional: BTreeMap::from([(note.operation, progress)]),
             ..UploadRow::new(bucket, note.upload.clone())
         };
-        // As of the beginning: an upload that was taken back and forgotten since does not come back.
+        // Use the completion's start time, so that this write cannot resurrect an upload that was
+        // deleted and purged.
         self.catalog
             .write_current(bucket, &note.row, make, &Bytes::new(), note.begun)
             .await
             .map(drop)
     }
 
-    /// Makes the object where what stands is as the condition demands, unless a repetition of the request did.
+    /// Creates the object if the precondition holds, unless a retry of the request has already
+    /// created it.
     async fn make_if(
         &self,
         bucket: &BucketRecord,
@@ -162,11 +173,13 @@ impl Uploads<'_> {
         let site = self.catalog.coordinator.site();
         let until = self.catalog.patience_ends();
         loop {
-            // Before the upload is read: whoever made the object marked that before anybody was told, so what
-            // was written after it is another head than this.
+            // Read the object record before the upload. A request that creates the object marks the
+            // upload before it responds, so any later write produces a record that differs from
+            // this one.
             let standing = self.catalog.read_head(bucket, key).await?.row;
             let (noted, _) = self.read_upload(bucket, key, upload).await?;
-            // The note was written after all parts, and stamped by an owner with the right time.
+            // The attempt was registered after all parts, and timestamped by a replica with a
+            // correct clock.
             let noted_at = noted.version.stamp.time;
             match noted.kind {
                 UploadKind::Upload {
@@ -179,7 +192,8 @@ impl Uploads<'_> {
                         false => Err(CatalogError::NoSuchUpload),
                     };
                 }
-                // An abort was acknowledged, perhaps, though another completion was begun since.
+                // An abort may have been acknowledged, even if another completion has started
+                // since.
                 UploadKind::Upload {
                     state: UploadState::Aborted | UploadState::Completing { aborted: true, .. },
                     ..
@@ -197,7 +211,7 @@ impl Uploads<'_> {
                 };
             }
             let seen = standing.as_ref().map(ObjectRow::first_write);
-            // Where versions are kept what was made before is found among them.
+            // In a versioned bucket, an object created earlier is found among the versions.
             let may_differ = bucket.is_versioned();
             let new = NewHead { object: Some(live.clone()), ..NewHead::default() };
             let (live_again, condition) = (live.clone(), condition.clone());
@@ -211,11 +225,11 @@ impl Uploads<'_> {
                     false => Err(CatalogError::Overtaken),
                 }
             };
-            // No version may seem older than the parts that it is made of, whatever this node's clock says.
+            // A version must not appear older than its parts, even if this node's clock is wrong.
             let since = begun.max(started(upload)).max(noted_at);
             match self.catalog.change_head(bucket, key, Arc::new(make), since).await {
                 Err(CatalogError::Superseded) => return self.made_before(bucket, key, live).await,
-                // Something else stands since: it is judged anew.
+                // The current object has changed, so evaluate the condition again.
                 Err(CatalogError::ConditionFailed | CatalogError::Overtaken)
                     if site.clock.monotonic() < until =>
                 {
@@ -227,7 +241,7 @@ impl Uploads<'_> {
     }
 }
 
-/// Whether a completion that ended so has certainly made no object, and will make none.
+/// Returns whether `error` guarantees that the attempt has not created the object and never will.
 fn has_made_nothing(error: &CatalogError) -> bool {
     !matches!(
         error,

@@ -1,19 +1,22 @@
-//! Late encryption: an upload that was created without encryption becomes SSE-S3 when a part is copied into it from an
-//! encrypted object. Clients copy large objects this way, and CreateMultipartUpload does not name the source.
+//! Late encryption of multipart uploads. An upload that was created without encryption switches to
+//! SSE-S3 when a part is copied into it from an encrypted object. Clients copy large objects this
+//! way, and CreateMultipartUpload does not identify the source.
 //!
 //! # Invariants
-//! 1. Bytes of an encrypted object are never stored as a plaintext part.
+//! 1. Data from an encrypted object is never stored as a plaintext part.
 //! 2. All parts of a completed object are encrypted under one object key, or none is encrypted.
 //!
-//! # Failures
-//! - *Several gateways encrypt the upload at once.* Each derives the object key from the upload's seed and the
-//!   cluster's default key, so all write the same key. The write removes the seed.
-//! - *The default key is rotated between two such gateways.* Their keys differ, and one write wins. Each part records
-//!   the generation of its key, and a completion rejects a part of the losing key as invalid.
-//! - *The upload also has plaintext parts.* The completion encrypts them first. Each part is committed by itself, so
-//!   a repeated completion continues where an interrupted one stopped.
-//! - *A completion reads the upload as unencrypted, but finds an encrypted part.* It encrypts the upload again, and
-//!   asks the client to retry.
+//! # Failure cases
+//! - *Several gateways encrypt the upload concurrently.* Each derives the object key from the
+//!   upload's seed and the cluster's default key, so all of them write the same key. The write
+//!   removes the seed.
+//! - *The default key is rotated between two such writes.* The derived keys differ, and one write
+//!   wins. Each part records the generation of its key, and a completion rejects a part that uses
+//!   the losing key.
+//! - *The upload also has plaintext parts.* The completion encrypts them first. Each part is
+//!   committed separately, so a retry continues where an interrupted completion stopped.
+//! - *A completion reads the upload as unencrypted but finds an encrypted part.* It encrypts the
+//!   upload again and asks the client to retry.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -43,10 +46,11 @@ fn retry(upload: UploadId) -> CatalogError {
 }
 
 impl Uploads<'_> {
-    /// Stores a part whose bytes come from an encrypted object, and encrypts the upload first if necessary.
+    /// Stores a part that is copied from an encrypted object, and encrypts the upload first if
+    /// necessary.
     ///
     /// # Errors
-    /// As [`Catalog::put_part`].
+    /// Returns the same errors as [`Self::put_part`].
     pub async fn put_encrypted_part(
         self,
         bucket: &BucketRecord,
@@ -94,7 +98,8 @@ impl Uploads<'_> {
         if open.object.encryption.is_some() { Ok(open) } else { Err(retry(upload)) }
     }
 
-    /// Checks that the encrypted parts of a completion have the key of `object`, as the completion read it.
+    /// Checks that all encrypted parts use the key in `object`, which is the upload as the
+    /// completion read it.
     pub(super) async fn check_part_keys(
         &self,
         bucket: &BucketRecord,
@@ -119,8 +124,8 @@ impl Uploads<'_> {
         }
     }
 
-    /// Encrypts those of the `named` parts that were stored before their upload was encrypted. ETags and checksums
-    /// do not change.
+    /// Encrypts the listed parts that were stored before the upload became encrypted. ETags and
+    /// checksums do not change.
     pub(super) async fn encrypt_plaintext_parts(
         &self,
         bucket: &BucketRecord,
@@ -159,7 +164,8 @@ struct PlaintextPart {
     bytes: ByteStream,
     summary: PartSummary,
     bytes_read: u64,
-    /// The cause of a failed read. The client gets this error, because its own request was not at fault.
+    /// The cause of a failed read. It is returned instead of a body error, because the client's
+    /// request was not at fault.
     failure: Option<CatalogError>,
 }
 

@@ -1,4 +1,4 @@
-//! Listings of open uploads, and of the parts of one.
+//! Listings of open uploads and of an upload's parts.
 
 use bytes::Bytes;
 
@@ -13,64 +13,64 @@ use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
 
-/// Rows of open uploads that are looked at in one request.
+/// The number of upload rows read per scan.
 const UPLOADS_PER_SCAN: usize = 1000;
 
-/// A page of parts to be listed.
+/// A request for one page of parts.
 #[derive(Clone, Copy, Debug)]
 pub struct ListParts {
-    /// Only parts with greater numbers.
+    /// The part number after which the listing starts.
     pub after: u16,
-    /// At most so many.
+    /// The maximum number of parts.
     pub max: usize,
 }
 
 /// One page of parts.
 #[derive(Clone, Debug)]
 pub struct PartsPage {
-    /// The upload, with all that it was started with.
+    /// The upload and the properties that it was created with.
     pub upload: UploadSummary,
-    /// Its parts, ascending.
+    /// The parts, in ascending order.
     pub parts: Vec<PartSummary>,
-    /// Whether there are more.
+    /// Whether more parts follow.
     pub truncated: bool,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
 }
 
-/// A page of open uploads to be listed.
+/// A request for one page of open uploads.
 #[derive(Clone, Debug, Default)]
 pub struct ListUploads {
-    /// Only keys that begin so.
+    /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// Groups keys as in [`ListObjects`](crate::catalog::ListObjects).
+    /// The delimiter that groups keys, as in [`ListObjects`](crate::catalog::ListObjects).
     pub delimiter: Option<Bytes>,
-    /// Only keys after this; with `after_upload`, also its uploads after that one.
+    /// The key after which the listing starts.
     pub after_key: Bytes,
-    /// See `after_key`.
+    /// If set, the listing also includes the uploads of `after_key` that follow this upload.
     pub after_upload: Option<UploadId>,
-    /// At most so many.
+    /// The maximum number of uploads and common prefixes.
     pub max: usize,
 }
 
 /// One page of open uploads.
 #[derive(Clone, Debug)]
 pub struct UploadsPage {
-    /// Uploads, by key, then by time of initiation.
+    /// The uploads, ordered by key and then by creation time.
     pub uploads: Vec<UploadSummary>,
-    /// Common prefixes.
+    /// The common prefixes.
     pub prefixes: Vec<Bytes>,
-    /// Whether there are more, and after which key and upload.
+    /// The key and upload after which the next page starts, or `None` on the last page.
     pub next: Option<(Bytes, Option<UploadId>)>,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
 }
 
 impl Uploads<'_> {
-    /// Lists a page of an upload's parts.
+    /// Lists one page of an upload's parts.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchUpload`] if it is not open.
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open.
     pub async fn list_parts(
         self,
         bucket: &BucketRecord,
@@ -89,10 +89,10 @@ impl Uploads<'_> {
         Ok(PartsPage { upload: summary, parts, truncated, served })
     }
 
-    /// Lists a page of a bucket's open uploads.
+    /// Lists one page of a bucket's open uploads.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if a shard has no quorum.
+    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     pub async fn list(
         self,
         bucket: &BucketRecord,
@@ -146,7 +146,7 @@ fn open_upload(entry: &ScanEntry) -> Result<Option<UploadSummary>, CatalogError>
     Ok(upload_of(sort).and_then(|(key, upload)| row.summary(&key, upload)))
 }
 
-/// The common prefix that the last page ended with, if it did.
+/// Returns the common prefix with which the previous page ended, if any.
 fn after_prefix(request: &ListUploads) -> Option<Bytes> {
     let after = &request.after_key;
     (request.after_upload.is_none() && common_prefix_of(request, after).as_ref() == Some(after))
@@ -160,7 +160,7 @@ fn common_prefix_of(request: &ListUploads, key: &[u8]) -> Option<Bytes> {
     Some(Bytes::copy_from_slice(&key[..request.prefix.len() + at + delimiter.len()]))
 }
 
-/// Adds one upload, or the prefix that it is grouped under; false if the page is full.
+/// Adds an upload, or its common prefix, to the page. Returns `false` if the page is full.
 fn take_upload(
     request: &ListUploads,
     page: &mut UploadsPage,

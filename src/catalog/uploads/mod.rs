@@ -1,4 +1,4 @@
-//! Multipart uploads: their parts, and the objects that are made of them.
+//! Multipart uploads: creation, parts, listing, completion and abort.
 
 mod abort;
 mod assembly;

@@ -1,16 +1,19 @@
-//! Multipart uploads: open, and their parts.
+//! Creation of multipart uploads and storage of their parts.
 //!
-//! An upload goes open → completing → completed, or open → aborted; the states merge forward
-//! only. Completion writes down what it is about to make before it makes it, so whoever finds it
-//! half done can finish it, and a repeated completion gets the same answer.
+//! An upload moves from open to completing to completed, or from open to aborted. A merge never
+//! moves the state backwards. A completion records its intent before it creates the object, so any
+//! request can finish an interrupted completion, and a retry gets the same response.
 //!
-//! # What can go wrong, and what answers it
-//! - *An upload is aborted while it is completed.* Each writes its own intent down on a majority of the owners and
-//!   then looks for the other's: one of them at least sees both, and makes no object, or says nothing of an abort.
-//! - *The completion has a condition.* The upload tells that it is under way, and the abort waits until it has made
-//!   the object or failed. If that does not come, as after a crash, the outcome is unknown.
-//! - *The bucket is sloppy.* Then the two may not see one another: an abort may be acknowledged on one side of a
-//!   split, and the object be made on the other. It stays, for a completion outranks an abort.
+//! # Failure cases
+//! - *An abort races with a completion.* Each records its intent on a majority of the replicas and
+//!   then checks for the other's intent, so at least one of them sees both. Either the completion
+//!   creates no object, or the abort does not report success.
+//! - *The completion is conditional.* The upload records that an attempt is in progress, and the
+//!   abort waits until the attempt succeeds or fails. If neither happens, for example after a
+//!   crash, the outcome is unknown.
+//! - *The bucket uses a sloppy quorum.* The two requests may miss each other. An abort may be
+//!   acknowledged on one side of a network partition while the object is created on the other. The
+//!   object is retained, because a completion takes precedence over an abort.
 
 use bytes::Bytes;
 
@@ -39,23 +42,23 @@ use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
 
-/// A part as a completion names it.
+/// A part as listed in a completion request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedPart {
-    /// Its number.
+    /// The part number.
     pub number: u16,
-    /// Its ETag, without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
-    /// Its checksums, if the client sent any.
+    /// The checksums that the client sent, if any.
     pub checksums: Vec<Checksum>,
 }
 
-/// A part that is to be stored.
+/// The parameters of a part to store.
 #[derive(Clone, Debug)]
 pub struct NewPart {
-    /// Its number.
+    /// The part number.
     pub number: u16,
-    /// The client's own key, if the upload was begun with one.
+    /// The customer-provided key (SSE-C), if the upload was created with one.
     pub clients_key: Option<WrappingKey>,
 }
 
@@ -73,19 +76,19 @@ pub(super) struct StoredPart {
     pub(in crate::catalog) late_generation: Option<u32>,
 }
 
-/// The stored bytes of a part that has no row yet.
+/// A part whose data is stored but whose row is not yet written.
 pub(super) struct UncommittedPart {
     body: StoredBody,
-    /// The time before the first byte was stored.
+    /// The start time, taken before the first byte was stored.
     begun: HybridTime,
 }
 
 impl Uploads<'_> {
-    /// Starts a multipart upload.
+    /// Creates a multipart upload.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] with what is known of the outcome; [`CatalogError::Class`] if there are too few
-    /// nodes for the object's class.
+    /// Returns [`CatalogError::Unavailable`] if too few replicas respond, or
+    /// [`CatalogError::Class`] if the cluster has too few nodes for the object's storage class.
     pub async fn create(
         self,
         bucket: &BucketRecord,
@@ -94,13 +97,14 @@ impl Uploads<'_> {
     ) -> Result<(UploadId, Served), CatalogError> {
         let site = self.catalog.coordinator.site();
         let initiated = site.clock.wall();
-        // Milliseconds first, so that uploads of a key sort by their start. No version that is made of it may
-        // seem older, whatever this node's clock says.
+        // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
+        // creation time. The time is checked against peers, because no version completed from the
+        // upload may appear older than the ID.
         let mut id = site.entropy.next_id();
         id[..6].copy_from_slice(&site.time_of_day().0.to_be_bytes()[2..]);
         let upload = UploadId::from_bytes(id);
         let class = object.class.unwrap_or(bucket.settings.class);
-        // Told before the first part is sent.
+        // Reject an unusable storage class before the client sends any part.
         self.catalog.code_of(class, bucket)?;
         let seed = || LateKey::Seed(Salt::new(site.entropy.next_id()));
         let late_key = object.encryption.is_none().then(seed);
@@ -111,7 +115,7 @@ impl Uploads<'_> {
         Ok((upload, served))
     }
 
-    /// Writes an upload, or a part, of a request that began then.
+    /// Writes the row of an upload or a part. `begun` is the start time of the request.
     pub(super) async fn write_upload(
         &self,
         bucket: &BucketRecord,
@@ -135,10 +139,10 @@ impl Uploads<'_> {
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
     }
 
-    /// An open upload, with all that it was started with.
+    /// Returns an open upload and the properties that it was created with.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchUpload`] if it is not open.
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open.
     pub async fn get(
         self,
         bucket: &BucketRecord,
@@ -149,11 +153,11 @@ impl Uploads<'_> {
         row.summary(key, upload).ok_or(CatalogError::NoSuchUpload)
     }
 
-    /// Reads an upload as it was created. Unlike [`Catalog::upload`] it also finds a completed upload, because a
-    /// completion may be repeated.
+    /// Returns an upload as it was created. Unlike [`Self::get`], it also finds a completed upload,
+    /// because a completion may be retried.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
     pub async fn get_as_created(
         self,
         bucket: &BucketRecord,
@@ -168,12 +172,13 @@ impl Uploads<'_> {
         }
     }
 
-    /// Stores a part, replacing one of the same number.
+    /// Stores a part, replacing any part with the same number.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchUpload`] if the upload is not open; [`CatalogError::Body`] if the
-    /// body was refused; [`CatalogError::Encryption`] unless the client's key is that of the upload;
-    /// [`CatalogError::QuotaExceeded`].
+    /// - [`CatalogError::NoSuchUpload`] if the upload is not open.
+    /// - [`CatalogError::Body`] if the body is rejected.
+    /// - [`CatalogError::Encryption`] if the customer-provided key does not match the upload's key.
+    /// - [`CatalogError::QuotaExceeded`] if the part would exceed a quota.
     pub async fn put_part(
         self,
         bucket: &BucketRecord,
@@ -186,7 +191,7 @@ impl Uploads<'_> {
         self.add_part(bucket, open, part.into(), body).await
     }
 
-    /// Stores a part of an upload that was just read, within the quotas.
+    /// Checks the quotas and stores a part of an upload that the caller has just read.
     pub(super) async fn add_part(
         &self,
         bucket: &BucketRecord,
@@ -210,7 +215,7 @@ impl Uploads<'_> {
         Ok(receipt)
     }
 
-    /// Stores the bytes of a part. If the upload is encrypted, its key must be unwrapped.
+    /// Stores the data of a part. If the upload is encrypted, its key must already be unwrapped.
     pub(super) async fn store_part(
         &self,
         bucket: &BucketRecord,
@@ -218,10 +223,12 @@ impl Uploads<'_> {
         body: &mut dyn BodySource,
     ) -> Result<UncommittedPart, CatalogError> {
         let _one_of_many = self.catalog.bodies.try_acquire()?;
-        // The version is as old as whoever completes it says.
+        // Another node's clock will timestamp the version, so this node's clock must not be far
+        // ahead.
         self.catalog.coordinator.site().check_lead(CLOCKS_DIFFER_MAX / 2)?;
         let begun = self.catalog.coordinator.site().beginning();
-        // Parts are extents of their own whatever their size: completion only names them.
+        // Parts of any size are stored as standalone extents, so that a completion only has to
+        // reference them.
         let class = open.object.class.unwrap_or_default();
         let bytes = self.catalog.new_bytes_of(class, bucket, &open.key, begun)?;
         let encryption = open.object.encryption.clone();
@@ -229,7 +236,7 @@ impl Uploads<'_> {
         Ok(UncommittedPart { body, begun })
     }
 
-    /// Writes the row that makes stored bytes the upload's part with that number.
+    /// Commits stored data as the part with the given number by writing the part's row.
     pub(super) async fn commit_part(
         &self,
         bucket: &BucketRecord,
@@ -250,7 +257,8 @@ impl Uploads<'_> {
         };
         let row = part_row(bucket, key, upload, part);
         let (record, served) = self.write_upload(bucket, &row, kind, begun).await?;
-        // A part that came after the upload was closed belongs to nothing.
+        // Fail if the upload was closed in the meantime, because the part then belongs to no
+        // upload.
         self.get(bucket, key, upload).await.map_err(CatalogError::after_a_durable_step)?;
         let summary = record.part(part).ok_or(CatalogError::NoSuchUpload)?;
         let head = ObjectHead {
@@ -270,7 +278,7 @@ impl Uploads<'_> {
         Ok(PutReceipt { head, served })
     }
 
-    /// Up to `max` parts with greater numbers than `after`.
+    /// Returns up to `max` parts with numbers greater than `after`.
     pub(super) async fn scan_parts(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,4 @@
-//! The head under the key of an upload, as a completion has to know it.
+//! Reads of the current object record under an upload's key, as needed by completions and aborts.
 
 use crate::catalog::error::CatalogError;
 use crate::causality::Stamp;
@@ -9,23 +9,24 @@ use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
 
-/// How often a completion looks again until owners agree about what stands.
+/// The maximum number of times that a completion rereads the record while waiting for the replicas
+/// to agree.
 const LOOKS_MAX: usize = 10;
 
-/// The head that stands under a key, or a tombstone.
+/// A summary of the current object record or tombstone of a key.
 pub(super) struct StandingHead {
-    /// The write that brought its bytes, whatever was set on them since.
+    /// The write that stored the object's data, ignoring later metadata changes.
     pub(super) order: Order,
-    /// When that was.
+    /// The HLC timestamp of that write.
     pub(super) stamp: Stamp,
     pub(super) modified: UnixMillis,
-    /// The upload that it was completed from, if it was.
+    /// The upload from which the object was completed, if any.
     pub(super) upload: Option<UploadId>,
     pub(super) held_by: HeldBy,
 }
 
 impl Uploads<'_> {
-    /// Reads what stands under a key, tombstones included.
+    /// Reads the current record of a key, which may be a tombstone.
     pub(super) async fn standing_head(
         &self,
         bucket: &BucketRecord,
@@ -44,8 +45,9 @@ impl Uploads<'_> {
         }))
     }
 
-    /// Reads what stands under a key, on a quorum of its owners if they agree soon. A head on one of them
-    /// alone could go with it, and something else would seem to have been made since.
+    /// Reads the current record of a key, and retries briefly until a quorum holds it. A record on
+    /// a single replica could be lost with that replica, and the key would then appear to have been
+    /// overwritten.
     pub(super) async fn standing_head_at_quorum(
         &self,
         bucket: &BucketRecord,
@@ -57,7 +59,7 @@ impl Uploads<'_> {
             if bucket.level.is_sloppy() || standing.as_ref().is_none_or(is_settled) {
                 break;
             }
-            // The read that found them differ brings it to the others.
+            // The read that found the difference also triggers read repair.
             self.catalog.pause_after_overtaking().await;
             standing = self.standing_head(bucket, key).await?;
         }

@@ -1,7 +1,8 @@
-//! The checksum of an object that is made of parts: what it is stored with, and whether it is what the client
-//! demands (pure; S3 user guide, "Checking object integrity").
+//! The checksum of a completed multipart object. This module computes the stored checksum and
+//! compares it with the client's expected value (S3 user guide, "Checking object integrity"). It
+//! performs no I/O.
 //!
-//! A checksum that a client sends when it completes an upload is verified or refused, and never passed over.
+//! A checksum in a completion request is always verified or rejected, and never ignored.
 
 use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::catalog::error::CatalogError;
@@ -9,22 +10,24 @@ use crate::catalog::records::PartFacts;
 
 use super::composite::{CompositeError, combined_checksum, is_meant};
 
-/// A client's demand on an object's checksum when it completes the upload; a field that it leaves out may be
-/// anything.
+/// The checksum that a client expects when it completes an upload. A field that is `None` is not
+/// checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WholeChecksum {
-    /// The algorithm, and the checksum in base64. Behind a composite one may stand `-<parts>`.
+    /// The algorithm and the Base64 value. A composite value may end with `-<parts>`.
     pub sum: Option<(ChecksumAlgorithm, String)>,
-    /// The kind.
+    /// The checksum type: full-object or composite.
     pub kind: Option<ChecksumKind>,
 }
 
-/// The checksum that an object of these parts is stored with: the one that its upload was begun with, or else the
-/// one that the client gives at the end.
+/// Returns the checksum to store with an object. It uses the algorithm that the upload was created
+/// with, or otherwise the algorithm in the completion request.
 ///
 /// # Errors
-/// [`CatalogError::ChecksumMismatch`] if the client demands another; [`CatalogError::Refused`] if it demands
-/// another kind, or one that the parts do not tell; [`CatalogError::InvalidPart`] for a part without.
+/// - [`CatalogError::ChecksumMismatch`] if the client expects a different value.
+/// - [`CatalogError::Refused`] if the client expects a different type, or a checksum that cannot be
+///   computed from the parts.
+/// - [`CatalogError::InvalidPart`] if a part has no checksum.
 pub(in crate::catalog) fn whole_checksum(
     begun_with: Option<(ChecksumAlgorithm, ChecksumKind)>,
     demanded: Option<&WholeChecksum>,
@@ -47,7 +50,8 @@ pub(in crate::catalog) fn whole_checksum(
         CatalogError::InvalidPart { part: part.map_or(0, |part| part.number) }
     })?;
     match given {
-        // Parts have no checksum but the one that their upload was begun with: another cannot be right.
+        // Parts only have checksums of the upload's algorithm, so a value of another algorithm
+        // cannot match.
         Some((other, value)) if *other != algorithm || !is_meant(&found, value) => {
             Err(CatalogError::ChecksumMismatch { algorithm })
         }
@@ -55,10 +59,10 @@ pub(in crate::catalog) fn whole_checksum(
     }
 }
 
-/// Whether an object that was made before, with these checksums, is what a repeated completion demands.
+/// Checks that the checksums of an already completed object match those that a retry expects.
 ///
 /// # Errors
-/// As [`whole_checksum`].
+/// Returns the same errors as [`whole_checksum`].
 pub(super) fn same_checksum(
     made_with: &[Checksum],
     demanded: Option<&WholeChecksum>,
@@ -75,14 +79,15 @@ pub(super) fn same_checksum(
     }
 }
 
-/// Verifies the checksum of an object whose upload was begun without any, with what its parts were sent with.
+/// Verifies an expected checksum against the parts' checksums, for an upload that was created
+/// without an algorithm.
 fn given_at_the_end(
     algorithm: ChecksumAlgorithm,
     value: &str,
     named: Option<ChecksumKind>,
     parts: &[PartFacts],
 ) -> Result<Checksum, CatalogError> {
-    // A client that names no kind may mean either.
+    // If the client specifies no type, either type may match.
     let is_possible =
         |kind: &ChecksumKind| named.is_none_or(|named| named == *kind) && algorithm.allows(*kind);
     let found: Vec<Checksum> = [ChecksumKind::FullObject, ChecksumKind::Composite]
@@ -92,8 +97,9 @@ fn given_at_the_end(
         .collect();
     if found.is_empty() {
         let reason = format!(
-            "The upload was created without a checksum algorithm, and its parts do not tell the {algorithm:?} \
-             checksum of the whole object: name the algorithm when you create the upload."
+            "The upload was created without a checksum algorithm, and the {algorithm:?} checksum \
+             of the object cannot be computed from its parts. Specify the algorithm when you \
+             create the upload."
         );
         return Err(CatalogError::Refused { reason });
     }
@@ -101,7 +107,7 @@ fn given_at_the_end(
     meant.ok_or(CatalogError::ChecksumMismatch { algorithm })
 }
 
-/// Refuses a kind that is not the upload's, in the words of AWS.
+/// Rejects a checksum type that differs from the upload's type. The message copies AWS's wording.
 fn check_kind(
     begun_with: Option<ChecksumKind>,
     named: Option<ChecksumKind>,
@@ -133,11 +139,12 @@ mod tests {
     const FULL: ChecksumKind = ChecksumKind::FullObject;
     const COMPOSITE: ChecksumKind = ChecksumKind::Composite;
 
-    /// CRC-32 of "123456789", and of those of "12345" and "6789", computed with Python's zlib.
+    /// The full-object CRC-32 of "123456789" and the composite CRC-32 of "12345" and "6789",
+    /// computed with Python's zlib.
     const WHOLE: &str = "y/Q5Jg==";
     const OF_SUMS: &str = "4zspdQ==-2";
 
-    /// "12345" and "6789", sent with their CRC-32.
+    /// Returns the parts "12345" and "6789" with their CRC-32 checksums.
     fn parts() -> Vec<PartFacts> {
         let part = |(number, size, value): (u16, u64, &str)| {
             let sum = Checksum { algorithm: CRC32, kind: FULL, value: value.to_owned() };
@@ -152,7 +159,7 @@ mod tests {
 
     fn verdict(made: Result<Option<Checksum>, CatalogError>) -> String {
         match made {
-            Ok(None) => "stored without".to_owned(),
+            Ok(None) => "no checksum".to_owned(),
             Ok(Some(sum)) => sum.value,
             Err(CatalogError::ChecksumMismatch { .. }) => "mismatch".to_owned(),
             Err(CatalogError::Refused { reason }) => reason,
@@ -165,14 +172,14 @@ mod tests {
         let of = |demanded: &WholeChecksum| verdict(whole_checksum(None, Some(demanded), &parts()));
         let as_kind = |kind, value| WholeChecksum { kind: Some(kind), ..demanded(CRC32, value) };
 
-        assert_eq!(verdict(whole_checksum(None, None, &parts())), "stored without");
+        assert_eq!(verdict(whole_checksum(None, None, &parts())), "no checksum");
         assert_eq!(of(&demanded(CRC32, WHOLE)), WHOLE);
         assert_eq!(of(&demanded(CRC32, OF_SUMS)), OF_SUMS);
         assert_eq!(of(&demanded(CRC32, "AAAAAA==")), "mismatch");
         assert_eq!(of(&as_kind(FULL, WHOLE)), WHOLE);
         assert_eq!(of(&as_kind(COMPOSITE, WHOLE)), "mismatch");
         let unknown = of(&demanded(SHA256, "AAAA"));
-        assert!(unknown.contains("do not tell the Sha256 checksum"), "{unknown}");
+        assert!(unknown.contains("Sha256 checksum of the object cannot be computed"), "{unknown}");
         let kind_alone = of(&WholeChecksum { sum: None, kind: Some(FULL) });
         assert!(kind_alone.contains("using the null checksum mode"), "{kind_alone}");
     }
