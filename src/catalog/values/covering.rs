@@ -1,5 +1,6 @@
-//! Values on their way into rows and out of them: encrypted if the cluster encrypts everything. They are small, so each
-//! is wrapped as keys of objects are.
+//! Encryption of key-value data at rest. Values are encrypted if the cluster is configured to
+//! encrypt all data. They are small, so each value is wrapped directly, in the same way as an
+//! object key.
 
 use bytes::Bytes;
 
@@ -14,13 +15,14 @@ use crate::types::Key;
 use super::handle::KvStore;
 use super::kv_row::KvValue;
 
-/// What a value is wrapped for: never what an object's key is.
+/// Returns the associated data for a value's encryption. It never equals the associated data of an
+/// object key.
 fn subject(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
     [&bucket.id.as_bytes()[..], b"\0value\0", key.as_bytes()].concat()
 }
 
 impl KvStore<'_> {
-    /// A value as it is stored.
+    /// Converts a value to its stored form, encrypting it if required.
     pub(super) async fn covered_value(
         &self,
         bucket: &BucketRecord,
@@ -37,10 +39,11 @@ impl KvStore<'_> {
         Ok(KvValue::encrypted(wrapped.into(), generation))
     }
 
-    /// The plaintext of a stored value, and its checksum.
+    /// Returns the checksum and the plaintext of a stored value.
     ///
     /// # Errors
-    /// [`CatalogError::Encryption`] if the value cannot be decrypted. Such a value is never reported as absent.
+    /// Returns [`CatalogError::Encryption`] if the value cannot be decrypted. Such a value is never
+    /// reported as absent.
     pub(super) fn uncovered_value(
         &self,
         bucket: &BucketRecord,
@@ -48,7 +51,7 @@ impl KvStore<'_> {
         value: &KvValue,
     ) -> Result<(Crc32c, Bytes), CatalogError> {
         let abridged =
-            || CatalogError::Internal { reason: "a value was read without its bytes".into() };
+            || CatalogError::Internal { reason: "the value was read without its data".into() };
         let bytes = value.bytes.as_ref().ok_or_else(abridged)?;
         let Some(generation) = value.generation else { return Ok((value.crc, bytes.clone())) };
         let secret = cluster_key(self.directory, &KeyName::usual(), generation)?;
@@ -57,7 +60,8 @@ impl KvStore<'_> {
         Ok((Crc32c::of(&text), text))
     }
 
-    /// Encrypts a stored value under the current generation. Returns whether it was under an earlier one.
+    /// Re-encrypts a stored value under the current key generation. Returns whether the value used
+    /// an earlier generation.
     pub(in crate::catalog) fn rewrap_value(
         &self,
         bucket: &BucketRecord,

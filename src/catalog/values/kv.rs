@@ -1,7 +1,7 @@
-//! Keys and values of the key-value API: read, written, deleted and scanned in order.
+//! The operations of the key-value API: get, put, delete and ordered scan.
 //!
-//! The kind of values that a bucket keeps is fixed at its creation ([`KvMode`]): concurrent values side by side,
-//! which are here, or one value ([`registers`](super::registers)).
+//! A bucket's [`KvMode`] is fixed at creation. This module implements buckets with siblings, and
+//! [`registers`](super::registers) implements buckets with one value per key.
 
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
@@ -25,18 +25,18 @@ use super::handle::KvStore;
 use super::kv_row::{KvRow, KvSibling};
 use super::register_row::RegisterRow;
 
-/// The largest value.
+/// The maximum size of a value.
 pub const KV_VALUE_MAX: ByteCount = ByteCount::kib(256);
 
-/// The state of a key that a write builds on.
+/// The state of a key that a write expects to replace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvBase {
-    /// Nothing that the writer knows of. Where a key has one value it replaces that, else it stands
-    /// beside what is there.
+    /// No known state (a blind write). It overwrites a register, and otherwise adds a sibling.
     Anything,
-    /// The values that a read returned: these alone are replaced.
+    /// The causal context of an earlier read. The write replaces only the values that this read
+    /// returned.
     Seen(CausalContext),
-    /// There being nothing. Only where a key has one value.
+    /// The key must not exist. This is supported only for registers.
     Nothing,
 }
 
@@ -49,35 +49,36 @@ impl From<Option<CausalContext>> for KvBase {
 /// One value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KvValueRead {
-    /// The name of its write.
+    /// The dot that identifies the write.
     pub dot: Dot,
-    /// When it was written.
+    /// The HLC timestamp of the write.
     pub stamp: Stamp,
-    /// Its checksum.
+    /// The checksum of the value.
     pub crc: Crc32c,
-    /// The value.
+    /// The bytes of the value.
     pub value: Bytes,
 }
 
-/// A key as it was read.
+/// The result of reading a key.
 #[derive(Clone, Debug)]
 pub struct KvRead {
-    /// The values: none if the key is not there, several if concurrent writes left them.
+    /// The values. The list is empty if the key does not exist, and has several entries after
+    /// concurrent writes.
     pub values: Vec<KvValueRead>,
-    /// Deletions that stand beside them.
+    /// The number of siblings that are tombstones.
     pub deletions: usize,
-    /// The writes that a client which gets this has seen; `None` if there is nothing, not even a deletion.
+    /// The causal context of the read, or `None` if the key has neither a value nor a tombstone.
     pub context: Option<CausalContext>,
-    /// How it was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
 }
 
-/// A read of a key that may have values that can never be decrypted.
+/// The result of reading a key whose values may be permanently undecryptable.
 #[derive(Clone, Debug)]
 pub(crate) struct PartialRead {
-    /// The readable values. The context also covers the others.
+    /// The readable values. The context also covers the undecryptable values.
     pub(crate) read: KvRead,
-    /// Why at least one value is missing from `read`.
+    /// The reason why at least one value is missing from `read`.
     pub(crate) undecryptable: Option<EncryptionError>,
 }
 
@@ -87,7 +88,7 @@ impl PartialRead {
         Self { read, undecryptable: None }
     }
 
-    /// Adds the result of decrypting a value. A failure that a retry may cure fails the whole read.
+    /// Adds the result of decrypting a value. A transient failure fails the entire read.
     pub(super) fn add_value(
         &mut self,
         (dot, stamp): (Dot, Stamp),
@@ -104,72 +105,74 @@ impl PartialRead {
     }
 }
 
-/// A write that was acknowledged.
+/// The result of an acknowledged write.
 #[derive(Clone, Debug)]
 pub struct KvWritten {
-    /// How many values and deletions stand now, where the write was minted.
+    /// The number of siblings, including tombstones, on the replica that assigned the version.
     pub siblings: usize,
-    /// The writes that the writer has seen, if no other value stands: else it must read to know.
+    /// The causal context after the write. It is `None` if other values exist, which the client
+    /// must read first.
     pub context: Option<CausalContext>,
-    /// How it was served.
+    /// The consistency level that the write achieved.
     pub served: Served,
 }
 
-/// A page of keys to be scanned.
+/// A request for one page of keys.
 #[derive(Clone, Debug, Default)]
 pub struct KvScan {
-    /// Only keys that begin so.
+    /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// Groups keys that share what comes before this after the prefix; not empty if given.
+    /// The delimiter that groups keys into common prefixes. It must not be empty.
     pub delimiter: Option<Bytes>,
-    /// The first key of interest.
+    /// The key at which the scan starts, inclusive.
     pub from: Bytes,
-    /// At most so many entries.
+    /// The maximum number of entries.
     pub max: usize,
 }
 
-/// One line of a scan.
+/// One entry of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KvEntry {
-    /// A key with values.
+    /// A key that has at least one value.
     Key {
         /// The key.
         key: Key,
-        /// How many values it has.
+        /// The number of values.
         siblings: usize,
-        /// Their bytes, all together.
+        /// The total size of the values, in bytes.
         bytes: u64,
-        /// When it was last written.
+        /// The HLC timestamp of the latest write.
         stamp: Stamp,
     },
-    /// Keys that share this prefix, delimiter included.
+    /// A common prefix, including the delimiter.
     Prefix(Bytes),
 }
 
 /// One page of a scan, in key order.
 #[derive(Clone, Debug)]
 pub struct KvPage {
-    /// Keys and prefixes.
+    /// The keys and common prefixes.
     pub entries: Vec<KvEntry>,
-    /// Where the next page starts, as [`KvScan::from`]; `None` at the end.
+    /// The [`KvScan::from`] of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
-    /// How it was served.
+    /// The consistency level that the scan achieved.
     pub served: Served,
 }
 
-/// A place among the bodies that may be on their way in.
+/// A permit for one request body in flight. Dropping it releases the permit.
 #[derive(Debug)]
 pub struct KvPlace<'a> {
     _place: SemaphorePermit<'a>,
 }
 
-/// The scope to which causal contexts of that key are bound.
+/// Returns the scope that binds a causal context to its bucket and key.
 #[must_use]
 pub fn kv_context_scope(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
     [&bucket.id.as_bytes()[..], key.as_bytes()].concat()
 }
 
-/// The first key after everything that begins with `prefix`; `None` if nothing can follow.
+/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such
+/// key.
 #[must_use]
 pub fn kv_after_prefix(prefix: &[u8]) -> Option<Bytes> {
     next_prefix(prefix).map(Bytes::from)
@@ -179,8 +182,9 @@ impl<'a> KvStore<'a> {
     /// Reads a key.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if too few replicas answer: never "absent" for "unknown".
-    /// [`CatalogError::Encryption`] if any value of the key cannot be decrypted.
+    /// Returns [`CatalogError::Unavailable`] if too few replicas respond; the key is never reported
+    /// as absent in that case. Returns [`CatalogError::Encryption`] if any value cannot be
+    /// decrypted.
     pub async fn get(
         self,
         bucket: &BucketRecord,
@@ -191,8 +195,8 @@ impl<'a> KvStore<'a> {
         undecryptable.map_or(Ok(read), |error| Err(error.into()))
     }
 
-    /// As [`Catalog::kv_get`], but also returns the readable values and the context of a key that has undecryptable
-    /// values, so that a client can recover the key.
+    /// Reads a key like [`Self::get`], but returns the readable values and the context even if some
+    /// values are undecryptable, so that a client can recover the key.
     pub(crate) async fn get_partial(
         self,
         bucket: &BucketRecord,
@@ -217,13 +221,14 @@ impl<'a> KvStore<'a> {
         Ok(found)
     }
 
-    /// Writes a value that supersedes what `base` says.
+    /// Writes a value that supersedes the state described by `base`.
     ///
     /// # Errors
-    /// [`CatalogError::Refused`] if the key would have too many concurrent values: nothing was
-    /// done then, and the key stays readable. Where a key has one value,
-    /// [`CatalogError::ConditionFailed`] if it is not what `base` says. [`CatalogError::Unconditional`]
-    /// for [`KvBase::Nothing`] elsewhere.
+    /// - [`CatalogError::Refused`] if the key would have too many siblings. Nothing is changed, and
+    ///   the key stays readable.
+    /// - [`CatalogError::ConditionFailed`] if a register does not match `base`.
+    /// - [`CatalogError::Unconditional`] if `base` is [`KvBase::Nothing`] in a bucket with
+    ///   siblings.
     pub async fn put(
         self,
         bucket: &BucketRecord,
@@ -242,11 +247,11 @@ impl<'a> KvStore<'a> {
         self.kv_write(bucket, key, (level, context), Some(value)).await
     }
 
-    /// Deletes what `base` says; if that is anything, what a read at this level finds now. Where
-    /// concurrent values are kept, one that was written meanwhile by somebody else stays.
+    /// Deletes the state described by `base`. For [`KvBase::Anything`], it deletes the values that
+    /// a read at `level` finds. In a bucket with siblings, a concurrently written value survives.
     ///
     /// # Errors
-    /// As [`Catalog::kv_put`].
+    /// Returns the same errors as [`Self::put`].
     pub async fn delete(
         self,
         bucket: &BucketRecord,
@@ -301,16 +306,17 @@ impl<'a> KvStore<'a> {
         let receipt = self.coordinator.write(&row, write).await?;
         let minted = decode_format::<KvRow>(&receipt.record)?;
         let siblings = minted.siblings.len();
-        // Beside deletions there is nothing that the writer would have to see first.
+        // If all other siblings are tombstones, the writer has nothing to read before its next
+        // write.
         let is_alone = minted.values().all(|(value, _)| value.dot == minted.version.dot);
         let context = is_alone.then(|| minted.context());
         Ok(KvWritten { siblings, context, served: receipt.served })
     }
 
-    /// Scans a page of keys, in the order of their bytes. It is no snapshot across pages.
+    /// Scans one page of keys in byte order. Consecutive pages do not form a snapshot.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if a shard has no quorum.
+    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     pub async fn scan(
         self,
         bucket: &BucketRecord,
@@ -339,11 +345,11 @@ impl<'a> KvStore<'a> {
         Ok(KvPage { entries, next: page.next, served: page.served })
     }
 
-    /// A place among the bodies that may be on their way in; to be held while a value is written,
-    /// and not while its sender is waited for.
+    /// Acquires a permit for one request body. Hold it while writing the value, but not while
+    /// waiting for the client to send it.
     ///
     /// # Errors
-    /// [`CatalogError::SlowDown`] if there is none.
+    /// Returns [`CatalogError::SlowDown`] if no permit is available.
     pub fn reserve_body(self) -> Result<KvPlace<'a>, CatalogError> {
         Ok(KvPlace { _place: self.bodies.try_acquire()? })
     }
@@ -395,7 +401,7 @@ mod tests {
     const FLOOR: HybridTime = HybridTime(50);
     const CLIENT: Purpose = Purpose::Client { begun: HybridTime(100) };
 
-    /// The row that an owner makes of a value whose writer has seen nothing of the key.
+    /// Returns the row that a replica creates for a blind write.
     fn written(time: u64, held: Option<&KvRow>, value: &'static str) -> KvRow {
         let value = Some(KvValue::new(Bytes::from_static(value.as_bytes())));
         let bucket = (BucketId::from_bytes([9; 16]), 1);
@@ -407,7 +413,7 @@ mod tests {
         })
     }
 
-    /// Another owner of the key.
+    /// A replica that receives rows whose versions another replica assigned.
     struct Owner {
         replica: Arc<Replica>,
         standings: Arc<OwnStandings>,
@@ -455,18 +461,18 @@ mod tests {
             self.replica.write(write).await.map(drop)
         }
 
-        /// The values that it tells who reads.
+        /// Returns the values that a read from this replica yields.
         async fn told(&self) -> Result<Vec<Bytes>, ReplicationError> {
             let held = self.replica.tell(&self.row, HERE, Want::Record).await?;
             let row = decode_format::<KvRow>(&held.record.unwrap()).unwrap();
             Ok(row.values().filter_map(|(_, value)| value.bytes.clone()).collect())
         }
 
-        /// Flips a bit of the value that it holds.
+        /// Flips one bit of the stored value.
         async fn rot(&self) {
             let (key, rows) = (self.row.stored(HERE), self.replica.rows());
             let mut row = rows.get(Family::Kv, &key).unwrap().unwrap().to_vec();
-            // It ends with its value.
+            // The value is at the end of the row.
             *row.last_mut().unwrap() ^= 1;
             let mut batch = Batch::new();
             batch.put(Family::Kv, key, row);
@@ -508,7 +514,7 @@ mod tests {
         let told = owner.told().await;
 
         assert!(matches!(told, Err(ReplicationError::Damaged(_))), "{told:?}");
-        assert_eq!(owner.replica.damaged().count(), 1, "it is to be mended");
+        assert_eq!(owner.replica.damaged().count(), 1, "the row must be queued for repair");
         owner.take(Purpose::Repair, &old).await.unwrap();
         assert_eq!(owner.told().await.unwrap(), ["old"]);
     }

@@ -1,12 +1,13 @@
-//! The stored record of a key of the key-value API: the values that stand side by side, and the
-//! vector of all writes seen.
+//! The stored record of a key with siblings: its concurrent values and the version vector of all
+//! writes seen.
 //!
 //! # Invariants
-//! 1. A value leaves a record only when a write supersedes it whose context covers its dot; no
-//!    merge drops a concurrent one.
-//! 2. The vector is never trimmed (`Version::merge` and its like are not used here).
-//! 3. A value is decoded only with its checksum: a damaged one makes the record unreadable on
-//!    this replica, and another replica answers.
+//! 1. A value is removed only by a write whose causal context covers the value's dot. A merge never
+//!    drops a concurrent value.
+//! 2. The version vector is never pruned, so `Version::merge` and similar methods are not used
+//!    here.
+//! 3. A value's checksum is verified on decoding. A corrupt value makes the record unreadable on
+//!    this replica, and another replica serves the read.
 
 use std::sync::LazyLock;
 
@@ -26,46 +27,50 @@ use crate::types::BucketId;
 static REFUSED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_kv_siblings_refused_total",
-        "Writes refused with 409 because a key would have too many concurrent values.",
+        "Writes rejected with status 409 because the key would have too many siblings.",
     )
 });
 
 static CONCURRENT: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_kv_siblings_made_total",
-        "Writes that left a key with more than one value when they were minted.",
+        "Writes that left a key with more than one sibling on the replica that assigned their \
+         version.",
     )
 });
 
-/// Values of one key that stand side by side, deletions included. An owner refuses a write that
-/// would leave more there, whatever it supersedes. Owners that were apart may merge to more; nothing
-/// is dropped then, and the key takes only writes that bring it back to this.
+/// The maximum number of siblings per key, including tombstones.
 ///
-/// So no copy holds more than this of what one owner minted: who has seen its latest write keeps none
-/// of those that it had dropped by then. Whatever clients do, the owners together make no more of a
-/// key than this times their number. Writes that supersede a little may not pass above the bound: each
-/// split, and each race, would add to it.
+/// A replica rejects a write that would leave more siblings, even if the write supersedes some.
+/// Replicas that were partitioned may merge to a larger set. No value is dropped then, and the key
+/// accepts only writes that bring it back within the limit.
 ///
-/// More comes only from nodes that know nothing of the key, as one that stands in for all owners.
-/// Nothing bounds that, so a row has to travel at any length
-/// ([`call_at_length`](crate::net::call_at_length)). It travels whole: a part of it would claim to
-/// have seen writes that what is left out had superseded.
+/// No replica therefore holds more than this many siblings whose versions one node assigned: a
+/// replica that has seen that node's latest write has also dropped the siblings that the node had
+/// dropped. Regardless of client behavior, a key has at most this limit times the number of
+/// replicas. Allowing partial resolutions above the limit would break that bound, because every
+/// network partition and every race could add siblings.
+///
+/// Only nodes without any state for the key, such as a fallback node that replaces all replicas,
+/// can add more. Their contribution is unbounded, so a row of any size must be transferable
+/// ([`call_at_length`](crate::net::call_at_length)). A row is always sent in full, because the
+/// version vector of a partial row would cover writes whose successors are missing.
 pub(crate) const SIBLINGS_MAX: usize = 16;
 
-/// Bytes of the values of one key, all together; the same holds.
+/// The maximum total size of a key's values, in bytes. It is enforced like [`SIBLINGS_MAX`].
 pub(crate) const SIBLING_BYTES_MAX: usize = 1 << 20;
 
 /// A value with its checksum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "StoredValue", into = "StoredValue")]
 pub(crate) struct KvValue {
-    /// Its checksum, computed where it came in.
+    /// The checksum of the stored bytes, computed by the gateway.
     pub(crate) crc: Crc32c,
-    /// How many bytes are stored of it.
+    /// The stored length, in bytes.
     pub(crate) length: u32,
-    /// The bytes; a listing leaves them out.
+    /// The stored bytes, which listings omit.
     pub(crate) bytes: Option<Bytes>,
-    /// The generation of the cluster's key under which they are encrypted, if they are.
+    /// The generation of the cluster key that encrypts the value, or `None` for plaintext.
     pub(crate) generation: Option<u32>,
 }
 
@@ -83,7 +88,7 @@ struct StoredValue {
 
 /// A value whose bytes do not match its checksum or length.
 #[derive(Debug, thiserror::Error)]
-#[error("a value's bytes do not match its checksum")]
+#[error("the stored value does not match its checksum")]
 struct DamagedValue;
 
 impl TryFrom<StoredValue> for KvValue {
@@ -106,18 +111,18 @@ impl From<KvValue> for StoredValue {
 }
 
 impl KvValue {
-    /// A value as it comes in.
+    /// Creates a plaintext value.
     pub(crate) fn new(bytes: Bytes) -> Self {
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         Self { crc: Crc32c::of(&bytes), length, bytes: Some(bytes), generation: None }
     }
 
-    /// A value that was encrypted under that generation of the cluster's key.
+    /// Creates a value that is encrypted under `generation` of the cluster key.
     pub(crate) fn encrypted(bytes: Bytes, generation: u32) -> Self {
         Self { generation: Some(generation), ..Self::new(bytes) }
     }
 
-    /// How many bytes its client wrote.
+    /// Returns the plaintext length, in bytes.
     pub(crate) fn text_length(&self) -> u32 {
         match self.generation {
             Some(_) => self.length.saturating_sub(WRAPPING_BYTES),
@@ -126,7 +131,7 @@ impl KvValue {
     }
 }
 
-/// One write that stands: its value, or that it deleted the key.
+/// One sibling: a write with its value, or with `None` for a deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KvSibling<V = Option<KvValue>> {
     #[serde(rename = "d")]
@@ -137,8 +142,8 @@ pub(crate) struct KvSibling<V = Option<KvValue>> {
     pub(crate) value: V,
 }
 
-/// A key of the key-value API. Its version's vector covers every write seen; its version's
-/// stamp and dot are those of the greatest one.
+/// The record of a key with siblings. In `version`, the vector covers every write seen, and the
+/// timestamp and dot belong to the greatest write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KvRow {
     #[serde(rename = "v")]
@@ -147,7 +152,7 @@ pub(crate) struct KvRow {
     pub(crate) bucket: BucketId,
     #[serde(rename = "q")]
     pub(crate) bucket_epoch: u64,
-    /// In the order of their dots.
+    /// The siblings, ordered by dot.
     #[serde(rename = "b")]
     pub(crate) siblings: Vec<KvSibling>,
 }
@@ -164,7 +169,8 @@ impl Format for KvRow {
 }
 
 impl KvRow {
-    /// A write as a client asks for it: the version says what the client has seen.
+    /// Creates the row for a client's write. Until a version is assigned, `version` carries the
+    /// client's causal context.
     pub(crate) fn asked(
         (bucket, bucket_epoch): (BucketId, u64),
         context: CausalContext,
@@ -177,12 +183,12 @@ impl KvRow {
         Self { version, bucket, bucket_epoch, siblings: vec![sibling] }
     }
 
-    /// The writes that a client which has read this row has seen.
+    /// Returns the causal context for a client that reads this row.
     pub(crate) fn context(&self) -> CausalContext {
         CausalContext { seen: self.version.seen.clone(), time: self.version.stamp.time }
     }
 
-    /// The siblings that are values.
+    /// Returns the siblings that are not tombstones.
     pub(crate) fn values(&self) -> impl Iterator<Item = (&KvSibling, &KvValue)> {
         self.siblings.iter().filter_map(|sibling| Some((sibling, sibling.value.as_ref()?)))
     }
@@ -191,7 +197,8 @@ impl KvRow {
         self.values().map(|(_, value)| value.text_length() as usize).sum()
     }
 
-    /// Takes from `other` each value that both rows hold and that `other` has under a later key generation.
+    /// For each sibling in both rows, adopts the value from `other` if it uses a later key
+    /// generation.
     fn adopt_rewrapped(&mut self, other: &Self) {
         for (theirs, value) in other.values().filter(|(_, value)| value.generation.is_some()) {
             let place = self.siblings.binary_search_by_key(&theirs.dot, |sibling| sibling.dot);
@@ -210,7 +217,8 @@ impl KvRow {
         Siblings::new(values, self.version.seen.clone())
     }
 
-    /// This row with that set, and what `version` says besides its vector.
+    /// Returns this row with the siblings and version vector of `set`, and the remaining fields of
+    /// `version`.
     fn with_set(self, set: Siblings<(Stamp, Option<KvValue>)>, version: Version) -> Self {
         let (values, seen) = set.into_parts();
         let siblings = values
@@ -238,7 +246,7 @@ impl Record for KvRow {
         self.adopt_rewrapped(&other);
         let mut set = self.set().merge(other.set());
         if set.len() > self.siblings.len().max(other.siblings.len()) {
-            probe::sometimes("concurrent values meet");
+            probe::sometimes("a merge combines concurrent values");
         }
         if is_planted(Mutation::DropSiblings) {
             let (values, seen) = set.into_parts();
@@ -256,8 +264,9 @@ impl Record for KvRow {
         mint: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
         let context = &self.version;
-        // What the client has seen must lie below, also if this owner has not seen it. The vector
-        // handed over is this owner's own: it decides as which actor the write is minted.
+        // The new timestamp must exceed the client's context, even if this replica has not seen
+        // those writes. The vector passed to `mint` is the replica's own, because it determines the
+        // actor of the new dot.
         let mut base = current.map_or_else(Version::unminted, |current| current.version.clone());
         base.stamp.time = base.stamp.time.max(context.stamp.time);
         let unseen = current.is_none() && context.stamp.time == HybridTime::default();
@@ -279,8 +288,9 @@ impl Record for KvRow {
         REFUSED.inc();
         let held = current.map_or((0, 0), |held| (held.siblings.len(), held.value_bytes()));
         Some(format!(
-            "the key has {} concurrent values of {} bytes together, and may have {SIBLINGS_MAX} \
-             of {SIBLING_BYTES_MAX}: read it, and write with the context that the read returns",
+            "too many concurrent values (count: {}, total bytes: {}); a key may have at most \
+             {SIBLINGS_MAX} values and {SIBLING_BYTES_MAX} bytes. Read the key and write with \
+             the returned context",
             held.0, held.1
         ))
     }
@@ -289,7 +299,8 @@ impl Record for KvRow {
         false
     }
 
-    /// Whether the write itself does: values that stand beside a deletion were there before.
+    /// Returns whether the latest write itself adds data. The siblings of a deletion were already
+    /// stored.
     fn brings_bytes(&self) -> bool {
         self.values().any(|(sibling, _)| sibling.dot == self.version.dot)
     }
@@ -307,13 +318,14 @@ impl Record for KvRow {
         let holds = |dot: Dot| {
             held.is_some_and(|held| held.siblings.iter().any(|sibling| sibling.dot == dot))
         };
-        // The vector stays: it covers what is left out, and so do those who merge this.
+        // Keep the version vector. It covers the omitted siblings, so replicas that merge this row
+        // drop them too.
         self.siblings.retain(|sibling| sibling.stamp.time > floor || holds(sibling.dot));
         self
     }
 
     fn stood_in(&self, damaged: &[u8], floor: HybridTime) -> bool {
-        // Whatever became of a value, its write may still be named.
+        // The dots may still be readable even though a value is corrupt.
         let named = Field::of::<Self>(damaged, "b")
             .and_then(|field| decode_message::<Vec<KvSibling<IgnoredAny>>>(field.value).ok())
             .unwrap_or_default();
@@ -347,7 +359,7 @@ mod tests {
 
     const BUCKET: (BucketId, u64) = (BucketId::from_bytes([9; 16]), 1);
 
-    /// An owner that mints: one stint, and a clock of its own.
+    /// Returns a version generator for a replica with a single actor and its own clock.
     fn mint_at(node: u8, wall: u64) -> impl FnMut(Option<&Version>) -> Version {
         move |current| {
             let node = NodeId::from_bytes([node; 16]);
@@ -398,8 +410,8 @@ mod tests {
         assert!(!deletion.brings_bytes() && !deleted.brings_bytes());
     }
 
-    /// Rows as a few owners make them: each step writes at one of them, blindly or with what
-    /// another holds, or brings one's row to another.
+    /// Generates the rows of three replicas. Each step writes to one replica, blindly or with
+    /// another replica's context, or merges one replica's row into another.
     fn rows() -> impl Strategy<Value = Vec<KvRow>> {
         prop::collection::vec((0usize..3, 0usize..3, 0u8..4), 1..12).prop_map(|steps| {
             let mut owners: Vec<Option<KvRow>> = vec![None; 3];
@@ -440,9 +452,9 @@ mod tests {
         assert_eq!(values(&entering), ["late"]);
         let merged = anew.clone().merge(entering);
         assert_eq!(values(&merged), ["anew", "late"]);
-        // The node that brought it drops it when this comes back to it.
+        // The node that sent the purged value drops it when it receives the merged row.
         assert_eq!(values(&late.clone().merge(merged)), ["anew", "late"]);
-        // What is held here stands, however old.
+        // A value that the replica already holds is retained at any age.
         let held = deleted.clone().merge(anew);
         assert_eq!(late.clone().above(Some(&held), floor), late);
     }
@@ -484,7 +496,7 @@ mod tests {
         )
         .minted(None, &mut mint_at(1, 1_000));
 
-        // Another owner, which has nothing of the key and a slow clock.
+        // This replica has no state for the key and has a slow clock.
         let next = put(None, 2, far.context(), "b");
         let merged = far.merge(next.clone());
 
@@ -518,7 +530,7 @@ mod tests {
         assert_eq!(values(&deleted), ["unseen"]);
         assert!(!deleted.is_tombstone());
         assert!(all.is_tombstone());
-        assert_eq!(all.siblings.len(), 1, "one deletion stands for all that it has seen");
+        assert_eq!(all.siblings.len(), 1, "one tombstone replaces all siblings in its context");
     }
 
     #[test]
@@ -534,12 +546,12 @@ mod tests {
         let refused = put(Some(&row), 1, blind(), "one more").refusal(Some(&row));
         let resolved = put(Some(&row), 1, row.context(), "resolved");
 
-        assert!(refused.unwrap().contains("16 concurrent values"));
+        assert!(refused.unwrap().contains("count: 16"));
         assert_eq!(resolved.refusal(Some(&row)), None);
         assert_eq!(values(&resolved), ["resolved"]);
     }
 
-    /// As many values as an owner lets stand, all written there by who had seen none of them.
+    /// Returns a row with the maximum number of siblings, all written blindly on one replica.
     fn full(node: u8) -> KvRow {
         let first = put(None, node, CausalContext::default(), "0");
         (1..SIBLINGS_MAX).fold(first, |row, number| {
@@ -565,7 +577,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(300))]
 
-        /// Owners meet now and then, and take what clients write who have seen little of the key.
+        /// Replicas merge occasionally and accept writes whose contexts cover few siblings.
         #[test]
         fn no_clients_make_more_of_a_key_than_its_owners_may_together(
             steps in prop::collection::vec((0_usize..3, 0_usize..3, 0_usize..3, 1_u64..3), 0..80),

@@ -1,4 +1,5 @@
-//! Keys of the key-value API: concurrent values side by side, or one value that rounds decide.
+//! The key-value store. Depending on its bucket, a key holds either concurrent values (siblings) or
+//! a single value that is updated with Paxos (a register).
 
 mod covering;
 mod handle;

@@ -1,4 +1,4 @@
-//! The stored record of a key that has one value, which rounds of ballots decide.
+//! The stored record of a register, which is a key with a single value that is updated with Paxos.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::types::BucketId;
 
 use super::kv_row::KvValue;
 
-/// A register: a key and its value, or that it has none any more.
+/// A register's value or tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RegisterRow {
     #[serde(rename = "v")]
@@ -18,7 +18,7 @@ pub(crate) struct RegisterRow {
     pub(crate) bucket: BucketId,
     #[serde(rename = "q")]
     pub(crate) bucket_epoch: u64,
-    /// None after a deletion.
+    /// The value, or `None` after a deletion.
     #[serde(rename = "b")]
     pub(crate) value: Option<KvValue>,
 }
@@ -35,25 +35,27 @@ impl Format for RegisterRow {
 }
 
 impl RegisterRow {
-    /// A write as a client asks for it.
+    /// Creates the row for a client's write, without a version.
     pub(crate) fn asked((bucket, bucket_epoch): (BucketId, u64), value: Option<KvValue>) -> Self {
         Self { version: Version::unminted(), bucket, bucket_epoch, value }
     }
 
-    /// The write that brought the value: it keeps its name when another round writes it again.
+    /// Returns the dot of the write that stored the value. The dot does not change when a later
+    /// Paxos round rewrites the value.
     pub(crate) fn dot(&self) -> Dot {
         let origin = self.version.origin();
         let actor = Actor { node: origin.node, boot: origin.boot, stint: 0 };
         Dot { actor, counter: origin.serial }
     }
 
-    /// When and where that was.
+    /// Returns the HLC timestamp of the write that stored the value.
     pub(crate) fn stamp(&self) -> Stamp {
         let origin = self.version.origin();
         Stamp { time: origin.time, node: origin.node }
     }
 
-    /// The write that a client which has read the value has seen, and no other.
+    /// Returns a causal context that covers only the write that stored the value, or `None` for a
+    /// tombstone.
     pub(crate) fn context(&self) -> Option<CausalContext> {
         self.value.as_ref()?;
         let mut seen = VersionVector::default();

@@ -1,9 +1,10 @@
-//! Keys that have one value each: read, replaced and deleted as if there were one copy.
+//! Linearizable reads, writes and deletions of registers, which are keys with a single value.
 //!
 //! # Invariants
-//! 1. What a write builds on is judged in the round that decides it: of two writers that have seen the
-//!    same value one replaces it.
-//! 2. A context of a key is of the write that brought its value, however often rounds write it again.
+//! 1. A write's precondition is evaluated in the Paxos round that commits it. Of two writers that
+//!    read the same value, only one replaces it.
+//! 2. A key's causal context identifies the write that stored its value, no matter how often later
+//!    rounds rewrite that value.
 
 use bytes::Bytes;
 
@@ -24,7 +25,7 @@ use super::kv::{KvBase, KvWritten, PartialRead};
 use super::kv_row::KvValue;
 use super::register_row::RegisterRow;
 
-/// Whether what stands is what a write builds on.
+/// Checks that the current value matches the write's precondition.
 fn judge(base: &KvBase, standing: Option<&RegisterRow>) -> Result<(), CatalogError> {
     let seen = standing.and_then(RegisterRow::context);
     match base {
@@ -35,7 +36,8 @@ fn judge(base: &KvBase, standing: Option<&RegisterRow>) -> Result<(), CatalogErr
     }
 }
 
-/// Of a register a condition that was not even judged may be tried again, as any other operation.
+/// Maps a lost race to `SlowDown`. The precondition was never evaluated, so the client can simply
+/// retry.
 fn busy_if_overtaken(error: ReplicationError) -> CatalogError {
     match error {
         ReplicationError::Overtaken => CatalogError::SlowDown { reason: error.to_string() },
@@ -63,8 +65,8 @@ impl KvStore<'_> {
         Ok(read)
     }
 
-    /// Replaces or, without a value, deletes what `base` says. If the bucket was changed meanwhile,
-    /// once more as it is now.
+    /// Replaces the register's value, or deletes it if `value` is `None`, provided that it matches
+    /// `base`. Retries once if the bucket changed concurrently.
     pub(super) async fn write_register(
         &self,
         bucket: &BucketRecord,
@@ -78,7 +80,7 @@ impl KvStore<'_> {
         };
         match self.decide_register(bucket, key, base.clone(), value.clone()).await {
             Err(CatalogError::BucketChanging) => {
-                probe::sometimes("a register's write meets a bucket that was changed");
+                probe::sometimes("a register write finds that the bucket changed");
                 let fresh = self.directory.refreshed(bucket).await?;
                 self.decide_register(&fresh, key, base, value).await
             }
