@@ -22,7 +22,7 @@ use super::references::references;
 
 /// How long a node counts before it returns a page.
 const PAGE_TIME: Duration = Duration::from_millis(500);
-/// The number of counts after which a page ends, so that it fits a message.
+/// The maximum number of counts per page, chosen so that a page fits in one message.
 const PAGE_COUNTS: usize = 2_048;
 
 type Counts = BTreeMap<CountScope, Dependents>;
@@ -30,10 +30,12 @@ type Counts = BTreeMap<CountScope, Dependents>;
 /// The records that depend on each key generation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyCensus {
-    /// The counts by generation and bucket. Each partition contributes the highest count of any node, so replicas are
-    /// not counted twice, and a count is zero only if no node that was counted holds such a record.
+    /// The counts by generation and bucket. Each partition contributes the highest count of any
+    /// node, so replicas are not counted twice. A count is zero only if none of the counted nodes
+    /// holds such a record.
     pub dependents: BTreeMap<(KeyGeneration, BucketId), Dependents>,
-    /// Why the count is incomplete, one sentence for each node; empty if it is complete.
+    /// The reasons why the count is incomplete, one per node. The list is empty if the count is
+    /// complete.
     pub gaps: Vec<String>,
 }
 
@@ -47,7 +49,7 @@ impl Dependents {
         }
     }
 
-    /// The sum of both counts.
+    /// Returns the sum of both counts.
     #[must_use]
     pub fn summed_with(self, other: Self) -> Self {
         self.combined(other, u64::saturating_add)
@@ -64,11 +66,11 @@ impl Dependents {
 }
 
 impl KeyRotation<'_> {
-    /// Counts on every member the records that depend on each key generation. With a time limit, members that have
-    /// not finished by then are reported as gaps.
+    /// Counts the records that depend on each key generation, on every member. Members that do not
+    /// finish within `limit` are reported as gaps.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if the cluster has no layout.
+    /// Returns [`CatalogError::Unavailable`] if the cluster has no layout.
     pub async fn census(self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
         let deadline =
             limit.map(|limit| deadline_in(&*self.catalog.coordinator.site().clock, limit));
@@ -89,7 +91,7 @@ impl KeyRotation<'_> {
         Ok(census)
     }
 
-    /// One node's counts, and the reason if they are incomplete.
+    /// Returns one node's counts, and the reason if they are incomplete.
     async fn count_on(
         &self,
         node: NodeId,
@@ -104,7 +106,9 @@ impl KeyRotation<'_> {
         let name = node.short();
         let gap = match outcome {
             Some(Ok(0)) => None,
-            Some(Ok(corrupt)) => Some(format!("node {name} has {corrupt} corrupt records")),
+            Some(Ok(corrupt)) => {
+                Some(format!("node {name} has corrupt records (count: {corrupt})"))
+            }
             Some(Err(error)) => Some(error.about_node(node)),
             None => Some(format!("node {name} did not finish counting within the time limit")),
         };

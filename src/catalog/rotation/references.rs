@@ -1,4 +1,5 @@
-//! The places in stored records that depend on a key generation (pure).
+//! Access to the parts of stored records that depend on a key generation. This module performs no
+//! I/O.
 
 use bytes::Bytes;
 
@@ -19,12 +20,13 @@ const TABLES: [TableId; 5] =
     [TableId::Objects, TableId::Versions, TableId::Uploads, TableId::Kv, TableId::Registers];
 
 impl RowCursor {
-    /// The table that the cursor is in; `None` past the last table.
+    /// Returns the cursor's table, or `None` if the cursor is past the last table.
     pub(super) fn walked_table(&self) -> Option<TableId> {
         TABLES.get(usize::from(self.table)).copied()
     }
 
-    /// The cursor at `key` of the same table, or at the start of the next table; `None` after the last table.
+    /// Returns a cursor at `key` in the same table, or at the start of the next table if `key` is
+    /// `None`. Returns `None` after the last table.
     pub(super) fn continued_at(&self, key: Option<Bytes>) -> Option<Self> {
         let next = match key {
             Some(key) => Self { table: self.table, key },
@@ -34,7 +36,7 @@ impl RowCursor {
     }
 }
 
-/// The client's key that a row belongs to.
+/// Returns the object key or KV key to which a row belongs.
 pub(super) fn client_key(row: &RowKey) -> Option<Key> {
     let key = match row.table {
         TableId::Versions => version_of(&row.sort)?.0,
@@ -63,7 +65,7 @@ impl Wrapped<'_> {
     }
 }
 
-/// A decoded record that has something encrypted.
+/// A decoded record that contains encrypted data.
 pub(super) enum EncryptedRecord {
     Object(ObjectRow),
     Version(VersionRow),
@@ -72,7 +74,8 @@ pub(super) enum EncryptedRecord {
     Register(RegisterRow),
 }
 
-/// Records with nothing encrypted are stored with their type's first format number, and need no decoding.
+/// Decodes a record only if it contains encrypted data. Unencrypted records use their type's first
+/// format number.
 fn decode_if_encrypted<R: Format>(record: &[u8]) -> Result<Option<R>, FormatError> {
     match record.starts_with(&R::NUMBER.to_le_bytes()) {
         true => Ok(None),
@@ -81,7 +84,7 @@ fn decode_if_encrypted<R: Format>(record: &[u8]) -> Result<Option<R>, FormatErro
 }
 
 impl EncryptedRecord {
-    /// Decodes a record of `table`; `None` if nothing in it is encrypted.
+    /// Decodes a record of `table`. Returns `None` if it contains no encrypted data.
     pub(super) fn of(table: TableId, record: &[u8]) -> Result<Option<Self>, FormatError> {
         Ok(match table {
             TableId::Objects => decode_if_encrypted(record)?.map(Self::Object),
@@ -104,7 +107,7 @@ impl EncryptedRecord {
         Ok(encoded?.into())
     }
 
-    /// The parts of the record that may still have to be decrypted.
+    /// Returns the parts of the record that may still need to be decrypted.
     pub(super) fn wrapped_parts(&mut self) -> Vec<Wrapped<'_>> {
         let encryption = match self {
             Self::Object(row) => row.object.as_mut().map(|object| &mut object.encryption),
@@ -132,17 +135,18 @@ impl EncryptedRecord {
     }
 }
 
-/// The generations that a record depends on, once for each wrapped key or value.
+/// Returns the generations that a record depends on, with one entry per wrapped key or value.
 pub(super) fn references(table: TableId, record: &[u8]) -> Result<Vec<KeyGeneration>, FormatError> {
     let Some(mut record) = EncryptedRecord::of(table, record)? else { return Ok(Vec::new()) };
     Ok(record.wrapped_parts().iter().filter_map(Wrapped::master_key).collect())
 }
 
-/// Rejects a change that makes a row depend on a fenced generation. A row that already depends on it may change,
-/// because the count finds that row either way.
+/// Rejects a change that makes a row depend on a fenced generation. A row that already depends on
+/// the generation may change, because the count finds that row in either case.
 ///
 /// # Errors
-/// [`ReplicationError::Busy`], so that the client retries and its gateway uses the current generation.
+/// Returns [`ReplicationError::Busy`], so that the client retries and its gateway uses the current
+/// generation.
 pub(in crate::catalog) fn check_key_fences(
     fenced: &[KeyGeneration],
     change: &Change<'_>,

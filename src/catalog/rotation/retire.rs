@@ -1,4 +1,5 @@
-//! Retirement of a key generation: count, fence, count again, delete.
+//! Retirement of a key generation. It counts the references, fences the generation, counts again,
+//! and then deletes the generation.
 
 use futures_util::future::join_all;
 
@@ -11,16 +12,16 @@ use crate::types::{NodeId, OperationId};
 use super::census::KeyCensus;
 use super::handle::KeyRotation;
 
-/// What to do if records depend on the generation, or if they cannot all be counted.
+/// The action to take if records depend on the generation, or if the count is incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhenInUse {
     /// Keep the generation.
     Refuse,
-    /// Delete the generation. Those records become unreadable permanently.
+    /// Delete the generation, which makes the dependent records permanently unreadable.
     LoseData,
 }
 
-/// Why a generation was not retired.
+/// An error that prevented the retirement of a generation.
 #[derive(Debug, thiserror::Error)]
 pub enum RetireError {
     /// Records depend on the generation, or the count is incomplete.
@@ -41,10 +42,11 @@ impl KeyCensus {
 }
 
 impl KeyRotation<'_> {
-    /// Deletes a generation of one of the cluster's keys permanently. Returns the records that were lost with it.
+    /// Permanently deletes a generation of a cluster key. Returns the counts of the records that
+    /// became unreadable.
     ///
     /// # Errors
-    /// [`RetireError`].
+    /// Returns a [`RetireError`] if the generation was not deleted.
     pub async fn retire(
         self,
         name: &KeyName,
@@ -101,7 +103,7 @@ impl KeyRotation<'_> {
         Ok(census)
     }
 
-    /// Runs a request on each node. Returns a sentence for each failure.
+    /// Runs a request on each node. Returns one message per failure.
     async fn run_on_each(&self, nodes: &[NodeId], request: KeyRequest) -> Vec<String> {
         let calls = nodes.iter().map(|node| self.run_key_request(*node, request.clone()));
         let replies = nodes.iter().zip(join_all(calls).await);

@@ -1,8 +1,9 @@
-//! Rewrapping: moves a bucket's object keys and values to the current generation of their master key. Object bodies
-//! are not rewritten.
+//! Rewrapping of a bucket's object keys and values under the current generation of their master
+//! key. Object bodies are not rewritten.
 //!
-//! The members take turns. Each rewraps its own rows and sends the results to the rows' other replicas, so that
-//! replicas differ only briefly. A replica that misses a result rewraps the row in its own turn.
+//! The members take turns. Each member rewraps its local rows and sends the results to the other
+//! replicas, so that replicas differ only briefly. A replica that misses a result rewraps the row
+//! in its own turn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,11 +28,11 @@ use super::references::{EncryptedRecord, Wrapped, client_key};
 
 /// How long a node rewraps before it returns a page.
 const PAGE_TIME: Duration = Duration::from_secs(1);
-/// The number of failures after which a page ends, so that it fits a message.
+/// The number of failures after which a page ends, so that the page fits in one message.
 const PAGE_FAILURES: usize = 512;
-/// Rows that are rewrapped concurrently.
+/// The number of rows that are rewrapped concurrently.
 const BATCH_ROWS: usize = 64;
-/// The most record bytes that are sent to one replica for one batch.
+/// The maximum number of record bytes sent to one replica per batch.
 const BATCH_BYTES: usize = 3 << 20;
 /// How long another replica may take to store a batch.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,17 +40,17 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The result of one page of a rewrap.
 #[derive(Clone, Debug, Default)]
 pub struct Rewrapped {
-    /// Records that were checked.
+    /// The number of records that were checked.
     pub seen: u64,
-    /// Records that were rewrapped.
+    /// The number of records that were rewrapped.
     pub rewrapped: u64,
     /// `KEY: REASON` for each record that keeps an old generation, and `*: REASON` for each node that failed.
     pub left: Vec<String>,
-    /// The opaque position of the next page; `None` at the end.
+    /// The opaque position of the next page, or `None` on the last page.
     pub next: Option<(Bytes, Option<VersionId>)>,
 }
 
-/// A position in the rewrap of a bucket. Members take turns in the order of their ids.
+/// A position in the rewrap of a bucket. Members take turns in the order of their IDs.
 #[derive(Serialize, Deserialize)]
 struct Position {
     node: NodeId,
@@ -63,7 +64,8 @@ impl Position {
 
     fn parse(token: &[u8]) -> Result<Self, CatalogError> {
         let position = hex::decode(token).ok().and_then(|bytes| decode_message(&bytes).ok());
-        let reason = "'after' is not the 'next' of an earlier response".to_owned();
+        let reason =
+            "invalid 'after' value; pass the 'next' value of an earlier response".to_owned();
         position.ok_or(CatalogError::Refused { reason })
     }
 
@@ -73,11 +75,12 @@ impl Position {
 }
 
 impl KeyRotation<'_> {
-    /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty for the first
-    /// page, and [`Rewrapped::next`] afterwards.
+    /// Rewraps one page of a bucket's objects, versions, open uploads and values. `after` is empty
+    /// for the first page, and [`Rewrapped::next`] for later pages.
     ///
     /// # Errors
-    /// [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that cannot take part.
+    /// Returns [`CatalogError::Refused`] if `after` is invalid, or if a member runs a release that
+    /// does not support rewrapping.
     pub async fn rewrap(
         self,
         bucket: &BucketRecord,
@@ -99,8 +102,8 @@ impl KeyRotation<'_> {
         Ok(done)
     }
 
-    /// Makes every member write under the latest Vault key versions, so that no outdated record appears behind the
-    /// rewrap. Returns a sentence for each member that could not.
+    /// Switches every member to the latest Vault key versions, so that no outdated record is
+    /// written behind the rewrap's position. Returns one message per member that failed.
     async fn prepare_rewrap(&self, members: &[NodeId]) -> Result<Vec<String>, CatalogError> {
         // Earlier releases do not prefer a rewrapped sibling in a merge, so replicas would not converge.
         if let Some(older) = self.catalog.coordinator.member_below(1)? {
@@ -244,7 +247,7 @@ impl KeyRotation<'_> {
             };
             match rewrapped {
                 Ok(changed) => is_changed |= changed,
-                // The other siblings are rewrapped all the same.
+                // Continue with the other siblings.
                 Err(error) => failure = Some(error),
             }
         }

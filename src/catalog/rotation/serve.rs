@@ -1,4 +1,4 @@
-//! The handler of key requests, for peers and for this node itself.
+//! The handler for key rotation requests, both from peers and from this node.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl KeyRotation<'_> {
         }
     }
 
-    /// Carries out a request on this node.
+    /// Executes a request on this node.
     pub(in crate::catalog) fn serve_key_request(
         &self,
         request: KeyRequest,
@@ -69,12 +69,13 @@ impl KeyRotation<'_> {
             KeyRequest::RefreshVaultKeys => self.catalog.kms().refresh_outer_keys().await?,
             KeyRequest::SetKeyFence { id, key } => {
                 self.catalog.key_fences.set_fence(id, key, now);
-                // The count reads durable rows only, and must see every change that passed before the fence.
+                // The count reads only durable rows, and it must see every change that was accepted
+                // before the fence.
                 replica.flush().await.map_err(ReplicationError::from)?;
             }
             KeyRequest::ConfirmKeyFence { id } => {
                 if !self.catalog.key_fences.confirm_fence(id, now) {
-                    let reason = "it restarted during the count, or the count took too long";
+                    let reason = "the node restarted during the count, or the count took too long";
                     return Ok(KeyReply::Failed(reason.to_owned()));
                 }
             }
