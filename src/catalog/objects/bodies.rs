@@ -1,4 +1,5 @@
-//! Bodies on their way in: read to their end, and stored where their size belongs, before anything names them.
+//! Storage of request bodies. A body is read to its end and stored inline, attached or as extents,
+//! depending on its size, before any record references it.
 
 use bytes::{Bytes, BytesMut};
 
@@ -18,22 +19,23 @@ use crate::types::Key;
 
 use super::get::load_manifest;
 
-/// Extents that a head names itself; a longer list is stored as an extent of its own.
+/// The maximum number of extents listed directly in an object record. A longer list is stored as a
+/// manifest.
 const EXTENTS_IN_HEAD_MAX: usize = 64;
 
-/// A body that is stored, though nothing names it yet.
+/// A stored body that no record references yet.
 pub(in crate::catalog) struct StoredBody {
     pub(in crate::catalog) place: BodyPlace,
     pub(in crate::catalog) inline: Bytes,
-    /// Bytes that the client sent, however many are stored.
+    /// The plaintext size in bytes, which may differ from the stored size.
     pub(in crate::catalog) size: u64,
     pub(in crate::catalog) etag: String,
     pub(in crate::catalog) checksums: Vec<Checksum>,
-    /// How it is encrypted, if it is.
+    /// The encryption metadata, or `None` for a plaintext body.
     pub(in crate::catalog) encryption: Option<Box<Encryption>>,
 }
 
-/// How a body is to be encrypted, if it is.
+/// The encryption state for a new body, or `None` for a plaintext body.
 #[derive(Default)]
 struct Cover(Option<(Box<Encryption>, BodyKey)>);
 
@@ -63,7 +65,7 @@ impl Cover {
     }
 }
 
-/// The purpose of bytes that the object of `key` is to name.
+/// Returns the write parameters for new extents of the object `key`.
 pub(in crate::catalog) fn new_bytes(
     bucket: &BucketRecord,
     key: &Key,
@@ -74,10 +76,10 @@ pub(in crate::catalog) fn new_bytes(
 }
 
 impl Catalog {
-    /// As [`new_bytes`], for an object of that class: so that they are kept as the class says.
+    /// Returns the parameters of [`new_bytes`] with the erasure code of `class`.
     ///
     /// # Errors
-    /// [`CatalogError::Class`] if there are too few nodes for it.
+    /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
     pub(in crate::catalog) fn new_bytes_of(
         &self,
         class: StorageClass,
@@ -98,7 +100,7 @@ impl Catalog {
         encryption.map(with_key).transpose().map(Cover)
     }
 
-    /// Reads a body to its end and stores it where its size belongs.
+    /// Reads a body to its end and stores it inline, attached or as extents, depending on its size.
     pub(super) async fn store_body(
         &self,
         bytes: NewBytes,
@@ -124,8 +126,9 @@ impl Catalog {
         let (size, cover) = (gathered.len(), self.cover(encryption)?);
         let whole = cover.whole(gathered.whole())?;
         if size <= self.limits.inline_max.as_usize() {
-            let length = u32::try_from(whole.len())
-                .map_err(|_| CatalogError::Internal { reason: "inline body too long".into() })?;
+            let length = u32::try_from(whole.len()).map_err(|_| CatalogError::Internal {
+                reason: "the inline body is too long".into(),
+            })?;
             let place = BodyPlace::Inline { crc: Crc32c::of(&whole), length };
             return cover.stored((place, whole), size as u64, verified);
         }
@@ -133,7 +136,7 @@ impl Catalog {
         cover.stored((BodyPlace::Attached(extent), Bytes::new()), size as u64, verified)
     }
 
-    /// A body too long to gather: its chunks go to their owners as they come.
+    /// Stores a body that is too long to buffer, sending its chunks to the replicas as they arrive.
     pub(in crate::catalog) async fn stream_body(
         &self,
         bytes: NewBytes,
@@ -163,7 +166,8 @@ impl Catalog {
                 }
             }
         }
-        // The verdict comes before the last seal: a refused body leaves nothing that is whole.
+        // Verify before the last extent is sealed, so that a rejected body is never stored
+        // completely.
         let verified = body.verify()?;
         if let Some(encryptor) = encryptor {
             writer.push(encryptor.finish()?).await?;
@@ -173,7 +177,7 @@ impl Catalog {
         cover.stored((place, Bytes::new()), size, verified)
     }
 
-    /// Names a body's extents in its head, or in a manifest if they are many.
+    /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.
     pub(in crate::catalog) async fn place(
         &self,
         bytes: NewBytes,
@@ -182,13 +186,14 @@ impl Catalog {
         if extents.len() <= EXTENTS_IN_HEAD_MAX {
             return Ok(BodyPlace::Extents(extents));
         }
-        // Without the list all is lost: it is kept in copies, whatever it names.
+        // Losing the manifest loses the whole object, so it is always replicated and never
+        // erasure-coded.
         let mut writer = self.blobs.writer(NewBytes { code: None, ..bytes });
         writer.push(encode_message(&extents)?.into()).await?;
         Ok(BodyPlace::Manifest(writer.finish().await?))
     }
 
-    /// The extents of a body that consists of them.
+    /// Returns the extents of a body, loading its manifest if it has one.
     pub(in crate::catalog) async fn extents_of(
         &self,
         bucket: &BucketRecord,
@@ -205,8 +210,8 @@ impl Catalog {
     }
 }
 
-/// A small body as it comes. One piece stays as it is; of several each is copied at once, while the
-/// processor has it at hand.
+/// A buffer for a small body. A single piece is not copied. With several pieces, each is copied on
+/// arrival, while it is still in the CPU cache.
 #[derive(Default)]
 struct Gathered {
     only: Bytes,
@@ -218,7 +223,7 @@ impl Gathered {
         self.only.len() + self.copied.len()
     }
 
-    /// Adds `piece` to a body of which the client said that it has `announced` bytes.
+    /// Appends `piece`. `announced` is the length that the client declared.
     fn push(&mut self, piece: Bytes, announced: usize) {
         if self.len() == 0 {
             self.only = piece;

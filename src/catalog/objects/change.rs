@@ -1,8 +1,10 @@
-//! Heads that are made of the one that stands: conditions, tags, completions.
+//! Read-modify-write updates of object records, used by conditional writes, tag changes and
+//! completions.
 //!
 //! # Invariants
-//! 1. In strong buckets a round decides, and asks the change itself what it makes of what stands.
-//! 2. Elsewhere a condition is refused, never checked beside the write.
+//! 1. In a strong bucket, the update function runs on the current record inside a Paxos round.
+//! 2. In other buckets, conditional writes are rejected. A condition is never checked separately
+//!    from its write.
 
 use std::sync::Arc;
 
@@ -17,10 +19,11 @@ use crate::replication::{Level, Want};
 use crate::types::Key;
 
 impl Catalog {
-    /// Lets `make` decide what stands under a key from now on: as a new version where the bucket keeps them.
+    /// Writes the result of `make` under a key. In a versioned bucket, the result becomes a new
+    /// version.
     ///
     /// # Errors
-    /// Those of `make`, or unavailable.
+    /// Returns the error of `make`, or an error if too few replicas respond.
     pub(in crate::catalog) async fn change_head(
         &self,
         bucket: &BucketRecord,
@@ -49,13 +52,15 @@ impl Catalog {
         }
     }
 
-    /// Lets `make` decide on a head that keeps the bytes of the one that stands, and replaces it. Never
-    /// beside it, as another version: an extent is named by one version only. If others are ahead, it is
-    /// asked again about what they made. The request began then.
+    /// Replaces the object record with the result of `make`, which reuses the current data.
+    ///
+    /// It never creates a new version, because only one version may reference an extent. After a
+    /// lost race, `make` runs again on the new record. `begun` is the start time of the request.
     ///
     /// # Errors
-    /// [`CatalogError::BucketChanging`] if the bucket keeps versions by now; [`CatalogError::SlowDown`] if
-    /// others were always ahead; those of `make`, or unavailable.
+    /// - [`CatalogError::BucketChanging`] if the bucket has become versioned.
+    /// - [`CatalogError::SlowDown`] if the update keeps losing races.
+    /// - The error of `make`, or an error if too few replicas respond.
     pub(super) async fn change_in_place(
         &self,
         bucket: &BucketRecord,
@@ -73,9 +78,9 @@ impl Catalog {
         let until = self.patience_ends();
         loop {
             match self.decide_head(bucket, key, Arc::clone(&make), begun).await {
-                // Nothing was done, so this is another change.
+                // The attempt changed nothing, so it is safe to retry as a new update.
                 Err(CatalogError::Overtaken) if site.clock.monotonic() < until => {
-                    probe::sometimes("a change in place is overtaken");
+                    probe::sometimes("an in-place update loses a race");
                     self.pause_after_overtaking().await;
                 }
                 decided => return decided.map_err(CatalogError::without_condition),
@@ -83,7 +88,7 @@ impl Catalog {
         }
     }
 
-    /// As far as it goes without rounds: what stands is read, then replaced.
+    /// Updates a record without Paxos, by a read followed by a write. The two steps are not atomic.
     async fn replace_head(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,5 @@
-//! Erasure codes are taken into use, one after the other, before the first bytes have them.
+//! Selection of the erasure code for a storage class, and registration of each code with the bucket
+//! before its first use.
 
 use crate::blob::{NewBytes, ObjectName};
 use crate::catalog::classes::{ClassFault, Keeping};
@@ -11,20 +12,21 @@ use crate::ring::{FragmentPlacement, Layout};
 use crate::types::Code;
 
 impl Catalog {
-    /// The purpose of bytes, without their code if not all members can be told of it: then they are kept as copies.
+    /// Registers the erasure code of `bytes` with the bucket. If not all members can be notified,
+    /// it returns parameters for replication instead.
     pub(super) async fn with_code_in_use(&self, bytes: NewBytes) -> NewBytes {
         let Some(code) = bytes.code else { return bytes };
         match self.take_into_use(&bytes.object, code).await {
             Ok(()) => bytes,
             Err(error) => {
-                tracing::info!(%code, %error, "a body is copied instead of coded");
+                tracing::info!(%code, %error, "failed to register an erasure code; fell back to replication for this body");
                 NewBytes { code: None, ..bytes }
             }
         }
     }
 
-    /// Has all members know that bodies of the object's bucket may have that code: the owners of a partition change by
-    /// rules that ask for it.
+    /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
+    /// partition's replicas depend on the codes in use.
     async fn take_into_use(&self, object: &ObjectName, code: Code) -> Result<(), CatalogError> {
         let bucket = bucket_of(&object.routing).and_then(|id| self.directory.bucket_by_id(id));
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
@@ -34,12 +36,12 @@ impl Catalog {
         Ok(())
     }
 
-    /// The code that new objects of a class get in a bucket; `None` means replicas. While a plan is in progress, the
-    /// code suits both the current layout and the target layout.
+    /// Returns the erasure code for new objects of `class` in `bucket`, or `None` for replication.
+    /// While a plan is in progress, the code fits both the current layout and the target layout.
     ///
     /// # Errors
-    /// [`CatalogError::Class`] if operators want a code for which there are too few nodes. Not for the class of
-    /// objects that name none: those are copies then.
+    /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the configured code.
+    /// The `STANDARD` class falls back to replication instead.
     pub fn code_of(
         &self,
         class: StorageClass,
@@ -61,14 +63,14 @@ impl Catalog {
             }
             _ => default_code(class, &both, usize::from(bucket.n)),
         };
-        // A member of a release from before could not read it.
+        // A member that runs an older release could not read erasure-coded data.
         match code.is_some() && self.coordinator.member_behind()?.is_some() {
             true => Ok(None),
             false => Ok(code),
         }
     }
 
-    /// What operators should mend about classes.
+    /// Returns the storage class misconfigurations that an operator should correct.
     #[must_use]
     pub fn class_faults(&self) -> Vec<ClassFault> {
         let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
@@ -76,7 +78,8 @@ impl Catalog {
         self.class_faults_in(&layout, &placements.target, layout.storage_nodes())
     }
 
-    /// The faults that the classes configured by the members of `layout` have with that placement and that many `nodes`.
+    /// Returns the misconfigurations that the settings of `layout`'s members would have with
+    /// `placement` and `nodes` storage nodes.
     pub(in crate::catalog) fn class_faults_in(
         &self,
         layout: &Layout,
@@ -98,7 +101,8 @@ impl Catalog {
         disputed.chain(unsuitable).collect()
     }
 
-    /// The form that the extents of `bucket` should have with that placement, as the members of `layout` configure it.
+    /// Returns the encoding policy of `bucket` for `placement`, using the settings of `layout`'s
+    /// members.
     pub(in crate::catalog) fn encoding_policy(
         &self,
         layout: &Layout,

@@ -1,4 +1,4 @@
-//! A DELETE: of what stands, or of one version.
+//! Deletion of the current object or of a specific version.
 
 use std::sync::Arc;
 
@@ -14,18 +14,20 @@ use crate::directory::BucketRecord;
 use crate::replication::{Level, Served};
 use crate::types::Key;
 
-/// The answer where nothing is left to delete, and no versions are kept.
+/// Returns the result of a deletion that involves no version ID and no delete marker.
 const fn nothing_left(served: Served) -> Removal {
     Removal { version: None, is_marker: false, served }
 }
 
 impl Catalog {
-    /// Deletes an object: puts a delete marker on top of its versions if its bucket has them. With a
-    /// version, deletes that one for good; one that is not there was deleted before.
+    /// Deletes an object. In a versioned bucket, this adds a delete marker. If `deletion` specifies
+    /// a version, that version is deleted permanently, and a missing version counts as already
+    /// deleted.
     ///
     /// # Errors
-    /// As [`Catalog::put_object`]; [`CatalogError::Locked`]; [`CatalogError::NoSuchKey`] only if no version is
-    /// named, and an ETag is demanded.
+    /// Returns the errors of [`Catalog::put_object`], or [`CatalogError::Locked`] if object lock
+    /// protects the version. [`CatalogError::NoSuchKey`] is returned only if no version is
+    /// specified and the condition requires an ETag.
     pub async fn delete_object(
         &self,
         bucket: &BucketRecord,
@@ -39,7 +41,7 @@ impl Catalog {
             && !bucket.is_versioned()
         {
             match self.delete_only_version(bucket, key, &deletion.condition).await {
-                // It keeps versions since: one of them is called `null`.
+                // The bucket has become versioned, so delete its `null` version.
                 Err(CatalogError::BucketChanging) => {
                     fresh = self.directory.refreshed(bucket).await?;
                     bucket = &fresh;
@@ -53,7 +55,8 @@ impl Catalog {
             {
                 Ok(nothing_left(Served { level: bucket.level, degraded: false }))
             }
-            // This node may be the last to hear that the bucket has versions now: where rounds decide, ask.
+            // This node may not know yet that versioning is enabled, so a strong bucket always
+            // checks the record.
             Some(version @ VersionId::Named(_)) => {
                 self.remove_version(bucket, key, version, deletion).await
             }
@@ -79,7 +82,7 @@ impl Catalog {
             Err(error) => Err(error),
         };
         match deleted {
-            // An object that is not there is as deleted as the condition could wish.
+            // A missing object satisfies any deletion condition that does not require an ETag.
             Err(CatalogError::NoSuchKey) if !needs_object => {
                 Ok(nothing_left(Served { level: bucket.level, degraded: false }))
             }
@@ -91,10 +94,11 @@ impl Catalog {
         }
     }
 
-    /// Deletes what stands where nothing else is kept, for good.
+    /// Permanently deletes the current object in an unversioned bucket.
     ///
     /// # Errors
-    /// [`CatalogError::BucketChanging`] if the bucket keeps versions by now: nothing was done.
+    /// Returns [`CatalogError::BucketChanging`], without changing anything, if the bucket has
+    /// become versioned.
     async fn delete_only_version(
         &self,
         bucket: &BucketRecord,
@@ -107,7 +111,7 @@ impl Catalog {
         };
         match self.change_in_place(bucket, key, Arc::new(make), self.coordinator.site().now()).await
         {
-            // A version that is not there was deleted before.
+            // A missing version counts as already deleted.
             Err(CatalogError::NoSuchKey) => {
                 Ok(nothing_left(Served { level: bucket.level, degraded: false }))
             }

@@ -1,4 +1,4 @@
-//! A GET: the head first, then its bytes.
+//! The GET and HEAD paths. A GET reads the object record first and then streams the data.
 
 use std::ops::Range;
 
@@ -18,14 +18,14 @@ use crate::directory::{BucketRecord, routing_of};
 use crate::replication::{Served, Want};
 use crate::types::Key;
 
-/// Bytes of an object on their way out, each piece checked against its checksum.
+/// A stream of an object's bytes. Each piece has been verified against its checksum.
 pub type ByteStream = BoxStream<'static, Result<Bytes, CatalogError>>;
 
-/// An object whose head was read and whose bytes can be.
+/// An object whose record has been read and whose data can be streamed.
 pub struct ObjectReader {
-    /// The object.
+    /// The object's metadata.
     pub head: ObjectHead,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
     blobs: Blobs,
     n: usize,
@@ -35,12 +35,13 @@ pub struct ObjectReader {
 }
 
 impl Catalog {
-    /// Reads the head of an object, of its current version unless another is named, and prepares reading its
-    /// bytes.
+    /// Reads the metadata of the given version, or of the current version, and returns a reader for
+    /// its data.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchKey`] only if a quorum says so; [`CatalogError::NoSuchVersion`], or
-    /// [`CatalogError::DeleteMarker`].
+    /// Returns [`CatalogError::NoSuchKey`] only if a quorum confirms that the key is missing.
+    /// Returns [`CatalogError::NoSuchVersion`] for a missing version and
+    /// [`CatalogError::DeleteMarker`] for a delete marker.
     pub async fn get_object(
         &self,
         bucket: &BucketRecord,
@@ -54,17 +55,17 @@ impl Catalog {
             && !crc.matches(&inline)
         {
             return Err(CatalogError::BytesUnavailable {
-                reason: "the inline bytes that were read do not match their head".into(),
+                reason: "the inline data does not match the checksum in the object record".into(),
             });
         }
         let (blobs, n) = (self.blobs.clone(), usize::from(bucket.n));
         Ok(ObjectReader { head, served, blobs, n, routing: routing_of(bucket, key), place, inline })
     }
 
-    /// Reads the head of an object, of its current version unless another is named.
+    /// Reads the metadata of the given version, or of the current version.
     ///
     /// # Errors
-    /// As [`Catalog::get_object`].
+    /// Returns the same errors as [`Catalog::get_object`].
     pub async fn head_object(
         &self,
         bucket: &BucketRecord,
@@ -77,8 +78,8 @@ impl Catalog {
 }
 
 impl ObjectReader {
-    /// The bytes of `range`; what lies beyond the object's end is left out. Extents never
-    /// change, so the bytes are those of the head that was read, whatever happens to the key.
+    /// Streams the bytes in `range`, clamped to the object's size. Extents are immutable, so the
+    /// bytes match the record that was read even if the key is overwritten.
     #[must_use]
     pub fn read(&self, range: Range<u64>) -> ByteStream {
         let range = range.start.min(self.head.size)..range.end.min(self.head.size);
@@ -93,7 +94,7 @@ impl ObjectReader {
         }
     }
 
-    /// The text of `range`, of which the blocks are read that hold it. The object's key must have been opened.
+    /// Reads and decrypts the blocks that contain `range`. The data key must already be unwrapped.
     fn read_encrypted(
         &self,
         encryption: &Encryption,
@@ -108,7 +109,7 @@ impl ObjectReader {
         Ok(decrypted(decryptor, self.read_stored(stored)))
     }
 
-    /// The bytes of `range` as they are stored.
+    /// Streams the stored bytes in `range` without decrypting them.
     fn read_stored(&self, range: Range<u64>) -> ByteStream {
         match &self.place {
             BodyPlace::Inline { .. } => {
@@ -142,12 +143,12 @@ impl ObjectReader {
             (end <= self.inline.len()).then(|| self.inline.slice(start..end))
         };
         fits().ok_or_else(|| CatalogError::BytesUnavailable {
-            reason: "the inline bytes are shorter than their head says".into(),
+            reason: "the inline data is shorter than the object record specifies".into(),
         })
     }
 }
 
-/// The text of the blocks that `stored` brings.
+/// Returns a stream that decrypts the blocks from `stored`.
 fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
     let state = (decryptor, stored, Bytes::new());
     Box::pin(unfold(Some(state), |state| async {
@@ -161,7 +162,8 @@ fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
                     Some(Ok(piece)) => piece,
                     Some(Err(error)) => return Some((Err(error), None)),
                     None => {
-                        let reason = "the encrypted bytes are shorter than their head says".into();
+                        let reason =
+                            "the encrypted data is shorter than the object record specifies".into();
                         return Some((Err(CatalogError::BytesUnavailable { reason }), None));
                     }
                 };
@@ -177,7 +179,7 @@ fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
     }))
 }
 
-/// Reads the list of extents of a body that has many.
+/// Reads a manifest, which lists the extents of a large body.
 pub(in crate::catalog) async fn load_manifest(
     blobs: &Blobs,
     list: &[ExtentRef],
@@ -192,7 +194,7 @@ pub(in crate::catalog) async fn load_manifest(
     decode_manifest(&bytes)
 }
 
-/// Decodes such a list.
+/// Decodes a manifest.
 pub(in crate::catalog) fn decode_manifest(bytes: &[u8]) -> Result<Vec<ExtentRef>, CatalogError> {
     Ok(decode_message(bytes)?)
 }

@@ -1,4 +1,5 @@
-//! The write that stands under a key, and those that lost to a concurrent one: asked of all owners.
+//! The write history of a key: its current write, and the lost writes that its replicas have
+//! recorded.
 
 use std::collections::BTreeMap;
 
@@ -14,35 +15,35 @@ use crate::directory::BucketRecord;
 use crate::replication::Keepers;
 use crate::types::{Key, NodeId};
 
-/// The write that stands under a key.
+/// The current write of a key.
 #[derive(Clone, Debug)]
 pub struct StandingWrite {
-    /// When and where it was stamped.
+    /// The HLC timestamp of the write.
     pub stamp: Stamp,
-    /// Every write of the key that is behind it.
+    /// The version vector of all writes that precede it.
     pub seen: VersionVector,
-    /// Its bytes and ETag; `None` for a tombstone.
+    /// The object's size in bytes and its ETag, or `None` for a tombstone.
     pub object: Option<(u64, String)>,
-    /// Under whose key it is encrypted, if it is.
+    /// The master key, if the object is encrypted.
     pub encrypted: Option<KeptBy>,
 }
 
-/// The writes of a key, as far as they are known.
+/// The known writes of a key.
 #[derive(Clone, Debug)]
 pub struct ObjectHistory {
-    /// The write that stands; `None` if nothing was ever written.
+    /// The current write, or `None` if the key has no record.
     pub current: Option<StandingWrite>,
-    /// The writes that lost, latest first.
+    /// The writes that lost to concurrent writes, newest first.
     pub lost: Vec<LostWrite>,
-    /// Owners that did not answer.
+    /// The replicas that did not respond.
     pub unheard: Vec<NodeId>,
 }
 
 impl Catalog {
-    /// The writes of `key`, as all owners that answer know them.
+    /// Returns the history of `key`, combined from all replicas that respond.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if the key cannot be read.
+    /// Returns [`CatalogError::Unavailable`] if the key cannot be read.
     pub async fn history(
         &self,
         bucket: &BucketRecord,
@@ -68,7 +69,7 @@ impl Catalog {
             match told {
                 Ok(told) => lost.extend(told.into_iter().map(|write| (write.dot, write))),
                 Err(error) => {
-                    tracing::debug!(%owner, %error, "an owner does not tell lost writes");
+                    tracing::debug!(%owner, %error, "lost-write query to a replica failed");
                     unheard.push(*owner);
                 }
             }

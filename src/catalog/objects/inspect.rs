@@ -1,8 +1,8 @@
-//! Availability check of the objects in one index shard, a page at a time.
+//! The availability check for the objects in one index shard, which runs one page at a time.
 //!
-//! The check starts from object metadata, so bytes that no object refers to are never reported. It lists one replica
-//! and writes nothing. That replica may be stale and refer to bytes that were freed, so an object is reported as
-//! unreadable only after a quorum read confirmed its metadata.
+//! The check starts from object metadata, so unreferenced data is never reported. It lists one
+//! replica and writes nothing. That replica may be stale and reference freed data, so an object is
+//! reported as unreadable only after a quorum read confirms its metadata.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -25,16 +25,17 @@ use crate::types::NodeId;
 
 use super::get::load_manifest;
 
-/// Objects in one page.
+/// The number of objects per page.
 const PAGE_OBJECTS: usize = 256;
 
-/// Quorum reads in flight.
+/// The number of concurrent quorum reads.
 const CONFIRM_CONCURRENCY: usize = 16;
 
-/// A PUT is acknowledged before its last replica has the bytes. For this long that replica does not count as missing.
+/// The time after a write during which missing data on a replica is not reported. A PUT is
+/// acknowledged before its last replica has the data.
 const WRITE_GRACE_MILLIS: u64 = 15_000;
 
-/// A position in an index shard. Current versions come first, then noncurrent ones.
+/// A position in an index shard. Current versions come before noncurrent versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardCursor {
     /// Whether the position is among the noncurrent versions.
@@ -46,7 +47,7 @@ pub struct ShardCursor {
 /// The part of an object that has the least redundancy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WeakestPart {
-    /// The replicas of its metadata, which also hold the bytes of a small object.
+    /// The replicas of the object record, which also hold the data of a small object.
     Metadata,
     /// The replicas of one extent.
     Replicas,
@@ -54,46 +55,46 @@ pub enum WeakestPart {
     Fragments,
 }
 
-/// How well one part of an object can be served.
+/// The availability of one part of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartHealth {
-    /// The part.
+    /// The part that this entry describes.
     pub part: WeakestPart,
-    /// Its availability.
+    /// The availability of the part.
     pub availability: Availability,
-    /// Reachable replicas or fragments.
+    /// The number of reachable replicas or fragments.
     pub available: usize,
-    /// Replicas or fragments that should exist.
+    /// The number of replicas or fragments that should exist.
     pub wanted: usize,
 }
 
 /// An object version that is not at full redundancy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectAtRisk {
-    /// Its key.
+    /// The object key.
     pub key: String,
-    /// Its version id, if the bucket has versions.
+    /// The version ID, if the bucket is versioned.
     pub version: Option<VersionId>,
-    /// Its size in bytes.
+    /// The size, in bytes.
     pub size: u64,
-    /// Its weakest part.
+    /// The health of the weakest part.
     pub health: PartHealth,
 }
 
 /// The result of one page.
 #[derive(Clone, Debug, Default)]
 pub struct InspectedPage {
-    /// Object versions that were examined.
+    /// The number of object versions examined.
     pub examined: u64,
-    /// Those that are not at full redundancy.
+    /// The versions that are not at full redundancy.
     pub at_risk: Vec<ObjectAtRisk>,
-    /// The partition of each extent that would lack bytes even with every node up.
+    /// The partition of each extent that would be incomplete even with every node up.
     pub incomplete_partitions: Vec<Partition>,
-    /// The next position; `None` at the end of the shard.
+    /// The next position, or `None` at the end of the shard.
     pub next: Option<ShardCursor>,
 }
 
-/// Why a page was not inspected.
+/// An error in inspecting a page.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// Every replica of the shard is down.
@@ -114,7 +115,8 @@ struct StoredVersion {
 }
 
 impl StoredVersion {
-    /// Decodes a row. Delete markers, and metadata that repeats a noncurrent version, have no bytes of their own.
+    /// Decodes a row. Returns `None` for rows without data of their own: delete markers, and object
+    /// records that point to a version row.
     fn decode(row: RowKey, record: &[u8]) -> Result<Option<Self>, CatalogError> {
         if row.table == TableId::Objects {
             let head = decode_format::<ObjectRow>(record)?;
@@ -131,7 +133,7 @@ impl StoredVersion {
         Ok(kept.object.map(|object| Self { row, key, version, written: kept.written, object }))
     }
 
-    /// The extents that the metadata refers to directly.
+    /// Returns the extents that the metadata references directly.
     fn extents(&self) -> Vec<RoutedExtent> {
         match &self.object.body {
             BodyPlace::Inline { .. } => Vec::new(),
@@ -158,7 +160,8 @@ impl Inspected {
         self.extents.iter().all(|(_, health)| health.availability < Availability::Unreadable)
     }
 
-    /// The worst of the extents and the metadata. An extent wins a tie, because its counts say more.
+    /// Returns the least healthy of the extents and the metadata. An extent wins a tie, because its
+    /// counts are more informative.
     fn weakest_part(&self, metadata: PartHealth) -> PartHealth {
         let extents = self.extents.iter().map(|(routed, health)| PartHealth {
             part: routed.extent.code.map_or(WeakestPart::Replicas, |_| WeakestPart::Fragments),
@@ -175,7 +178,7 @@ impl Catalog {
     /// Checks one page of the objects in the index shard with this `routing` key.
     ///
     /// # Errors
-    /// [`InspectError`] if no replica of the shard can be listed.
+    /// Returns an [`InspectError`] if no replica of the shard can be listed.
     pub async fn inspect_shard(
         &self,
         bucket: &BucketRecord,
@@ -204,7 +207,7 @@ impl Catalog {
         Ok(page)
     }
 
-    /// The availability of all metadata in one shard, at the bucket's consistency level.
+    /// Returns the availability of the metadata in one shard, at the bucket's consistency level.
     fn metadata_health(
         &self,
         bucket: &BucketRecord,
@@ -265,7 +268,8 @@ impl Catalog {
         Ok((stored, next))
     }
 
-    /// Probes the extents of all versions together, then those that manifests list, one manifest at a time.
+    /// Probes the directly referenced extents of all versions in one batch, and then the extents of
+    /// each manifest.
     async fn probe_versions(
         &self,
         bucket: &BucketRecord,
@@ -298,8 +302,8 @@ impl Catalog {
         Ok(all)
     }
 
-    /// Drops unreadable versions that a quorum shows to be overwritten or deleted, and unused version rows that lack
-    /// bytes.
+    /// Drops unreadable versions that a quorum shows to be overwritten or deleted, and unused
+    /// version rows whose data is incomplete.
     async fn without_stale(&self, bucket: &BucketRecord, all: Vec<Inspected>) -> Vec<Inspected> {
         let mut is_stale = Vec::with_capacity(all.len());
         for batch in all.chunks(CONFIRM_CONCURRENCY) {
@@ -315,8 +319,11 @@ impl Catalog {
         all.into_iter().zip(is_stale).filter(|(_, is_stale)| !is_stale).map(|(it, _)| it).collect()
     }
 
-    /// Whether `stored` is a version row that no GET reads: a copy of the current version, which an interrupted PUT
-    /// leaves and re-encoding does not update, or a replaced `null` version. Without a quorum the row counts as used.
+    /// Returns whether `stored` is a version row that no GET reads. Without a quorum, the row
+    /// counts as used.
+    ///
+    /// An unused row is either a replaced `null` version, or a copy of the current version that an
+    /// interrupted PUT left behind and that re-encoding does not update.
     async fn is_unused_row(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
         if stored.row.table != TableId::Versions {
             return false;
@@ -334,7 +341,8 @@ impl Catalog {
         })
     }
 
-    /// Whether a quorum has other metadata than `stored`. Without a quorum the listed replica is trusted.
+    /// Returns whether a quorum has different metadata than `stored`. Without a quorum, the listed
+    /// replica is trusted.
     async fn is_superseded(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
         let n = usize::from(bucket.n);
         let Ok(read) = self.coordinator.read(&stored.row, n, Level::Strict, Want::Record).await

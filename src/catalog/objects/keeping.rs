@@ -1,4 +1,4 @@
-//! How an object's bytes are kept, for operators.
+//! The placement report, which shows operators how and where an object's data is stored.
 
 use bytes::Bytes;
 
@@ -11,43 +11,46 @@ use crate::directory::BucketRecord;
 use crate::replication::Want;
 use crate::types::{Key, NodeId};
 
-/// An extent of an object, and what each of its owners has of it.
+/// An extent of an object and the data that each of its replicas holds.
 #[derive(Clone, Debug)]
 pub struct KeptExtent {
-    /// The extent.
+    /// The extent's ID, length and code.
     pub extent: ExtentRef,
-    /// Its owners, in preference order.
+    /// The replicas in preference order, each with the data that it holds.
     pub owners: Vec<(NodeId, Share)>,
 }
 
-/// How an object's bytes are kept.
+/// The placement of an object's data.
 #[derive(Clone, Debug)]
 pub struct KeptBody {
-    /// Its bytes.
+    /// The object's size, in bytes.
     pub size: u64,
-    /// How many copies its head has: so often bytes are kept that lie beside it, or have no code.
+    /// The number of replicas of the object record. It also applies to inline data and to extents
+    /// that are not erasure-coded.
     pub copies: u8,
-    /// How many extents it has; none if its bytes lie beside the head.
+    /// The total number of extents, which is zero for an inline object.
     pub extents_count: usize,
-    /// The first of them.
+    /// The first extents, at most 64.
     pub extents: Vec<KeptExtent>,
 }
 
-/// Extents whose owners are asked.
+/// The maximum number of extents whose replicas are queried.
 const EXTENTS_MAX: usize = 64;
 
 impl Catalog {
-    /// The number of replicas that a bucket really has: its replication factor, or fewer in a smaller cluster.
+    /// Returns a bucket's actual number of replicas: its replication factor, or fewer in a smaller
+    /// cluster.
     #[must_use]
     pub fn replicas_of(&self, bucket: &BucketRecord) -> u8 {
         let nodes = self.coordinator.layout().map_or(usize::MAX, |layout| layout.storage_nodes());
         bucket.n.min(u8::try_from(nodes).unwrap_or(u8::MAX))
     }
 
-    /// How the bytes of the current version of `key` are kept.
+    /// Returns the placement of the data of the current version of `key`.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchKey`], or if the head or a list of extents cannot be read.
+    /// Returns [`CatalogError::NoSuchKey`] if the key does not exist, or an error if the record or
+    /// its manifest cannot be read.
     pub async fn kept_body(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,5 @@
-//! Ordered listings: the head is the listing entry, so a put that was acknowledged is listed.
+//! Ordered object listings. The object record is also the listing entry, so every acknowledged PUT
+//! is listed.
 
 use bytes::Bytes;
 
@@ -11,45 +12,46 @@ use crate::directory::{BucketRecord, shards};
 use crate::replication::{ScanEntry, ScanPage, ScanQuery, Served, Shown, TableId};
 use crate::types::Key;
 
-/// A page of a bucket's keys to be listed.
+/// A request for one page of a bucket's keys.
 #[derive(Clone, Debug, Default)]
 pub struct ListObjects {
-    /// Only keys that begin so.
+    /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// Groups keys that share what comes before this after the prefix; not empty if given.
+    /// The delimiter that groups keys into common prefixes. It must not be empty.
     pub delimiter: Option<Bytes>,
-    /// Only keys, and common prefixes, that come after this; empty: from the start.
+    /// The key or common prefix after which the listing starts. If empty, the listing starts at the
+    /// first key.
     pub after: Bytes,
-    /// At most so many entries.
+    /// The maximum number of entries.
     pub max: usize,
 }
 
-/// One line of a listing.
+/// One entry of a listing.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all lines are objects")]
+#[expect(clippy::large_enum_variant, reason = "nearly all entries are objects")]
 pub enum ListEntry {
     /// An object.
     Object(ObjectHead),
-    /// Keys that share this prefix, delimiter included.
+    /// A common prefix, including the delimiter.
     CommonPrefix(Bytes),
 }
 
 /// One page of a listing, in key order.
 #[derive(Clone, Debug)]
 pub struct ListPage {
-    /// Objects and common prefixes, in order.
+    /// The objects and common prefixes, in order.
     pub entries: Vec<ListEntry>,
-    /// Where the next page starts, as [`ListObjects::after`]; `None` at the end.
+    /// The [`ListObjects::after`] of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
 }
 
 impl Catalog {
-    /// Lists a page of keys.
+    /// Lists one page of keys.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if a shard has no quorum.
+    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     pub async fn list_objects(
         &self,
         bucket: &BucketRecord,
@@ -68,7 +70,7 @@ impl Catalog {
         };
         let ScanPage { entries, next, served } =
             scan_to_something(&self.coordinator, query).await?;
-        // The next page begins after the last entry shown, which clients can name.
+        // Continue after the last returned entry, because clients can use that as a marker.
         let last = entries.last().map(|entry| entry.position().clone());
         let mut listed = Vec::with_capacity(entries.len());
         for entry in entries {

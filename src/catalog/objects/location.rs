@@ -1,4 +1,4 @@
-//! Where a key lies, for operators.
+//! The location report, which shows operators the partition and the replicas of a key.
 
 use crate::catalog::error::CatalogError;
 use crate::catalog::keys::object_row;
@@ -11,39 +11,39 @@ use crate::replication::Keepers;
 use crate::ring::{Partition, Token};
 use crate::types::{Key, NodeId};
 
-/// The record that one owner holds under a key.
+/// The record that one replica holds for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerHolds {
-    /// A live object, written at this stamp.
+    /// An object, written at this HLC timestamp.
     Object(Stamp),
-    /// A tombstone, written at this stamp.
+    /// A tombstone, written at this HLC timestamp.
     Deleted(Stamp),
-    /// Nothing.
+    /// No record.
     Nothing,
-    /// It did not answer, for this reason.
+    /// The replica could not be read, for this reason.
     Unknown(String),
 }
 
-/// Where a key lies on the ring and what its owners hold.
+/// The position of a key on the ring and the state of its replicas.
 #[derive(Clone, Debug)]
 pub struct KeyLocation {
-    /// The place on the ring of the index shard that the key is in.
+    /// The ring token of the key's index shard.
     pub token: Token,
-    /// The partition that the token is in.
+    /// The partition that contains the token.
     pub partition: Partition,
-    /// The layout that says so.
+    /// The version of the layout that was used.
     pub layout_version: u64,
-    /// The owners in preference order, and what each holds.
+    /// The replicas in preference order, each with the record that it holds.
     pub owners: Vec<(NodeId, OwnerHolds)>,
-    /// The nodes that follow them in the preference list.
+    /// The fallback nodes, which follow the replicas in the preference list.
     pub fallbacks: Vec<NodeId>,
 }
 
 impl Catalog {
-    /// Where `key` lies, asking every owner.
+    /// Locates `key` and queries each of its replicas.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] before `cluster init`.
+    /// Returns [`CatalogError::Unavailable`] before `cluster init`.
     pub async fn locate(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,4 @@
-//! Objects as clients write, read, list and delete them, with or without versions.
+//! Object operations: PUT, GET, listing and deletion, in both versioned and unversioned buckets.
 
 mod bodies;
 mod change;

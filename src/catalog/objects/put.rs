@@ -1,4 +1,5 @@
-//! A put: bytes first, then the head, which is its commit point.
+//! The PUT path. It stores the data first and then writes the object record, which is the commit
+//! point.
 
 use std::sync::Arc;
 
@@ -23,15 +24,16 @@ use crate::replication::Level;
 use crate::types::{Key, UploadId};
 
 impl Catalog {
-    /// Stores an object if what stands is as the condition demands, in the very moment in which it is
-    /// replaced; it is durable on a quorum of its owners when this returns. A condition that fails already is
-    /// told before the body is read.
+    /// Stores an object if `condition` holds at the moment of the commit. On return, the object is
+    /// durable on a quorum of its replicas. A condition that already fails is reported before the
+    /// body is read.
     ///
     /// # Errors
-    /// [`CatalogError::Body`] if the body was refused: nothing was committed then.
-    /// [`CatalogError::ConditionFailed`], [`CatalogError::NoSuchKey`], or [`CatalogError::Unconditional`] in a
-    /// bucket that is not strong; [`CatalogError::Class`] if there are too few nodes for the object's class;
-    /// [`CatalogError::QuotaExceeded`].
+    /// - [`CatalogError::Body`] if the body is rejected. Nothing is committed.
+    /// - [`CatalogError::ConditionFailed`] or [`CatalogError::NoSuchKey`] if the condition fails.
+    /// - [`CatalogError::Unconditional`] if a condition is used in a bucket that is not strong.
+    /// - [`CatalogError::Class`] if the cluster has too few nodes for the object's storage class.
+    /// - [`CatalogError::QuotaExceeded`] if the object would exceed a quota.
     pub async fn put_object(
         &self,
         bucket: &BucketRecord,
@@ -43,7 +45,8 @@ impl Catalog {
         self.check_condition(bucket, &key, &condition, None).await?;
         let announced = body.length();
         let let_in = self.let_in(bucket, Amount::one(announced.unwrap_or(0))).await?;
-        // Before the first byte is stored: owners refuse heads of bytes that may be collected.
+        // Take the start time before storing any data, because replicas use it to reject records
+        // whose data may have been garbage collected.
         let begun = self.coordinator.site().now();
         let class = object.class.unwrap_or(bucket.settings.class);
         let bytes = self.new_bytes_of(class, bucket, &key, begun)?;
@@ -73,14 +76,15 @@ impl Catalog {
             encryption: stored.encryption,
         };
         self.check_kept(live.encryption.as_deref())?;
-        probe::crash_point("body stored, head not written");
+        probe::crash_point("body stored, object record not written");
         let new = NewHead { object: Some(live), inline: stored.inline, ..NewHead::default() };
         let receipt = self.write_head(bucket, &key, new, condition, begun).await?;
         rest.into_iter().chain([let_in]).for_each(LetIn::done);
         Ok(receipt)
     }
 
-    /// Refuses at once what would be refused later. What `upload` made is no obstacle to it.
+    /// Checks a condition early, so that a write that would fail is rejected at once. An object
+    /// that was completed from `upload` passes the check.
     pub(in crate::catalog) async fn check_condition(
         &self,
         bucket: &BucketRecord,
@@ -100,8 +104,8 @@ impl Catalog {
             if is_own { Ok(()) } else { condition.judge(standing) }
         };
         let row = object_row(bucket, key);
-        // The round decides in any case: this only spares a client to send what would be refused, and
-        // its own copy tells a node most of the time.
+        // The Paxos round makes the final decision. This check only saves the client from sending a
+        // body in vain, so the local replica is sufficient when the condition holds there.
         if let Some(own) = self.coordinator.own_copy(&row, usize::from(bucket.n)).await {
             let own = own.record.as_ref().map(|record| decode_format(record)).transpose()?;
             if judge(own.as_ref()).is_ok() {
@@ -111,7 +115,7 @@ impl Catalog {
         judge(self.read_head(bucket, key).await?.row.as_ref())
     }
 
-    /// Writes a head, or a tombstone, if what stands is as the condition demands.
+    /// Writes an object record or a tombstone if `condition` holds.
     pub(super) async fn write_head(
         &self,
         bucket: &BucketRecord,
@@ -123,7 +127,7 @@ impl Catalog {
         let is_always = condition.is_always();
         if is_always && !bucket.is_versioned() {
             match self.write_head_blindly(bucket, key, &new, begun).await {
-                // It keeps versions since: nothing was done.
+                // The bucket has become versioned and nothing was written, so add a version below.
                 Err(CatalogError::BucketChanging) if self.has_become_versioned(bucket) => {}
                 written => return written,
             }
@@ -139,7 +143,7 @@ impl Catalog {
         self.directory.bucket_by_id(bucket.id).is_some_and(|now| now.is_versioned())
     }
 
-    /// Writes a head, or a tombstone, whatever stands, where no versions are kept.
+    /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.
     pub(in crate::catalog) async fn write_head_blindly(
         &self,
         bucket: &BucketRecord,

@@ -1,16 +1,22 @@
-//! An object moves to another storage class: its bytes are stored anew as the class wants them, then its record names
-//! these. All else stays: ETag, dates, versions, locks, tags.
+//! Transition of an object to another storage class. The data is rewritten in the form of the new
+//! class, and the record is then updated to reference it. The ETag, dates, versions, locks and tags
+//! do not change.
 //!
-//! The bytes are moved as they are stored, so no key is needed for encrypted ones. Extents go a few at a time, each
-//! group with a change of the record of its own: what is done is not done again, however large the object is.
+//! Data is copied in its stored form, so encrypted objects need no key. Extents move in batches,
+//! each with its own record update, so finished work is not repeated however large the object is.
 //!
-//! # What can go wrong, and what answers it
-//! - *The object is written anew or deleted meanwhile.* The record that is changed must name the very bytes that were
-//!   read; the new ones belong to nothing then, and are collected as those of any put that broke off.
-//! - *This node dies in the middle.* The same; the next look goes on behind the last group.
-//! - *Somebody reads the object.* The bytes that lost their name are kept for the read grace, as after a put.
-//! - *An owner has not got its part of the new bytes yet.* The old ones keep their name until all have it.
-//! - *Owners are away, so that the code cannot be had now.* The object stays in its class until the next look.
+//! # Failure cases
+//! - *The object is overwritten or deleted concurrently.* The update requires the record to
+//!   reference exactly the body that was read. Otherwise the new extents are collected as orphans,
+//!   like those of a failed PUT.
+//! - *This node crashes during a batch.* The new extents are collected as orphans, and the next
+//!   scan continues after the last committed batch.
+//! - *A client is reading the object.* The old extents are retained for the read grace period, as
+//!   after an overwrite.
+//! - *A replica has not yet stored its share of a new extent.* The record references the old extent
+//!   until all replicas have their shares.
+//! - *Too many nodes are down to write the erasure code.* The object stays in its class until the
+//!   next scan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,14 +37,16 @@ use crate::env::{UnixMillis, deadline_in, probe};
 use crate::replication::{Outcome, Want};
 use crate::types::{Code, Key};
 
-/// So long extents are stored anew before the object names them: owners refuse what was begun much earlier.
+/// How long extents are copied before the record is updated. Replicas reject writes that started
+/// too long ago.
 const GROUP_MAX: Duration = Duration::from_secs(60);
 
-/// How long the owners of a new extent may take until the last has its part.
+/// The timeout and the polling interval for waiting until all replicas of a new extent have their
+/// shares.
 const PROOF_MAX: Duration = Duration::from_secs(30);
 const PROOF_AGAIN: Duration = Duration::from_millis(250);
 
-/// The version that moves.
+/// The object version whose body is replaced.
 #[derive(Clone, Copy)]
 pub(in crate::catalog) struct Subject<'a> {
     pub(in crate::catalog) bucket: &'a BucketRecord,
@@ -46,7 +54,8 @@ pub(in crate::catalog) struct Subject<'a> {
     pub(in crate::catalog) version: Option<VersionId>,
 }
 
-/// Whether an extent is to be stored anew, for a class of that code. Short ones stay copies.
+/// Returns whether an extent must be rewritten for a class that uses `code`. Extents shorter than
+/// one stripe are not erasure-coded.
 fn is_to_move(extent: &ExtentRef, code: Option<Code>) -> bool {
     let is_long = |code: Code| extent.length.div_ceil(CHUNK_BYTES as u64) >= code.data() as u64;
     extent.code != code && code.is_none_or(is_long)
@@ -58,12 +67,14 @@ fn not_now(reason: &str) -> CatalogError {
 }
 
 impl Catalog {
-    /// Moves a version to another storage class, if it is still what was listed.
+    /// Moves a version to another storage class, provided that it has not changed since it was
+    /// listed.
     ///
     /// # Errors
-    /// [`CatalogError::ConditionFailed`] if it was written anew since, [`CatalogError::Class`] if there are too
-    /// few nodes for the class, those of [`Catalog::head_object`]; unavailable if its bytes cannot be had, or not be
-    /// stored in that way now.
+    /// - [`CatalogError::ConditionFailed`] if the version was overwritten.
+    /// - [`CatalogError::Class`] if the cluster has too few nodes for the class.
+    /// - An unavailability error if the data cannot currently be read or written in the new form.
+    /// - The errors of [`Catalog::head_object`].
     pub(in crate::catalog) async fn move_to_class(
         &self,
         bucket: &BucketRecord,
@@ -79,16 +90,17 @@ impl Catalog {
             if found.object.class == class {
                 return Ok(());
             }
-            // Its time was judged by what was listed.
+            // The lifecycle rule was evaluated against the listed version.
             let head = found.head(key);
             if (head.modified, &head.etag) != (listed.head.modified, &listed.head.etag) {
                 return Err(CatalogError::ConditionFailed);
             }
-            // Before the first byte is stored: owners refuse records of bytes that may be collected.
+            // Take the start time before storing any data, because replicas use it to reject
+            // records whose data may have been garbage collected.
             let begun = self.coordinator.site().beginning();
             let bytes = self.new_bytes_of(class, bucket, key, begun)?;
             let mut extents = match &found.object.body {
-                // They lie with their record, whatever the class.
+                // Small bodies are stored with their record in every class.
                 BodyPlace::Inline { .. } | BodyPlace::Attached(_) => Vec::new(),
                 place => self.extents_of(bucket, place).await?,
             };
@@ -98,7 +110,7 @@ impl Catalog {
                 true => self.place(bytes, extents).await?,
                 false => found.object.body.clone(),
             };
-            probe::crash_point("bytes stored in another class, record not changed");
+            probe::crash_point("data stored in a new class, record not updated");
             let before = found.object.body;
             let change = move |live: &LiveObject| {
                 if live.body != before {
@@ -115,8 +127,8 @@ impl Catalog {
         }
     }
 
-    /// Stores those of these extents anew that are to have that code, as many as the time allows. Returns whether any
-    /// was.
+    /// Rewrites the extents that need `code` until the batch time is up. Returns whether any extent
+    /// was rewritten.
     async fn store_group_anew(
         &self,
         bytes: &NewBytes,
@@ -136,7 +148,7 @@ impl Catalog {
             let copy = self.copy_extent(bytes.clone(), *extent).await?;
             if copy.code != code {
                 self.blobs.discard(vec![copy], bytes);
-                return Err(not_now("too many of its nodes are down"));
+                return Err(not_now("too many of the required nodes are down"));
             }
             *extent = copy;
             moved = true;
@@ -144,8 +156,8 @@ impl Catalog {
         Ok(moved)
     }
 
-    /// Copies one extent and waits until all its nodes have their part of the copy. The copy is stored as replicas if
-    /// the code of `bytes` cannot be written now.
+    /// Copies one extent and waits until all nodes of the copy have their shares. The copy is
+    /// replicated if the code in `bytes` cannot currently be written.
     pub(in crate::catalog) async fn copy_extent(
         &self,
         bytes: NewBytes,
@@ -162,7 +174,7 @@ impl Catalog {
         }
         let new = match writer.finish().await?[..] {
             [new] if new.length == extent.length => new,
-            _ => return Err(not_now("it was cut otherwise")),
+            _ => return Err(not_now("the copy was split into extents of different sizes")),
         };
         let stored = self.await_all_shares(new, n).await;
         if stored.is_err() {
@@ -171,7 +183,8 @@ impl Catalog {
         stored.map(|()| new)
     }
 
-    /// Waits until every node of `extent` has its part, except nodes that the operator has given up.
+    /// Waits until every node of `extent` has its share, except nodes that the operator has
+    /// declared lost.
     async fn await_all_shares(&self, extent: ExtentRef, n: usize) -> Result<(), CatalogError> {
         let clock = &self.coordinator.site().clock;
         let until = deadline_in(&**clock, PROOF_MAX);
@@ -185,13 +198,14 @@ impl Catalog {
                 return Ok(());
             }
             if clock.monotonic() >= until {
-                return Err(not_now("an owner has no part of it yet"));
+                return Err(not_now("a replica has not yet stored its share"));
             }
             clock.sleep(PROOF_AGAIN).await;
         }
     }
 
-    /// Changes the record of a version that names its bytes. Everything that clients see of it but its class stays.
+    /// Updates the body that a version references. Apart from the storage class, nothing that
+    /// clients can see changes.
     pub(in crate::catalog) async fn rename_bytes(
         &self,
         Subject { bucket, key, version }: Subject<'_>,

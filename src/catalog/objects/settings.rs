@@ -1,5 +1,4 @@
-//! Changes of an object that leave its bytes as they are: its tags, who may do what with it, and
-//! its headers.
+//! Metadata updates that leave an object's data unchanged: tags, access control lists and headers.
 
 use std::sync::Arc;
 
@@ -16,18 +15,21 @@ use crate::env::UnixMillis;
 use crate::replication::Level;
 use crate::types::Key;
 
-/// Makes settings of those that stand; it may be asked more than once.
+/// A function that computes new settings from the current settings. It may be called more than
+/// once.
 pub type ObjectSettingsChange =
     Arc<dyn Fn(&ObjectSettings) -> Result<ObjectSettings, CatalogError> + Send + Sync>;
 
 impl Catalog {
-    /// Changes what is set on an object, or on one of its versions. The time at which it was last
-    /// modified stays.
+    /// Updates the settings of an object or of one of its versions. The last modification time does
+    /// not change.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchKey`], whatever `change` refuses, and [`CatalogError::Refused`] in
-    /// sloppy buckets unless the bytes lie beside the head: two writes that name the same bytes
-    /// could both be lost to others there, and found again.
+    /// Returns [`CatalogError::NoSuchKey`] if the key does not exist, or the error of `change`.
+    ///
+    /// Returns [`CatalogError::Refused`] in a sloppy-quorum bucket unless the data is inline. In
+    /// such a bucket, two writes that reference the same extents could both appear to be replaced,
+    /// and one of them could reappear later.
     pub async fn change_object_settings(
         &self,
         bucket: &BucketRecord,
@@ -41,7 +43,7 @@ impl Catalog {
         self.change_beside_bytes(bucket, key, version, Arc::new(change)).await
     }
 
-    /// Changes what is said of an object, or of one of its versions, and keeps its bytes.
+    /// Updates the metadata of an object or of one of its versions without changing its data.
     pub(super) async fn change_beside_bytes(
         &self,
         bucket: &BucketRecord,
@@ -50,7 +52,7 @@ impl Catalog {
         change: Arc<ChangeObject>,
     ) -> Result<PutReceipt, CatalogError> {
         match self.try_to_change(bucket, key, version, Arc::clone(&change)).await {
-            // If it keeps versions since, one of them is changed, which is another thing to do.
+            // The bucket may have become versioned, which requires a different update path.
             Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
                 let fresh = self.directory.refreshed(bucket).await?;
                 if fresh.level != Level::Strong {
@@ -83,8 +85,8 @@ impl Catalog {
             let mut live = change(live)?;
             if !shares && !matches!(live.body, BodyPlace::Inline { .. }) {
                 let reason = format!(
-                    "tags and access control lists of objects of this size cannot be changed at \
-                     the level {level}: set them when the object is written"
+                    "cannot change the tags or ACL of an object of this size at consistency \
+                     level {level}; set them when you write the object"
                 );
                 return Err(CatalogError::Refused { reason });
             }
@@ -96,12 +98,12 @@ impl Catalog {
         self.change_in_place(bucket, key, Arc::new(make), begun).await
     }
 
-    /// Replaces an object's headers and settings and keeps its bytes (a copy onto itself). Not where
-    /// [`Catalog::may_share_bytes`] says no.
+    /// Replaces an object's headers and settings without rewriting its data, as in a copy onto
+    /// itself. Call it only if [`Catalog::may_share_bytes`] returns `true`.
     ///
     /// # Errors
-    /// As [`Catalog::get_object`] and [`Catalog::put_object`], and whatever `change` refuses;
-    /// [`CatalogError::BucketChanging`] if the bytes must be copied by now.
+    /// Returns the errors of [`Catalog::get_object`], [`Catalog::put_object`] and `change`. Returns
+    /// [`CatalogError::BucketChanging`] if the bucket has changed so that the data must be copied.
     pub async fn replace_headers(
         &self,
         bucket: &BucketRecord,
@@ -120,8 +122,9 @@ impl Catalog {
         self.change_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
     }
 
-    /// Whether two writes of one key may name the same bytes. Not in sloppy buckets, whatever
-    /// level a request asks for, and not where both stay, as versions.
+    /// Returns whether two writes of one key may reference the same extents. They may not in a
+    /// sloppy-quorum bucket, regardless of the request's consistency level, or in a versioned
+    /// bucket, which retains both writes.
     #[must_use]
     pub fn may_share_bytes(&self, bucket: &BucketRecord) -> bool {
         let usual = self.directory.bucket_by_id(bucket.id).map_or(bucket.level, |now| now.level);
