@@ -1,4 +1,5 @@
-//! Puts, completions and delete markers: a new version becomes current, the one before becomes a row.
+//! Creation of versions by PUTs, completions and delete markers. The new version becomes current,
+//! and the previous version moves to its own row.
 
 use std::sync::Arc;
 
@@ -22,19 +23,20 @@ use crate::types::{Key, UploadId};
 
 use super::rows::{NewVersion, version_row};
 
-/// The current version as it was read, on its way to a row of its own.
+/// The current version as it was read, which is about to move to its own row.
 struct Outgoing<'a> {
     head: &'a ObjectRow,
     lineup: &'a Lineup,
-    /// The bytes beside the head.
+    /// The inline data of the object record.
     inline: Bytes,
 }
 
 impl Catalog {
-    /// Makes what `make` makes of the head the current version, and keeps the version before.
+    /// Adds the result of `make` as the current version, and retains the previous version.
     ///
     /// # Errors
-    /// Those of `make`, [`CatalogError::Overtaken`] if others were always ahead, or unavailable.
+    /// Returns the error of `make`, [`CatalogError::Overtaken`] if the write keeps losing races, or
+    /// an error if too few replicas respond.
     pub(in crate::catalog) async fn add_version(
         &self,
         bucket: &BucketRecord,
@@ -52,7 +54,7 @@ impl Catalog {
             entry.versioning = bucket.versioning;
             match self.try_to_add(&bucket, key, &make, &mut entry).await {
                 Err(CatalogError::Overtaken) if clock.monotonic() < until => {
-                    probe::sometimes("a new version is overtaken by another");
+                    probe::sometimes("a new version loses a race with another");
                     self.pause_after_overtaking().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
@@ -63,10 +65,11 @@ impl Catalog {
         }
     }
 
-    /// Waits until no other operation on a key that takes several steps is under way here.
+    /// Acquires the node-local lock that serializes multi-step operations on a key.
     ///
     /// # Errors
-    /// [`CatalogError::SlowDown`] if that is not in time: nothing was done.
+    /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `until`. Nothing is
+    /// changed.
     pub(super) async fn turn(
         &self,
         bucket: &BucketRecord,
@@ -76,7 +79,7 @@ impl Catalog {
         let (row, clock) = (object_row(bucket, key), &*self.coordinator.site().clock);
         let turn = self.turns.wait_until(&row, clock, until).await;
         turn.ok_or_else(|| CatalogError::SlowDown {
-            reason: "other requests for the same key were not done in time".to_owned(),
+            reason: "timed out waiting for other requests on the same key".to_owned(),
         })
     }
 
@@ -91,12 +94,12 @@ impl Catalog {
         let ReadRow { row: standing, inline, .. } =
             self.read::<ObjectRow>(&row, Copies::of(bucket), Want::RecordAndBytes).await?;
         let before = standing.as_ref().and_then(Lineup::of);
-        // A write that would be refused later is refused before anything is stored.
+        // Run the update function early, so that a write that would fail stores nothing.
         let new = make(standing.as_ref(), &inline)?;
         if let Some(live) = &new.object
             && let Some(upload) = live.upload
             && (self.was_made_before(bucket, key, live, before.as_ref()).await?
-                // A gateway that deletes it for good marks its upload first.
+                // A gateway marks the upload before it permanently deletes the upload's version.
                 || self.is_marked_made(bucket, key, upload, live).await?)
         {
             return Err(CatalogError::Superseded);
@@ -107,20 +110,21 @@ impl Catalog {
         {
             let outgoing = Outgoing { head, lineup, inline };
             kept = self.keep_version(bucket, key, outgoing, entry.begun).await?;
-            probe::crash_point("version stored, head not replaced");
+            probe::crash_point("version stored, object record not replaced");
         }
         let lineup = Lineup::after(standing.as_ref(), entry, kept);
         entry.tried = lineup.name.order;
         let seen = standing.map(|row| row.version.first_order());
         let make = Arc::clone(make);
-        // Not the time of day that peers tell: by a single one whose clock is slow, locks would end too early.
+        // Use the local clock, not the time checked against peers. A single peer with a slow clock
+        // would make retention end too early.
         let (rule, now) = (bucket.lock.unwrap_or_default(), self.coordinator.site().clock.wall());
         let successor = move |standing: Option<&ObjectRow>, inline: &Bytes| {
             let mut new = make(standing, inline)?;
             if let Some(object) = &mut new.object {
                 object.lock = object.lock.under(&rule, now);
             }
-            // Only what was read has its row, and was looked at.
+            // Only the record that was read above has been checked and copied to a version row.
             let is_other = standing.map(|row| row.version.first_order()) != seen;
             if is_other && !is_planted(Mutation::SwapUnstored) {
                 return Err(CatalogError::Overtaken);
@@ -130,8 +134,8 @@ impl Catalog {
         self.decide_head(bucket, key, Arc::new(successor), entry.begun).await
     }
 
-    /// Stores the current version as a row, unless a copy of this write is there already. Names it, if
-    /// it was not deleted.
+    /// Copies the current version to its own row, unless that copy already exists. Returns the
+    /// version's name, or `None` if the version was deleted.
     async fn keep_version(
         &self,
         bucket: &BucketRecord,
@@ -152,13 +156,14 @@ impl Catalog {
         let row = version_row(bucket, key, lineup.name);
         match self.decide_version(bucket, &row, begun, make).await {
             Ok(()) | Err(CatalogError::Superseded) => Ok(Some(lineup.name)),
-            // The gateway that deletes it has not come to the head yet: the new version ends that.
+            // A concurrent deletion has not updated the object record yet. The new version finishes
+            // that deletion.
             Err(CatalogError::NoSuchVersion) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether an upload says that its object was made, of the parts that `live` is made of.
+    /// Returns whether the upload is marked as completed with the same parts as `live`.
     async fn is_marked_made(
         &self,
         bucket: &BucketRecord,
@@ -174,14 +179,15 @@ impl Catalog {
         match state {
             UploadState::Completed { head, overtaken: false, .. } => match head.is_made_as(live) {
                 true => Ok(true),
-                // It was completed with other parts, and that was told.
+                // The upload was completed with different parts, and that completion may have been
+                // acknowledged.
                 false => Err(CatalogError::NoSuchUpload),
             },
             _ => Ok(false),
         }
     }
 
-    /// Whether a completion's object was made, and is a version that is not current any more.
+    /// Returns whether a completion's object already exists as a noncurrent version.
     async fn was_made_before(
         &self,
         bucket: &BucketRecord,

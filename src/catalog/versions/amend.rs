@@ -1,4 +1,5 @@
-//! Changes of what is said of one version: tags, who may read it, locks. Its bytes and its date stay.
+//! Metadata updates of a single version: its tags, access control list and locks. The version's
+//! data and modification time do not change.
 
 use std::sync::Arc;
 
@@ -20,20 +21,21 @@ use crate::types::Key;
 
 use super::rows::{NewVersion, version_row};
 
-/// Says what becomes of an object, by what it is.
+/// A function that computes an updated object from the current object.
 pub(in crate::catalog) type ChangeObject =
     dyn Fn(&LiveObject) -> Result<LiveObject, CatalogError> + Send + Sync;
 
-/// Says what becomes of a version's lock, by what it is and what else is set on the version.
+/// A function that computes a version's new lock from its settings and its current lock.
 pub type ChangeLock =
     dyn Fn(&ObjectSettings, ObjectLock) -> Result<ObjectLock, CatalogError> + Send + Sync;
 
 impl Catalog {
-    /// Changes what is said of a version, the current one unless another is named, by a request that began then. In
-    /// buckets that have versions.
+    /// Updates the metadata of the given version, or of the current version, in a versioned bucket.
+    /// `begun` is the start time of the request.
     ///
     /// # Errors
-    /// As [`Catalog::head_object`]; those of `change`, or unavailable.
+    /// Returns the errors of [`Catalog::head_object`] and of `change`, or an error if too few
+    /// replicas respond.
     pub(in crate::catalog) async fn change_version(
         &self,
         bucket: &BucketRecord,
@@ -48,7 +50,7 @@ impl Catalog {
         loop {
             match self.try_to_amend(&bucket, key, version, (&change, begun)).await {
                 Err(CatalogError::Overtaken) if clock.monotonic() < until => {
-                    probe::sometimes("a change of a version is overtaken");
+                    probe::sometimes("a version update loses a race");
                     self.pause_after_overtaking().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
@@ -59,10 +61,11 @@ impl Catalog {
         }
     }
 
-    /// Changes what keeps a version from being deleted, in the round that decides about that version.
+    /// Updates a version's object lock in a Paxos round on that version's record.
     ///
     /// # Errors
-    /// As [`Catalog::head_object`]; those of `change`, or unavailable.
+    /// Returns the errors of [`Catalog::head_object`] and of `change`, or an error if too few
+    /// replicas respond.
     pub async fn change_lock(
         &self,
         bucket: &BucketRecord,
@@ -84,7 +87,7 @@ impl Catalog {
         asked: Option<VersionId>,
         (change, begun): (&Arc<ChangeObject>, HybridTime),
     ) -> Result<PutReceipt, CatalogError> {
-        // Says what there is to change, and ends a deletion that broke off.
+        // This lookup also finishes an interrupted deletion.
         let found = self.find_version(bucket, key, asked, Want::Record).await?;
         let standing = self.read_head(bucket, key).await?.row;
         let lineup = standing.as_ref().and_then(Lineup::of).ok_or(CatalogError::Overtaken)?;

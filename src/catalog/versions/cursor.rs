@@ -1,4 +1,4 @@
-//! Walks over the rows of versions that are not current, in their order: by key, newest first.
+//! A cursor over the rows of noncurrent versions, ordered by key and then newest first.
 
 use std::collections::VecDeque;
 
@@ -12,27 +12,27 @@ use crate::codec::decode_format;
 use crate::directory::BucketRecord;
 use crate::replication::{Coordinator, ScanEntry, ScanQuery, Shown, TableId};
 
-/// Rows of one key that are asked for at once.
+/// The number of rows requested per scan of a single key.
 const PAGE: usize = 64;
 
-/// A place among the rows of versions.
+/// A position in the table of noncurrent versions.
 pub(in crate::catalog) struct VersionCursor {
     query: ScanQuery,
-    /// Everything before this was read; `None`: everything.
+    /// The first sort key that has not been read, or `None` if the scan is finished.
     from: Option<Bytes>,
     ready: VecDeque<(Bytes, VersionRow)>,
-    /// Whether an owner was missing.
+    /// Whether any scan was degraded because a replica did not respond.
     pub(in crate::catalog) is_degraded: bool,
 }
 
 impl VersionCursor {
-    /// Before the newest version of one key.
+    /// Creates a cursor positioned before the newest version of one key.
     pub(in crate::catalog) fn of_key(object: &ObjectName, copies: Copies) -> Self {
         let prefix = versions_of_key(&object.sort);
         Self::new(vec![object.routing.clone()], prefix, copies, PAGE)
     }
 
-    /// Before the first key that begins so, in some of a bucket's index shards.
+    /// Creates a cursor over the keys that start with `prefix` in the given index shards.
     pub(super) fn of_slices(
         bucket: &BucketRecord,
         slices: Vec<Bytes>,
@@ -57,10 +57,10 @@ impl VersionCursor {
         Self { query, from: Some(prefix), ready: VecDeque::new(), is_degraded: false }
     }
 
-    /// The next version of a key; keys must be asked for in order.
+    /// Returns the next version of `key`. Keys must be requested in ascending order.
     ///
     /// # Errors
-    /// If its owners cannot be asked.
+    /// Returns an error if too few replicas respond.
     pub(in crate::catalog) async fn next_of(
         &mut self,
         coordinator: &Coordinator,
@@ -69,7 +69,7 @@ impl VersionCursor {
         self.next_from(coordinator, key, &versions_of_key(key)).await
     }
 
-    /// As [`VersionCursor::next_of`], passing by what sorts before `start`.
+    /// Works like [`VersionCursor::next_of`], but skips rows that sort before `start`.
     pub(super) async fn next_from(
         &mut self,
         coordinator: &Coordinator,

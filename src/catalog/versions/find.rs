@@ -1,4 +1,5 @@
-//! Which versions there are: the head says so, and has the current one.
+//! Lookup of object versions. It starts from the object record, which identifies the current
+//! version.
 
 use std::time::Duration;
 
@@ -20,29 +21,31 @@ use crate::types::{Key, UploadId};
 use super::cursor::VersionCursor;
 use super::rows::version_row;
 
-/// How often a read looks again because what it found was deleted meanwhile.
+/// The maximum number of lookups when the current version keeps being deleted concurrently.
 const LOOKS_MAX: usize = 16;
 
-/// By how much the clock of who started an upload, or took one of its parts, may have been ahead.
+/// The maximum assumed clock lead of a node that created an upload or stored one of its parts.
 pub(in crate::catalog) const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(3600);
 
-/// No version that is made of an upload is older: uploads are named by when they began.
+/// Returns a lower bound on the time of any version completed from `upload`, derived from the
+/// timestamp in the upload ID.
 pub(in crate::catalog) fn started(upload: UploadId) -> HybridTime {
     let [a, b, c, d, e, f, ..] = *upload.as_bytes();
     let millis = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
     by_any_clock(HybridTime::from_millis(millis))
 }
 
-/// A request that began then by one node's clock did not begin before this by another's.
+/// Returns the earliest time that another node's clock may have shown when one node's clock showed
+/// `begun`.
 pub(in crate::catalog) fn by_any_clock(begun: HybridTime) -> HybridTime {
     let differ = u64::try_from(CLOCKS_DIFFER_MAX.as_millis()).unwrap_or(u64::MAX);
     HybridTime::from_millis(begun.millis().saturating_sub(differ))
 }
 
-/// A version that was found.
+/// The result of a version lookup.
 pub(in crate::catalog) struct FoundVersion {
     pub(in crate::catalog) object: LiveObject,
-    /// The bytes beside it, if they were asked for.
+    /// The inline data, if it was requested.
     pub(in crate::catalog) inline: Bytes,
     pub(in crate::catalog) served: Served,
     written: HybridTime,
@@ -50,7 +53,7 @@ pub(in crate::catalog) struct FoundVersion {
 }
 
 impl FoundVersion {
-    /// The version as the fronts see it.
+    /// Returns the version's metadata for the frontends.
     pub(in crate::catalog) fn head(&self, key: &Key) -> ObjectHead {
         let modified = UnixMillis(self.written.millis());
         ObjectHead { version: self.id, ..self.object.head(key, modified) }
@@ -58,10 +61,11 @@ impl FoundVersion {
 }
 
 impl Catalog {
-    /// Finds a version, the current one unless another is named.
+    /// Finds the given version, or the current version.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`], or a delete marker's.
+    /// Returns [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`] or
+    /// [`CatalogError::DeleteMarker`].
     pub(in crate::catalog) async fn find_version(
         &self,
         bucket: &BucketRecord,
@@ -85,7 +89,8 @@ impl Catalog {
                 let kept = self.kept_version(bucket, &version_row(bucket, key, name)).await?;
                 match kept.filter(|kept| lineup.has(name, kept)) {
                     Some(kept) => kept,
-                    // It was deleted, and the head does not say so yet: nobody may hear of it first.
+                    // The version was deleted, but the object record still points to it. Finish the
+                    // deletion before any client observes it.
                     None if is_current => {
                         self.end_deletion_of_current(bucket, key).await?;
                         continue;
@@ -102,11 +107,12 @@ impl Catalog {
             let id = bucket.is_versioned().then_some(id);
             return Ok(FoundVersion { object, inline, served: read.served, written, id });
         }
-        let reason = "the key's versions are being deleted one after the other".to_owned();
+        let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })
     }
 
-    /// The id of the version that was made as `live` is, if the bucket has versions and it is there.
+    /// Returns the ID of the version that has the same upload and parts as `live`. Returns `None`
+    /// if there is no such version or the bucket is unversioned.
     pub(in crate::catalog) async fn version_made_of(
         &self,
         bucket: &BucketRecord,
@@ -130,7 +136,7 @@ impl Catalog {
         Ok(name.map(id))
     }
 
-    /// The version that was made of an upload as `live` is, if it is a row.
+    /// Returns the name of the version row that has the same upload and parts as `live`, if any.
     pub(super) async fn version_made_as(
         &self,
         bucket: &BucketRecord,
@@ -151,7 +157,8 @@ impl Catalog {
                 return Ok(Some(name));
             }
         }
-        // The object from before the bucket had versions is named as the oldest, however young it is.
+        // The object written before versioning was enabled sorts as the oldest version, regardless
+        // of its age.
         if lineup.null() == Some(VersionName::FIRST) {
             let first = version_row(bucket, key, VersionName::FIRST);
             let is_there = self.kept_version(bucket, &first).await?.is_some_and(is_it);

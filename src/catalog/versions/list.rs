@@ -1,4 +1,5 @@
-//! Listings of all versions: heads tell which keys there are, rows bring what is below them.
+//! Listings of object versions. The object records supply the keys and the current versions, and
+//! the version rows supply the older versions.
 
 use bytes::Bytes;
 
@@ -20,45 +21,47 @@ use crate::types::Key;
 use super::cursor::VersionCursor;
 use super::remove::Deletion;
 
-/// A page of versions to be listed.
+/// A request for one page of versions.
 #[derive(Clone, Debug, Default)]
 pub struct ListVersions {
-    /// Only keys that begin so.
+    /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// Groups keys as in [`ListObjects`](crate::catalog::ListObjects).
+    /// The delimiter that groups keys, as in [`ListObjects`](crate::catalog::ListObjects).
     pub delimiter: Option<Bytes>,
-    /// Only keys, and common prefixes, after this; with `after_version`, its older versions too.
+    /// The key or common prefix after which the listing starts.
     pub after_key: Bytes,
-    /// See `after_key`.
+    /// If set, the listing also includes the versions of `after_key` that are older than this
+    /// version.
     pub after_version: Option<VersionId>,
-    /// At most so many entries.
+    /// The maximum number of entries.
     pub max: usize,
 }
 
 /// One version in a listing.
 #[derive(Clone, Debug)]
 pub struct ListedVersion {
-    /// The object; of a delete marker its key and date.
+    /// The object's metadata. For a delete marker, only the key and the modification time are set.
     pub head: ObjectHead,
-    /// The id by which clients call it.
+    /// The version ID that clients use.
     pub id: VersionId,
-    /// Whether it is the current one.
+    /// Whether this is the current version.
     pub is_latest: bool,
-    /// Whether it is a delete marker.
+    /// Whether this version is a delete marker.
     pub is_marker: bool,
-    /// The write of the head that shows it, if it is the current one.
+    /// The write of the object record that was listed. It is set only for the current version.
     pub(in crate::catalog) seen: Option<Order>,
-    /// Its name, by which the next page can begin after it.
+    /// The internal name, after which the next page can start.
     name: VersionName,
 }
 
 impl ListedVersion {
-    /// The deletion that ends it if it is still what was listed, and still has that rank. `None` if it was taken for
-    /// the current version while that was being changed.
+    /// Returns a deletion that expires this version only if it is unchanged and still has `rank`.
+    /// Returns `None` if `rank` is `Current` but a concurrent update prevented the listing from
+    /// identifying the current write.
     #[must_use]
     pub fn expiry(&self, rank: Rank) -> Option<Deletion> {
         match rank {
-            // A delete marker is put on top of this very write.
+            // Add a delete marker only if the listed write is still current.
             Rank::Current => {
                 let condition = WriteCondition::Same(self.seen?);
                 Some(Deletion { condition, ..Deletion::default() })
@@ -71,50 +74,50 @@ impl ListedVersion {
     }
 }
 
-/// One line of a listing.
+/// One entry of a version listing.
 #[derive(Clone, Debug)]
 pub enum VersionEntry {
-    /// A version.
+    /// An object version or a delete marker.
     Version(Box<ListedVersion>),
-    /// Keys that share this prefix, delimiter included.
+    /// A common prefix, including the delimiter.
     CommonPrefix(Bytes),
 }
 
-/// One page of versions: by key, newest first.
+/// One page of versions, ordered by key and then newest first.
 #[derive(Clone, Debug)]
 pub struct VersionsPage {
-    /// Versions and common prefixes, in order.
+    /// The versions and common prefixes, in order.
     pub entries: Vec<VersionEntry>,
-    /// Where the next page starts, as [`ListVersions::after_key`] and [`ListVersions::after_version`];
-    /// `None` at the end.
+    /// The [`ListVersions::after_key`] and [`ListVersions::after_version`] of the next page, or
+    /// `None` on the last page.
     pub next: Option<(Bytes, Option<VersionId>)>,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub served: Served,
 }
 
-/// A page while it is put together.
+/// A page under construction.
 struct Filling {
     page: VersionsPage,
     max: usize,
-    /// The versions that are rows.
+    /// The cursor over the version rows.
     rows: VersionCursor,
-    /// Where the page begins within its first key.
+    /// The key and version after which the page starts.
     after: Option<(Bytes, VersionId)>,
 }
 
-/// A key whose versions are listed, as its head says.
+/// The state of the key that is being listed, taken from its object record.
 struct Listed<'a> {
     key: &'a Key,
     lineup: Lineup,
-    /// The write that brought the head.
+    /// The write that stored the object record.
     seen: Order,
 }
 
 impl Catalog {
-    /// Lists a page of versions.
+    /// Lists one page of versions.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] if a shard has no quorum.
+    /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
     pub async fn list_versions(
         &self,
         bucket: &BucketRecord,
@@ -123,7 +126,7 @@ impl Catalog {
         self.list_versions_in(bucket, shards(bucket), request).await
     }
 
-    /// As [`Catalog::list_versions`], of the keys in some of the bucket's index shards.
+    /// Works like [`Catalog::list_versions`], but only for the given index shards.
     pub(in crate::catalog) async fn list_versions_in(
         &self,
         bucket: &BucketRecord,
@@ -151,7 +154,8 @@ impl Catalog {
                 shown: Shown::All,
             };
             let heads = self.coordinator.scan(&query).await?;
-            // Rows that were read before these heads may lack what the heads replaced since.
+            // Restart the cursor. Rows read before these object records may lack versions that
+            // became noncurrent since.
             filling.rows = rows();
             filling.page.served.degraded |= heads.served.degraded;
             for entry in heads.entries {
@@ -167,7 +171,8 @@ impl Catalog {
         }
     }
 
-    /// Adds a common prefix, or the versions of one key, as many as fit and one more.
+    /// Adds a common prefix or the versions of one key to the page, up to one entry beyond the
+    /// limit.
     async fn take_entry(
         &self,
         bucket: &BucketRecord,
@@ -189,7 +194,7 @@ impl Catalog {
         let Some(lineup) = Lineup::of(&head) else { return Ok(()) };
         let listed = Listed { key: &key, lineup, seen: head.version.first_order() };
         let after = filling.after.as_ref().filter(|(after, _)| *after == *key.as_bytes());
-        // A version that has no name any more is passed by with all that is above it.
+        // If the `null` version no longer exists, continue after the current version.
         let after = after.map(|(_, id)| match id {
             VersionId::Named(name) => *name,
             VersionId::Null => lineup.null().unwrap_or(lineup.name),
@@ -201,7 +206,7 @@ impl Catalog {
         self.take_rows(bucket, listed, after, filling).await
     }
 
-    /// Adds the versions of one key that are rows.
+    /// Adds the version rows of one key to the page.
     async fn take_rows(
         &self,
         bucket: &BucketRecord,
@@ -222,7 +227,8 @@ impl Catalog {
             let row = filling.rows.next_from(&self.coordinator, key.as_bytes(), &start).await?;
             let is_first = |(name, _): &(VersionName, _)| is_current(*name, &listed.lineup);
             if !is_certain && !row.as_ref().is_some_and(is_first) {
-                // The head points to a version that is being deleted: nobody may hear of it first.
+                // The object record points to a version that is being deleted. Finish the deletion
+                // before any client observes it.
                 self.end_deletion_of_current(bucket, key).await?;
                 let Some(now) = self.read_head(bucket, key).await?.row else { return Ok(()) };
                 let Some(lineup) = Lineup::of(&now) else { return Ok(()) };
@@ -230,7 +236,7 @@ impl Catalog {
             }
             is_certain = true;
             let Some((name, row)) = row else { break };
-            // A copy of what is in the head is no other version.
+            // Skip a row that is only a copy of the version in the object record.
             let lineup = &listed.lineup;
             let is_shown = |kept: &KeptVersion| {
                 lineup.has(name, kept) && (name < lineup.name || is_current(name, lineup))
@@ -245,7 +251,7 @@ impl Catalog {
 }
 
 impl Filling {
-    /// Whether there is one more than fits.
+    /// Returns whether the page has more entries than its limit.
     fn is_full(&self) -> bool {
         self.page.entries.len() > self.max
     }
@@ -265,7 +271,7 @@ impl VersionsPage {
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }
 
-    /// The page up to where it is full, which says where the next begins.
+    /// Truncates the page to `max` entries and sets the start of the next page.
     fn cut(mut self, max: usize) -> Self {
         self.entries.truncate(max);
         self.next = self.entries.last().map(|last| match last {

@@ -1,39 +1,46 @@
-//! Versions of objects, in strong buckets (S3 user guide, "Using S3 Versioning").
+//! Object versioning, which is available in strong buckets (S3 user guide, "Using S3 Versioning").
 //!
-//! A key's head holds its current version whole. The others are rows of the table `versions`, routed as
-//! the head, newest first. A write that changes what is current asks the head, one that changes a version that
-//! is not current asks its row; each is decided in rounds of ballots.
+//! A key's object record stores its current version in full. Noncurrent versions are rows of the
+//! `versions` table, with the same routing key, sorted newest first. A write that changes the
+//! current version updates the object record, and a write that changes a noncurrent version updates
+//! that version's row. Each update is a Paxos round.
 //!
 //! # Invariants
-//! 1. *Store, then swap.* Before a version stops being current in the head, its row is on a majority of
-//!    the owners; the head is replaced only if it is still what was stored.
-//! 2. A version goes from the head to its row once, and never back: where the version that becomes
-//!    current again is a row, the head points to it (`Place::Row`). So there is one place at a time
-//!    where a version's tags and locks are changed.
-//! 3. A key without a head, or with a tombstone, has no versions: whether a bucket is empty, its heads
-//!    alone say.
-//! 4. At most one version has the id `null`: the current one, or the one that the head names.
+//! 1. *Store, then swap.* A version's row is on a majority of the replicas before the version
+//!    leaves the object record. The object record is replaced only if it still matches the stored
+//!    copy.
+//! 2. A version moves from the object record to its own row once, and never moves back. If such a
+//!    version becomes current again, the object record points to its row (`Place::Row`). A
+//!    version's tags and locks are therefore updated in only one place at a time.
+//! 3. A key without an object record, or with a tombstone, has no versions. The object records
+//!    alone determine whether a bucket is empty.
+//! 4. At most one version has the ID `null`: either the current version, or the version that the
+//!    object record identifies as `null`.
 //!
-//! # What can go wrong, and what answers it
-//! - *Two puts race.* Both store the version that stands, alike; one swaps. The other finds a head that
-//!   it has not stored, and begins again with that one: both stay as versions.
-//! - *A put is slow, and stores a version that was deleted or changed since.* A row says of which write of
-//!   the head it is a copy, and gives way to copies of later writes only; a deleted version leaves a
-//!   tombstone. When tombstones are purged, what began before is refused.
-//! - *A version is deleted while it is current.* A tombstone is put into its row first, which says of which
-//!   write of the head it speaks; then the head points to the newest row that is left. If the deletion
-//!   breaks off between the two, the head stands as it was, and the next who deletes or reads a version of
-//!   the key that way ends it. If the head was changed meanwhile, as by a legal hold, the tombstone means
-//!   nothing any more.
-//! - *The version that becomes current is deleted at the same moment.* Who deletes looks at the head
-//!   afterwards, and puts it right before the client is answered.
-//! - *A lock is set while the version is deleted.* Both ask the same record: the head, or the row. One of
-//!   them is first.
-//! - *A gateway dies after the bytes went to the head and before anybody knows.* The next read settles what
-//!   stands, as for any strong object.
-//! - *A version without an id is replaced, and its row stays.* The head names it no more: nobody is shown
-//!   it, and the collector takes it back.
-//! - *An object of many versions is overwritten.* One row and one head are written, however many there are.
+//! # Failure cases
+//! - *Two PUTs race.* Both store identical copies of the current version, and one of them swaps the
+//!   object record. The other finds a record that it has not stored and retries with that record.
+//!   Both PUTs become versions.
+//! - *A slow PUT stores a version that has since been deleted or changed.* A row records which
+//!   write of the object record it copies, and only a copy of a later write can replace it. A
+//!   deleted version leaves a tombstone. After tombstones are purged, writes that started earlier
+//!   are rejected.
+//! - *The current version is deleted.* The deletion first writes a tombstone to the version's row,
+//!   which identifies the write of the object record that it applies to. It then points the object
+//!   record to the newest remaining row. If it is interrupted between these steps, the object
+//!   record is unchanged, and the next deletion or read that encounters the tombstone finishes the
+//!   deletion. If the object record was changed in the meantime, for example by a legal hold, the
+//!   tombstone has no effect.
+//! - *A version is deleted just as it becomes current.* The deleting request checks the object
+//!   record afterwards and corrects it before responding.
+//! - *A lock is set while the version is being deleted.* Both requests update the same record, so
+//!   Paxos orders them.
+//! - *A gateway crashes after writing the object record but before responding.* The next read
+//!   settles the outcome, as for any object in a strong bucket.
+//! - *A `null` version is replaced, and its row remains.* The object record no longer references
+//!   the row, so clients never see it, and the collector deletes it.
+//! - *An object with many versions is overwritten.* The write touches one version row and the
+//!   object record, regardless of the number of versions.
 
 mod add;
 mod amend;

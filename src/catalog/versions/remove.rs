@@ -1,4 +1,4 @@
-//! Deletions of one version, for good.
+//! Permanent deletion of a single version.
 
 use std::sync::Arc;
 
@@ -28,25 +28,26 @@ use super::rows::{NewVersion, version_row};
 /// The result of a deletion.
 #[derive(Clone, Copy, Debug)]
 pub struct Removal {
-    /// The version that was deleted, or the delete marker that was made.
+    /// The version that was deleted, or the delete marker that was created.
     pub version: Option<VersionId>,
-    /// Whether that is a delete marker.
+    /// Whether `version` is a delete marker.
     pub is_marker: bool,
-    /// How it was served.
+    /// The consistency level that the deletion achieved.
     pub served: Served,
 }
 
-/// The request of a client that deletes.
+/// A request to delete an object or one of its versions.
 #[derive(Clone, Debug, Default)]
 pub struct Deletion {
-    /// The version; the current one, by a delete marker, if none is named.
+    /// The version to delete permanently. If `None`, the current object is deleted, which adds a
+    /// delete marker in a versioned bucket.
     pub version: Option<VersionId>,
-    /// The client's demand on the object.
+    /// The precondition on the object.
     pub condition: WriteCondition,
-    /// Which locks are passed by.
+    /// The retention mode that the request bypasses.
     pub bypass: Bypass,
-    /// The version's name and where it stood when somebody decided to delete it: another may be called
-    /// `null` since, and an old one may be current again.
+    /// The expected name and rank of the version. Since the caller listed it, another version may
+    /// have become `null`, or a noncurrent version may have become current.
     pub seen: Option<(VersionName, Rank)>,
 }
 
@@ -58,19 +59,21 @@ impl Deletion {
     }
 }
 
-/// A tombstone on its way into the row of a version.
+/// The parameters for writing a tombstone to a version's row.
 struct Burial<'a> {
     name: VersionName,
-    /// The write of the head that holds the version still: the tombstone speaks of that write alone.
+    /// The write of the object record that still holds the version, if any. The tombstone applies
+    /// only to that write.
     in_head: Option<Order>,
     deletion: &'a Deletion,
 }
 
 impl Catalog {
-    /// Deletes one version for good; one that is not there was deleted before.
+    /// Permanently deletes one version. A missing version counts as already deleted.
     ///
     /// # Errors
-    /// [`CatalogError::Locked`], [`CatalogError::ConditionFailed`], or unavailable.
+    /// Returns [`CatalogError::Locked`], [`CatalogError::ConditionFailed`], or an error if too few
+    /// replicas respond.
     pub(in crate::catalog) async fn remove_version(
         &self,
         bucket: &BucketRecord,
@@ -85,13 +88,13 @@ impl Catalog {
         loop {
             match self.try_to_remove(&bucket, key, version, &deletion).await {
                 Err(CatalogError::Overtaken) if clock.monotonic() < until => {
-                    probe::sometimes("the deletion of a version is overtaken");
+                    probe::sometimes("a version deletion loses a race");
                     self.pause_after_overtaking().await;
                 }
                 Err(CatalogError::BucketChanging) if clock.monotonic() < until => {
                     let fresh = self.directory.refreshed(&bucket).await;
                     let fresh = fresh.map_err(CatalogError::from);
-                    // The version may be deleted by now.
+                    // The version may already have been deleted.
                     bucket = fresh.map_err(CatalogError::after_a_durable_step)?;
                 }
                 removed => {
@@ -105,11 +108,12 @@ impl Catalog {
         }
     }
 
-    /// The time of day for the ends of object locks. None has ended while no other member's clock is known:
-    /// this node's may be ahead.
+    /// Returns the time against which retention periods are checked. Until another member's clock
+    /// is known, it returns zero so that no retention expires, because this node's clock may be
+    /// ahead.
     ///
     /// # Errors
-    /// If there is no layout yet.
+    /// Returns an error if the cluster has no layout yet.
     pub(crate) fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
         let site = self.coordinator.site();
         let is_alone = self.coordinator.layout()?.members().len() < 2;
@@ -150,18 +154,20 @@ impl Catalog {
             kept.filter(|kept| lineup.has(name, kept))
         };
         let Some(kept) = kept else {
-            // The gateway that deleted it may have died before the head said so.
+            // The gateway that deleted the version may have crashed before it updated the object
+            // record.
             self.end_deletion_of_current(bucket, key).await?;
             return Ok(absent);
         };
         if let Some(upload) = kept.object.as_ref().and_then(|object| object.upload) {
-            // Nobody makes it again once it is gone.
+            // Mark the upload first, so that a retried completion cannot recreate the deleted
+            // version.
             self.close_completed(bucket, key, upload, &kept).await?;
         }
         self.bury_version(bucket, key, Burial { name, in_head, deletion }, begun).await?;
-        probe::crash_point("version deleted, head not looked at");
+        probe::crash_point("version deleted, object record not checked");
         match self.end_deletion_of_current(bucket, key).await {
-            // The rest is done with the bucket as it is now.
+            // The caller retries the remaining steps with the current bucket record.
             Err(error @ CatalogError::BucketChanging) => return Err(error),
             ended => ended.map_err(CatalogError::after_a_durable_step)?,
         }
@@ -174,7 +180,7 @@ impl Catalog {
         Ok(Removal { is_marker: kept.object.is_none(), ..absent })
     }
 
-    /// Whether the version `name` stands where somebody saw it.
+    /// Returns whether the version `name` still has `rank`.
     async fn has_rank(
         &self,
         bucket: &BucketRecord,
@@ -190,8 +196,9 @@ impl Catalog {
         })
     }
 
-    /// Whether a version that was deleted as one write of the head is there as another: its tags or locks
-    /// were changed meanwhile, and perhaps a new version made a row of it since.
+    /// Returns whether a version survived its tombstone. That happens if its tags or locks were
+    /// changed concurrently, because the tombstone applies only to the earlier write. A newer
+    /// version may also have moved it to its own row since.
     async fn still_stands(
         &self,
         bucket: &BucketRecord,
@@ -203,11 +210,12 @@ impl Catalog {
         if lineup.is_some_and(|lineup| lineup.name == name && lineup.place == Place::Head) {
             return Ok(true);
         }
-        // It was a row before it left the head.
+        // A version is copied to its row before it leaves the object record.
         Ok(self.kept_version(bucket, &version_row(bucket, key, name)).await?.is_some())
     }
 
-    /// Marks the upload of a version that is to be deleted, if whoever completed it died before that.
+    /// Marks a version's upload as completed, in case the completing gateway crashed before doing
+    /// so.
     async fn close_completed(
         &self,
         bucket: &BucketRecord,
@@ -261,13 +269,13 @@ impl Catalog {
             }
         };
         match self.decide_version(bucket, &version_row(bucket, key, name), begun, make).await {
-            // It was deleted before.
+            // The version was already deleted.
             Err(CatalogError::Superseded) => Ok(()),
             buried => buried,
         }
     }
 
-    /// If the current version was deleted, makes the newest that is left the current one.
+    /// Promotes the newest remaining version if the current version has been deleted.
     pub(super) async fn end_deletion_of_current(
         &self,
         bucket: &BucketRecord,

@@ -1,4 +1,4 @@
-//! The row of one version that is not current: read, and changed in rounds as heads are.
+//! Reads and Paxos updates of the row of a noncurrent version.
 
 use bytes::Bytes;
 
@@ -11,26 +11,26 @@ use crate::directory::BucketRecord;
 use crate::replication::{NewRow, Order, RowKey, RowToChange, Version, Want, era_of};
 use crate::types::Key;
 
-/// A version's row as it is to be.
+/// The new contents of a version row.
 #[derive(Clone, Debug)]
 pub(in crate::catalog) struct NewVersion {
-    /// As in [`VersionRow::source`].
+    /// The new value of [`VersionRow::source`].
     pub(in crate::catalog) source: Order,
-    /// As in [`VersionRow::kept`].
+    /// The new value of [`VersionRow::kept`].
     pub(in crate::catalog) kept: Option<KeptVersion>,
 }
 
-/// The row of a version of `key`.
+/// Returns the row key of a version of `key`.
 pub(super) fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -> RowKey {
     version_row_of(&object_name(&object_row(bucket, key)), name)
 }
 
 impl Catalog {
-    /// Lets `make` decide what becomes of a version's row, or why nothing does. It is asked more than once, and
-    /// decides by its argument alone.
+    /// Replaces a version's row with the result of `make` in a Paxos round. `make` may be called
+    /// several times and must depend only on its argument.
     ///
     /// # Errors
-    /// Those of `make`, or unavailable.
+    /// Returns the error of `make`, or an error if too few replicas respond.
     pub(in crate::catalog) async fn decide_version(
         &self,
         bucket: &BucketRecord,
@@ -60,7 +60,7 @@ impl Catalog {
         self.decide(subject, make).await.map(drop)
     }
 
-    /// Reads a version from its row; `None` if it was deleted.
+    /// Reads a version from its row. Returns `None` if the version was deleted or has no row.
     pub(super) async fn kept_version(
         &self,
         bucket: &BucketRecord,
