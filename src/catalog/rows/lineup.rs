@@ -1,4 +1,5 @@
-//! The current version among the others of its key, and how writes change that (pure).
+//! Transitions of a key's versioning state, which identifies the current version and the `null`
+//! version. This module performs no I/O.
 
 use crate::catalog::version_name::{VersionId, VersionName};
 use crate::causality::HybridTime;
@@ -7,21 +8,21 @@ use crate::directory::Versioning;
 use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow, Place};
 use super::version::KeptVersion;
 
-/// A version that is to become current.
+/// A new version that is about to become current.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::catalog) struct Entry {
-    /// A number that tells its name from any other.
+    /// A random number that makes the version's name unique.
     pub(in crate::catalog) salt: u64,
-    /// When its request began, before its first byte was stored.
+    /// The start time of the request, taken before its first byte was stored.
     pub(in crate::catalog) begun: HybridTime,
-    /// The order it was tried with last: no later name of the same version is lower.
+    /// The order used by the previous attempt. A retry never uses a lower order.
     pub(in crate::catalog) tried: u64,
-    /// Whether the bucket gives it an id.
+    /// The bucket's versioning mode, which determines whether the version gets an ID.
     pub(in crate::catalog) versioning: Versioning,
 }
 
 impl Lineup {
-    /// That of a head; `None` if there is nothing under the key.
+    /// Returns the versioning state of an object record, or `None` for a tombstone.
     pub(in crate::catalog) fn of(row: &ObjectRow) -> Option<Self> {
         let before_versions = Self {
             name: VersionName::FIRST,
@@ -34,32 +35,33 @@ impl Lineup {
         row.lineup.or_else(|| row.object.is_some().then_some(before_versions))
     }
 
-    /// The version that clients call `null`.
+    /// Returns the name of the version with the ID `null`, if any.
     pub(in crate::catalog) fn null(&self) -> Option<VersionName> {
         if self.is_null { Some(self.name) } else { self.null_below }
     }
 
-    /// The version that a client means.
+    /// Resolves a version ID to a version name.
     pub(in crate::catalog) fn named(&self, id: VersionId) -> Option<VersionName> {
         match id {
             VersionId::Null => self.null(),
-            // A version without an id is not called by its name.
+            // The `null` version cannot be addressed by its internal name.
             VersionId::Named(name) => Some(name).filter(|name| self.null() != Some(*name)),
         }
     }
 
-    /// The version that a head named as `null` and the next one does not: if it has a row, nobody names
-    /// that any more.
+    /// Returns the `null` version of this state if `next` no longer references it. That version's
+    /// row, if any, is then garbage.
     pub(in crate::catalog) fn forgotten_by(&self, next: Option<&Self>) -> Option<VersionName> {
         self.null().filter(|name| next.and_then(Self::null) != Some(*name))
     }
 
-    /// Whether a row is a version of its key still: one without an id may have been replaced.
+    /// Returns whether a version row is still valid. The row of a replaced `null` version is not.
     pub(in crate::catalog) fn has(&self, name: VersionName, kept: &KeptVersion) -> bool {
         !kept.is_null || self.null() == Some(name)
     }
 
-    /// The lineup in which a new version is current; the one before is a row if it is named as `kept`.
+    /// Returns the state after `entry` becomes current. `kept` is the previous version, if it was
+    /// moved to its own row.
     pub(in crate::catalog) fn after(
         standing: Option<&ObjectRow>,
         entry: &Entry,
@@ -74,7 +76,7 @@ impl Lineup {
             name,
             is_null,
             place: Place::Head,
-            // A version without an id replaces the one before it.
+            // A new `null` version replaces the previous `null` version.
             null_below: before.and_then(|before| before.null()).filter(|_| !is_null),
             kept,
             has_others: kept.is_some()
@@ -82,7 +84,8 @@ impl Lineup {
         }
     }
 
-    /// The lineup in which a version is current again, because newer ones were deleted.
+    /// Returns the state after an older version becomes current because the newer versions were
+    /// deleted.
     pub(in crate::catalog) fn back_to(self, name: VersionName, kept: &KeptVersion) -> Self {
         Self {
             name,
@@ -96,14 +99,16 @@ impl Lineup {
 }
 
 impl Entry {
-    /// Whether what stands must be a row before this replaces it.
+    /// Returns whether the current version must be copied to its own row before this version
+    /// replaces it.
     pub(in crate::catalog) fn must_keep(&self, before: &Lineup) -> bool {
         let replaces = self.versioning == Versioning::Suspended && before.is_null;
         before.place == Place::Head && !replaces
     }
 }
 
-/// An object as its head repeats it while it is in its row: all that listings show, and no bytes.
+/// Returns the summary that the object record stores while the current version is in its own row.
+/// It has all fields that listings show, but no data.
 pub(in crate::catalog) fn repeated(object: &LiveObject) -> LiveObject {
     LiveObject { body: BodyPlace::Extents(Vec::new()), ..object.clone() }
 }
@@ -118,7 +123,7 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    /// One key: its head, and its rows, newest last.
+    /// A model of one key: its object record and its version rows, oldest first.
     struct Key {
         head: ObjectRow,
         rows: BTreeMap<VersionName, KeptVersion>,
@@ -144,7 +149,7 @@ mod tests {
             self.head.lineup = next.map(|(name, kept)| lineup.back_to(*name, kept));
         }
 
-        /// The versions that clients see, oldest first.
+        /// Returns the versions that clients see, oldest first.
         fn seen(&self) -> Vec<VersionId> {
             let Some(lineup) = Lineup::of(&self.head) else { return Vec::new() };
             let in_rows = self.rows.iter().filter(|(name, kept)| lineup.has(**name, kept));

@@ -1,4 +1,5 @@
-//! The stored records of objects, their versions and their uploads, and how copies of them merge (pure).
+//! The stored records of objects, versions and uploads, and their merge rules. This module performs
+//! no I/O.
 
 mod lineup;
 mod object;

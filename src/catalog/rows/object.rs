@@ -1,4 +1,4 @@
-//! The head of an object: everything but its bytes, and where those are.
+//! The object record, which stores an object's metadata and the location of its data.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,24 +18,24 @@ use crate::env::UnixMillis;
 use crate::replication::{InlineFacts, Order, Record, TableId, Version, era_of};
 use crate::types::{BucketId, Key, UploadId};
 
-/// Where an object's bytes are.
+/// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BodyPlace {
-    /// Beside the head, in the same batch.
+    /// Stored with the object record, in the same batch.
     #[serde(rename = "i")]
     Inline { crc: Crc32c, length: u32 },
-    /// In the segment logs of the object's own owners.
+    /// Stored in one extent in the segment logs of the object record's replicas.
     #[serde(rename = "a")]
     Attached(ExtentRef),
-    /// In extents, each on the owners of its id, in order.
+    /// Stored in these extents, in order. Each extent is placed by its own ID.
     #[serde(rename = "x")]
     Extents(Vec<ExtentRef>),
-    /// As extents, whose list is itself stored in these.
+    /// Stored in many extents. These extents hold the manifest that lists them.
     #[serde(rename = "m")]
     Manifest(Vec<ExtentRef>),
 }
 
-/// A live object.
+/// The stored metadata of an existing object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LiveObject {
     #[serde(rename = "z")]
@@ -46,54 +46,56 @@ pub(crate) struct LiveObject {
     pub(crate) headers: Vec<(String, String)>,
     #[serde(rename = "c")]
     pub(crate) checksums: Vec<Checksum>,
-    /// Those that releases of before do not know: see `checksum::apart`.
+    /// Checksums of algorithms that older releases cannot decode. See `checksum::apart`.
     #[serde(rename = "d", default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) later_checksums: Vec<Checksum>,
     #[serde(rename = "p")]
     pub(crate) parts: Vec<PartFacts>,
     #[serde(rename = "b")]
     pub(crate) body: BodyPlace,
-    /// The upload that it was completed from: a completion found half done is not done twice.
+    /// The upload from which the object was completed. It prevents a resumed completion from
+    /// creating the object twice.
     #[serde(rename = "u")]
     pub(crate) upload: Option<UploadId>,
-    /// The locks that keep it from being deleted.
+    /// The object lock settings.
     #[serde(rename = "l", default, skip_serializing_if = "ObjectLock::is_none")]
     pub(crate) lock: ObjectLock,
     #[serde(rename = "s", default, skip_serializing_if = "ObjectSettings::is_default")]
     pub(crate) settings: ObjectSettings,
-    /// The write that brought its bytes, if its headers or settings were changed since.
+    /// The write that stored the data. It is set only if the headers or settings have changed
+    /// since.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     pub(crate) first: Option<Order>,
-    /// Releases from before there were classes drop it, and so make it `STANDARD`.
+    /// The storage class. Releases without storage classes drop this field, which resets it to
+    /// `STANDARD`.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
     pub(crate) class: StorageClass,
-    /// How its bytes are encrypted, if they are.
+    /// The encryption metadata, or `None` for a plaintext object.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     pub(crate) encryption: Option<Box<Encryption>>,
 }
 
 impl LiveObject {
-    /// Whether its bytes are encrypted.
     pub(crate) const fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }
 
-    /// Whether both were made of one upload, and of the same parts of it.
+    /// Returns whether both objects were completed from the same upload with the same parts.
     pub(crate) fn is_made_as(&self, other: &Self) -> bool {
         self.upload.is_some() && self.upload == other.upload && self.etag == other.etag
     }
 
-    /// Its checksums.
+    /// Returns the checksums from both fields.
     pub(crate) fn all_checksums(&self) -> Vec<Checksum> {
         [&self.checksums[..], &self.later_checksums].concat()
     }
 
-    /// The object as the fronts see it.
+    /// Returns the object's metadata for the frontends.
     pub(crate) fn head(&self, key: &Key, modified: UnixMillis) -> ObjectHead {
         self.clone().into_head(key.clone(), modified)
     }
 
-    /// As [`LiveObject::head`], without a copy.
+    /// Works like [`LiveObject::head`], but without cloning.
     fn into_head(mut self, key: Key, modified: UnixMillis) -> ObjectHead {
         self.checksums.append(&mut self.later_checksums);
         ObjectHead {
@@ -113,35 +115,35 @@ impl LiveObject {
     }
 }
 
-/// Where the current version is, with its bytes, its tags and its locks.
+/// The location of the current version's data, tags and locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::catalog) enum Place {
-    /// In the head.
+    /// The object record itself.
     #[serde(rename = "h")]
     Head,
-    /// In its row; the head repeats what listings show.
+    /// The version's own row. The object record duplicates only the fields that listings show.
     #[serde(rename = "r")]
     Row,
 }
 
-/// The current version among the others of its key: a part of the head.
+/// The versioning state of a key, stored in its object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lineup {
-    /// Which one is current.
+    /// The name of the current version.
     #[serde(rename = "c")]
     pub(in crate::catalog) name: VersionName,
-    /// Whether clients call it `null`.
+    /// Whether the current version has the ID `null`.
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
     pub(in crate::catalog) is_null: bool,
     #[serde(rename = "p")]
     pub(in crate::catalog) place: Place,
-    /// The version that clients call `null`, if it is not the current one.
+    /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(in crate::catalog) null_below: Option<VersionName>,
-    /// The version that this write replaced, and that is a row since.
+    /// The version that this write replaced and moved to its own row.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
     pub(in crate::catalog) kept: Option<VersionName>,
-    /// Whether there may be rows of other versions.
+    /// Whether rows of other versions may exist.
     #[serde(rename = "o", default, skip_serializing_if = "is_false")]
     pub(in crate::catalog) has_others: bool,
 }
@@ -152,13 +154,13 @@ const fn is_false(flag: &bool) -> bool {
 }
 
 impl Lineup {
-    /// The id by which clients call the current version.
+    /// Returns the ID of the current version.
     pub(in crate::catalog) const fn id(&self) -> VersionId {
         if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
     }
 }
 
-/// The head of an object, or its tombstone.
+/// An object record or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ObjectRow {
     #[serde(rename = "v")]
@@ -169,11 +171,12 @@ pub(crate) struct ObjectRow {
     pub(crate) bucket_epoch: u64,
     #[serde(rename = "o")]
     pub(crate) object: Option<LiveObject>,
-    /// When the version was written, if before this row: it may be current again, or have other locks.
+    /// The time at which the version was written, if that is earlier than this record. This is the
+    /// case if the version became current again or its locks changed.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub(crate) written: Option<HybridTime>,
-    /// Which version the object is, since its bucket has versions. A row with neither is a tombstone,
-    /// one without an object the delete marker of this version.
+    /// The versioning state, set once the bucket is versioned. A record with this state but no
+    /// object is a delete marker, and a record with neither is a tombstone.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineup: Option<Lineup>,
 }
@@ -183,7 +186,8 @@ impl Format for ObjectRow {
     const NUMBER: u16 = 1;
     const NEWEST: u16 = 2;
 
-    /// A release that knows nothing of encryption would serve the encrypted bytes.
+    /// Encrypted records use a newer format, because a release without encryption support would
+    /// serve the ciphertext.
     fn number(&self) -> u16 {
         let is_encrypted = self.object.as_ref().is_some_and(LiveObject::is_encrypted);
         if is_encrypted { Self::NEWEST } else { Self::NUMBER }
@@ -230,7 +234,7 @@ impl Record for ObjectRow {
         self.object.as_ref().is_some_and(|object| !matches!(object.body, BodyPlace::Inline { .. }))
     }
 
-    /// Not where it repeats an older version, whose bytes are in its row: it is current again.
+    /// Returns `false` for a record that points to a version row, because that row holds the data.
     fn brings_bytes(&self) -> bool {
         let repeats = |body: &BodyPlace| matches!(body, BodyPlace::Extents(all) if all.is_empty());
         self.object.as_ref().is_some_and(|object| !repeats(&object.body))
@@ -242,21 +246,21 @@ impl Record for ObjectRow {
 }
 
 impl ObjectRow {
-    /// The tombstone of a key, as a bucket of that epoch writes it.
+    /// Returns a tombstone for the given bucket and bucket epoch.
     pub(crate) fn nothing(bucket: BucketId, bucket_epoch: u64) -> Self {
         let version = Version::unminted();
         Self { version, bucket, bucket_epoch, object: None, written: None, lineup: None }
     }
 
-    /// The row that a plain write begins with: it supersedes all that rounds decided while its bucket was strong,
-    /// whatever their stamps were.
+    /// Returns the initial record for a last-write-wins write. It supersedes everything that Paxos
+    /// committed while the bucket was strong, regardless of timestamps.
     pub(crate) fn plain(bucket: &BucketRecord) -> Self {
         let era = bucket.plain_since.map_or(0, era_of);
         let version = Version { era, ..Version::unminted() };
         Self { version, ..Self::nothing(bucket.id, bucket.epoch) }
     }
 
-    /// When the contents were written: changes of what is set on an object do not count.
+    /// Returns the time at which the data was written, ignoring later metadata changes.
     pub(crate) fn written(&self) -> HybridTime {
         let settings = self.object.as_ref().map(|object| &object.settings);
         let before = settings.and_then(|settings| settings.written);
@@ -264,21 +268,24 @@ impl ObjectRow {
         before.unwrap_or_else(|| self.version.written())
     }
 
-    /// The write that brought the bytes: it stays when headers or settings are changed. Of an object with
-    /// versions it is this very write, for an older one may be current again.
+    /// Returns the write that stored the data, which is unaffected by header and settings changes.
+    /// For a versioned object, it returns this record's own write, because an older version may
+    /// have become current again.
     pub(crate) fn first_write(&self) -> Order {
         let object = self.object.as_ref().filter(|_| self.lineup.is_none());
         object.and_then(|object| object.first).unwrap_or_else(|| self.version.first_order())
     }
 
-    /// The object as the fronts see it; `None` for a tombstone or a delete marker.
+    /// Returns the object's metadata for the frontends, or `None` for a tombstone or a delete
+    /// marker.
     pub(crate) fn head(&self, key: &Key) -> Option<ObjectHead> {
         let modified = UnixMillis(self.written().millis());
         let version = self.lineup.as_ref().map(Lineup::id);
         Some(ObjectHead { version, ..self.object.as_ref()?.head(key, modified) })
     }
 
-    /// As [`ObjectRow::head`], of a stored row. Its version is half of it, and only the time is decoded of that.
+    /// Works like [`ObjectRow::head`] on an encoded row. The replication version makes up half of a
+    /// row, so only its time is decoded.
     pub(crate) fn head_in(stored: &[u8], key: Key) -> Result<Option<ObjectHead>, FormatError> {
         let row = Self::shown_of(stored).map_or_else(|| decode_format(stored), Ok)?;
         let modified = UnixMillis(row.written().millis());
@@ -286,8 +293,9 @@ impl ObjectRow {
         Ok(row.object.map(|object| ObjectHead { version, ..object.into_head(key, modified) }))
     }
 
-    /// A row that has the same object as the stored one; damage in what is not decoded goes unnoticed. `None` where
-    /// no object is found: only a whole decoding may say that, for damage must not be taken for absence.
+    /// Decodes only the fields that a listing needs, so corruption in other fields goes undetected.
+    /// Returns `None` if it finds no object. The caller must then decode the full row, so that
+    /// corruption is never mistaken for absence.
     fn shown_of(stored: &[u8]) -> Option<Self> {
         let mut row = Self::nothing(BucketId::from_bytes([0; 16]), 0);
         let (mut written, mut rest) = (None, stored);

@@ -1,4 +1,4 @@
-//! The merges of stored records obey their laws.
+//! Tests for the merge laws and the stored formats of object and upload records.
 
 use std::collections::BTreeMap;
 
@@ -39,12 +39,13 @@ fn upload(node: u8, time: u64, state: UploadState) -> UploadRow {
     }
 }
 
-/// An upload's note of one completion on a condition.
+/// Returns the record of one conditional completion attempt.
 fn noted(operation: u8, progress: Progress) -> BTreeMap<OperationId, Progress> {
     BTreeMap::from([(OperationId::from_bytes([operation; 16]), progress)])
 }
 
-/// One write has one stamp, and one stamp one write: equal stamps carry equal states.
+/// Generates upload rows. A timestamp identifies one write, so rows with equal timestamps have
+/// equal states.
 fn uploads() -> impl Strategy<Value = UploadRow> {
     (0u8..3, 0u64..12).prop_map(|(node, time)| {
         let head = || Box::new(LiveObject { size: time, ..live(BodyPlace::Extents(Vec::new())) });
@@ -154,7 +155,7 @@ fn live(body: BodyPlace) -> LiveObject {
     }
 }
 
-/// A checksum as releases know it that have the first five algorithms only.
+/// A checksum as decoded by releases that support only the five original algorithms.
 #[derive(serde::Deserialize)]
 struct OldChecksum {
     #[serde(rename = "algorithm")]
@@ -175,7 +176,7 @@ enum OldAlgorithm {
     Sha256,
 }
 
-/// A list that names another algorithm would be damage to them, and so would the whole record.
+/// Those releases would treat a record as corrupt if a list contained another algorithm.
 #[test]
 fn releases_with_fewer_algorithms_read_every_list_of_checksums() {
     for algorithm in ChecksumAlgorithm::ALL {
@@ -214,7 +215,7 @@ fn upload_with_later_checksum() -> UploadRow {
     UploadRow { kind: begun, ..upload(2, 78, UploadState::Open) }
 }
 
-/// One record of every kind, as this release writes them.
+/// Returns one encoded record of each kind.
 fn samples() -> Vec<(&'static str, Vec<u8>)> {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_000, code: None };
     let object = |body| ObjectRow { object: Some(live(body)), ..tombstone(1, 77) };
@@ -258,7 +259,7 @@ macro_rules! kept {
     };
 }
 
-/// The records that `tests/upgrade.rs` keeps for ever.
+/// The fixtures that `tests/upgrade.rs` retains permanently.
 const KEPT: [(&str, &str); 11] = [
     kept!("object-tombstone"),
     kept!("object-inline"),
@@ -273,8 +274,8 @@ const KEPT: [(&str, &str); 11] = [
     kept!("upload-later-checksum"),
 ];
 
-/// A failure here is a change of a stored format, which takes a new number and leaves the old
-/// fixtures as they are.
+/// If this test fails, a stored format has changed. Give the new format a new number and leave the
+/// old fixtures unchanged.
 #[test]
 fn records_are_written_as_their_fixtures_say() {
     let written: Vec<(&str, String)> =
@@ -316,7 +317,7 @@ fn a_listing_shows_the_head_that_the_whole_row_has() {
     }
 }
 
-/// They would serve the encrypted bytes, and forget the key.
+/// Those releases would serve the ciphertext and drop the key.
 #[test]
 fn releases_without_encryption_refuse_an_encrypted_head() {
     let extent = ExtentRef { id: ExtentId::from_bytes([3; 16]), length: 300_016, code: None };
@@ -328,10 +329,10 @@ fn releases_without_encryption_refuse_an_encrypted_head() {
 
     assert_eq!(stored[..2], [2, 0]);
     assert_eq!(decode_format::<ObjectRow>(&stored).unwrap(), row);
-    assert!(Field::of::<ObjectRow>(&stored, "v").is_some(), "its version can be replaced");
+    assert!(Field::of::<ObjectRow>(&stored, "v").is_some(), "the version field must be readable");
 }
 
-/// A failure here is a change of a stored format.
+/// If this test fails, a stored format has changed.
 #[test]
 fn how_an_object_is_encrypted_is_stored_as_its_vector_says() {
     let stored = encode_message(&Encryption::sample()).unwrap();

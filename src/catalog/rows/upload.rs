@@ -1,4 +1,4 @@
-//! The stored record of a multipart upload, or of one of its parts. States of uploads only go forward.
+//! The stored record of a multipart upload or of one of its parts.
 
 use std::collections::BTreeMap;
 
@@ -16,32 +16,34 @@ use crate::types::{BucketId, Key, OperationId, UploadId};
 
 use super::object::{BodyPlace, LiveObject};
 
-/// How far an upload has come. It only goes forward: a greater state wins a merge.
+/// The state of an upload. It only advances: the later state wins a merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum UploadState {
-    /// Parts may come.
+    /// The upload accepts parts.
     #[serde(rename = "o")]
     Open,
-    /// Given up.
+    /// The upload was aborted.
     #[serde(rename = "a")]
     Aborted,
-    /// This object is being made of its parts; whoever finds it so finishes it.
+    /// The intended object is recorded. Any request that finds this state finishes the completion.
     #[serde(rename = "c")]
     Completing {
         head: Box<LiveObject>,
-        /// The write that had brought what stood under the key when this was written down: as long as
-        /// that stands, the object was not made yet.
+        /// The write that was current under the key when this state was recorded. While that write
+        /// is still current, the object has not been created.
         base: Option<Order>,
-        /// It was given up, too, by somebody who did not see that: who finds it so makes nothing.
+        /// Whether the upload was also aborted concurrently. If so, no object may be created.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         aborted: bool,
     },
-    /// The object was made; kept so that a repeated completion gets the same answer.
+    /// The object was created. This state is retained so that a retried completion gets the same
+    /// response.
     #[serde(rename = "d")]
     Completed {
         head: Box<LiveObject>,
         modified: UnixMillis,
-        /// Something else stood under the key before anybody could tell whether the object was made.
+        /// Whether the outcome is unknown, because the key was overwritten before the object's
+        /// creation was confirmed.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         overtaken: bool,
     },
@@ -54,7 +56,7 @@ impl UploadState {
             Self::Aborted => 1,
             Self::Completing { .. } => 2,
             Self::Completed { overtaken: true, .. } => 3,
-            // A node that saw it made knows more than one that could not tell.
+            // A confirmed completion takes precedence over an unknown outcome.
             Self::Completed { overtaken: false, .. } => 4,
         }
     }
@@ -64,46 +66,47 @@ impl UploadState {
     }
 }
 
-/// The kinds of rows of the uploads table.
+/// The kind of a row in the uploads table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum UploadKind {
     /// An upload.
     #[serde(rename = "u")]
     Upload { initiated: UnixMillis, object: NewObject, state: UploadState },
-    /// One of its parts.
+    /// A part of an upload.
     #[serde(rename = "p")]
     Part {
         size: u64,
         etag: String,
         checksums: Vec<Checksum>,
-        /// Those that releases of before do not know: see `checksum::apart`.
+        /// Checksums of algorithms that older releases cannot decode. See `checksum::apart`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         later_checksums: Vec<Checksum>,
         body: BodyPlace,
-        /// The salt of its bytes, if they are encrypted.
+        /// The salt of the part's data, if it is encrypted.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         salt: Option<Salt>,
-        /// The generation with which its upload's key was derived, if the upload was encrypted after its creation.
+        /// The generation with which the upload's key was derived, if the upload was encrypted
+        /// after its creation.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         late_generation: Option<u32>,
     },
-    /// One or the other was taken back, for ever: after its upload was closed.
+    /// The permanent tombstone of an upload or a part, written after the upload was closed.
     #[serde(rename = "g")]
     Gone,
 }
 
-/// How far a completion on a condition has come. It only goes forward.
+/// The progress of a conditional completion attempt. It only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Progress {
-    /// It may make the object at any moment.
+    /// The attempt may create the object at any time.
     #[serde(rename = "u")]
     UnderWay,
-    /// It has made none, and will make none.
+    /// The attempt has not created the object and never will.
     #[serde(rename = "f")]
     Failed,
 }
 
-/// An upload or one of its parts.
+/// A row of the uploads table: an upload or one of its parts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UploadRow {
     #[serde(rename = "v")]
@@ -114,7 +117,7 @@ pub(crate) struct UploadRow {
     pub(crate) bucket_epoch: u64,
     #[serde(rename = "d")]
     pub(crate) kind: UploadKind,
-    /// The completions on a condition that were begun: who gives the upload up sees them here.
+    /// The conditional completion attempts, which an abort must check.
     #[serde(rename = "c", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) conditional: BTreeMap<OperationId, Progress>,
 }
@@ -135,7 +138,7 @@ impl Format for UploadRow {
 }
 
 impl UploadRow {
-    /// A row as a bucket writes it.
+    /// Creates a row for the bucket's current epoch, without a version.
     pub(in crate::catalog) fn new(bucket: &BucketRecord, kind: UploadKind) -> Self {
         let (version, conditional) = (Version::unminted(), BTreeMap::new());
         Self { version, bucket: bucket.id, bucket_epoch: bucket.epoch, kind, conditional }
@@ -149,7 +152,7 @@ impl UploadRow {
         }
     }
 
-    /// The upload as listings show it, if this is an open one.
+    /// Returns the listing entry if this row is an open upload.
     pub(crate) fn summary(&self, key: &Key, upload: UploadId) -> Option<UploadSummary> {
         match &self.kind {
             UploadKind::Upload { initiated, object, state: UploadState::Open } => {
@@ -164,7 +167,7 @@ impl UploadRow {
         }
     }
 
-    /// The part as listings show it, if this is one.
+    /// Returns the listing entry if this row is a part.
     pub(crate) fn part(&self, number: u16) -> Option<PartSummary> {
         match &self.kind {
             UploadKind::Part { size, etag, checksums, later_checksums, .. } => Some(PartSummary {
@@ -212,7 +215,8 @@ impl Record for UploadRow {
         } else {
             (other, self)
         };
-        // The winner keeps its own stamp, whatever the loser's: only so is the merge associative.
+        // The winner retains its own timestamp, even if the loser's is later. Otherwise the merge
+        // would not be associative.
         winner.version.absorb(&loser.version);
         if let UploadKind::Upload { state: UploadState::Completing { aborted, .. }, .. } =
             &mut winner.kind

@@ -1,4 +1,4 @@
-//! The stored record of a version that is not current, or of what was one.
+//! The stored record of a noncurrent version, or its tombstone.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,32 +11,32 @@ use crate::types::{BucketId, UploadId};
 
 use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow};
 
-/// A version that is not current.
+/// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::catalog) struct KeptVersion {
-    /// The object; `None` for a delete marker.
+    /// The object, or `None` for a delete marker.
     #[serde(rename = "o")]
     pub(in crate::catalog) object: Option<LiveObject>,
-    /// Whether clients call it `null`.
+    /// Whether the version has the ID `null`.
     #[serde(rename = "n")]
     pub(in crate::catalog) is_null: bool,
-    /// When it was written.
+    /// The time at which the version was written.
     #[serde(rename = "t")]
     pub(in crate::catalog) written: HybridTime,
-    /// The bytes of a small object.
+    /// The inline data of a small object.
     #[serde(rename = "i", default, skip_serializing_if = "Bytes::is_empty")]
     pub(in crate::catalog) inline: Bytes,
 }
 
 impl KeptVersion {
-    /// The version that a head holds.
+    /// Copies the version from an object record.
     pub(in crate::catalog) fn of(row: &ObjectRow, lineup: &Lineup, inline: Bytes) -> Self {
         let (is_null, written) = (lineup.is_null, row.written());
         Self { object: row.object.clone(), is_null, written, inline }
     }
 }
 
-/// A version that is not current, or its tombstone.
+/// The row of a noncurrent version, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::catalog) struct VersionRow {
     #[serde(rename = "v")]
@@ -45,16 +45,16 @@ pub(in crate::catalog) struct VersionRow {
     pub(in crate::catalog) bucket: BucketId,
     #[serde(rename = "q")]
     pub(in crate::catalog) bucket_epoch: u64,
-    /// The write of the head that it is a copy of, or that the deletion saw.
+    /// The write of the object record that this row copies, or that the deletion applied to.
     #[serde(rename = "s")]
     pub(in crate::catalog) source: Order,
-    /// The version; `None` once it was deleted.
+    /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
     pub(in crate::catalog) kept: Option<KeptVersion>,
 }
 
 impl VersionRow {
-    /// The upload that the version was completed from, if it was.
+    /// Returns the upload from which the version was completed, if any.
     pub(in crate::catalog) fn upload(&self) -> Option<UploadId> {
         self.kept.as_ref()?.object.as_ref()?.upload
     }
@@ -90,7 +90,7 @@ impl Record for VersionRow {
 
     const LISTED_ABRIDGED: bool = true;
 
-    /// Nobody reads bytes in listings.
+    /// Removes the inline data, which listings do not need.
     fn abridged(mut self) -> Self {
         if let Some(kept) = &mut self.kept {
             kept.inline = Bytes::new();
@@ -101,7 +101,7 @@ impl Record for VersionRow {
     fn is_intact(&self) -> bool {
         let Some(kept) = &self.kept else { return true };
         match kept.object.as_ref().map(|object| &object.body) {
-            // Listings leave the bytes out.
+            // Listings omit the inline data.
             Some(BodyPlace::Inline { crc, .. }) => {
                 kept.inline.is_empty() || crc.matches(&kept.inline)
             }
@@ -122,7 +122,8 @@ impl Record for VersionRow {
         self.kept.is_none()
     }
 
-    /// It speaks of no write of the head: that nobody stored the version here does not delete it there.
+    /// Returns a tombstone that applies to no write of the object record. A missing version row
+    /// must not delete the version that the object record holds.
     fn emptied(&self) -> Option<Self> {
         let source = Version::unminted().order();
         Some(Self { kept: None, source, ..self.clone() })
