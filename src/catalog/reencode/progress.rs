@@ -1,4 +1,5 @@
-//! Which node re-encodes a shard, whether a shrinking plan must wait for it, and what operators are shown.
+//! Assignment of shards to re-encoding nodes, the check that blocks a shrinking plan, and progress
+//! reports for operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,18 +16,19 @@ use crate::replication::Keepers;
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::{Code, NodeId, ReencodingProgress};
 
-/// Reasons for waiting that one node reports.
+/// The maximum number of wait reasons that one node reports.
 const WAITS_MAX: usize = 4;
 
-/// Buckets that one note on a plan names.
+/// The maximum number of buckets named in one plan note.
 const BUCKETS_NAMED: usize = 5;
 
-/// The plan in progress, by the layout version that began it, if it has yet to shorten the preference lists.
+/// Returns the layout version that started the current plan, if that plan has yet to shorten the
+/// preference lists.
 pub(super) fn shrinking_plan(layout: &Layout) -> Option<LayoutVersion> {
     layout.course().history.last().filter(|_| layout.is_shrinking()).map(|commit| commit.version)
 }
 
-/// Whether `bucket` has ever used a code that does not fit the target layout.
+/// Returns whether `bucket` has ever used a code that does not fit the target layout.
 pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
     let nodes = layout.target().storage_nodes();
     bucket.settings.codes.iter().any(|code| code.fragments() > nodes)
@@ -38,8 +40,10 @@ impl Catalog {
             || self.coordinator.peers().liveness(node) == Liveness::Up
     }
 
-    /// The shards of `bucket` that this node re-encodes. The first replica that is not given up always counts itself,
-    /// and a plan waits for all such nodes, so differing views of liveness never leave a shard unchecked.
+    /// Returns the shards of `bucket` that this node re-encodes.
+    ///
+    /// The first replica that is not declared lost always selects itself, and a plan waits for all
+    /// such nodes. Differing liveness views therefore never leave a shard unchecked.
     pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
         let is_own = |shard: &Bytes| {
             let keepers = Keepers::of(layout, layout.partition_of(shard));
@@ -51,7 +55,7 @@ impl Catalog {
         shards(bucket).into_iter().filter(is_own).collect()
     }
 
-    /// The re-encoding work of this node, as of `layout`.
+    /// Returns this node's re-encoding progress for `layout`.
     #[must_use]
     pub fn reencoding_progress(&self, layout: &Layout) -> ReencodingProgress {
         let blocks_plan = shrinking_plan(layout).is_some_and(|plan| !self.is_cleared(layout, plan));
@@ -69,7 +73,7 @@ impl Catalog {
         }
     }
 
-    /// Whether no shard of this node holds an extent that is too wide for `plan`.
+    /// Returns whether all of this node's shards are free of extents that are too wide for `plan`.
     fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
         let nodes = layout.target().storage_nodes();
         let is_wide = |written: &Written| match written {
@@ -89,7 +93,7 @@ impl Catalog {
             && affected.flat_map(|bucket| self.shards_to_reencode(layout, bucket)).all(is_clear)
     }
 
-    /// How much of `bucket` remains to be re-encoded, according to the nodes that respond.
+    /// Returns how much of `bucket` remains to be re-encoded, according to the nodes that respond.
     pub async fn reencoding_left(&self, bucket: &BucketRecord) -> Amount {
         let mut left = self.backlog.census(Some(bucket.id)).pending();
         let Ok(layout) = self.coordinator.layout() else { return left };
@@ -110,7 +114,8 @@ impl Catalog {
         left
     }
 
-    /// What a plan from `layout` to `target` means for erasure-coded objects and for the configured classes.
+    /// Returns notes on how a plan from `layout` to `target` affects erasure-coded objects and the
+    /// configured storage classes.
     #[must_use]
     pub fn reencoding_notes(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         let (before, after) = (layout.fragment_placement(), target.fragment_placement());
@@ -160,6 +165,6 @@ fn some_of(buckets: &[String]) -> String {
     let named = buckets[..buckets.len().min(BUCKETS_NAMED)].join(", ");
     match buckets.len().saturating_sub(BUCKETS_NAMED) {
         0 => named,
-        more => format!("{named} and {more} more buckets"),
+        more => format!("{named} and {more} more"),
     }
 }

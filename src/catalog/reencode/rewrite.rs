@@ -1,4 +1,5 @@
-//! Rewrites one body: copies its mismatching extents, then makes its record name the copies.
+//! The rewrite of one body. It copies the mismatching extents and then updates the record to
+//! reference the copies.
 
 use std::time::Duration;
 
@@ -20,40 +21,43 @@ use super::scan::{Body, Holder, Shard};
 /// How long extents are copied before the record is updated. It bounds the work that a crash wastes.
 const BATCH_MAX: Duration = Duration::from_secs(10);
 
-/// Which rewrites the state of the cluster permits now.
+/// The rewrites that the current cluster state permits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Permit {
-    /// Extents with this mismatch or a more urgent one are rewritten.
+    /// The least urgent mismatch that may be rewritten.
     pub(super) least: Mismatch,
-    /// The most fragments for which enough nodes are up.
+    /// The maximum number of fragments for which enough nodes are up.
     pub(super) width: usize,
 }
 
 /// The result of one batch.
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
-    /// The bytes of the batch, and one object if the body is finished.
+    /// The bytes copied in the batch. The object count is one if the body is finished.
     pub(super) amount: Amount,
-    /// Whether the body has more extents to rewrite at once.
+    /// Whether the body has more extents that can be rewritten immediately.
     pub(super) has_more: bool,
 }
 
 impl Catalog {
-    /// Rewrites one batch of the extents of `listed`. A body that a client has replaced or deleted is left alone.
+    /// Rewrites one batch of the extents of `listed`. Skips a body that a client has replaced or
+    /// deleted.
     pub(super) async fn rewrite_body(
         &self,
         shard: Shard<'_>,
         listed: &Body,
         permit: Permit,
     ) -> Result<Rewritten, CatalogError> {
-        // Taken before the first byte is stored, because replicas reject records whose extents may have been collected.
+        // Take the start time before storing any data, because replicas use it to reject records
+        // whose extents may have been garbage collected.
         let begun = self.coordinator.site().beginning();
         let body = self.reread(shard, listed).await?.filter(|body| {
             matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
                 && !matches!(body.holder, Holder::Completion)
         });
         let Some(body) = body else { return Ok(Rewritten::default()) };
-        // No fallback nodes: every replica must hold the copy before the original is released.
+        // Do not use fallback nodes, because every replica must hold the copy before the original
+        // is released.
         let bytes = NewBytes { level: Level::Strict, ..new_bytes(shard.bucket, &body.key, begun) };
         let mut extents = self.extents_of(shard.bucket, &body.place).await?;
         let rewritten = self.copy_batch(shard, (&body, &bytes), &mut extents, permit).await?;
@@ -77,8 +81,8 @@ impl Catalog {
         }
     }
 
-    /// Replaces mismatching `extents` by copies until the time of a batch is over. It fails only if it copied nothing,
-    /// so that one unreadable extent does not keep the others from being rewritten.
+    /// Replaces mismatching `extents` with copies until the batch time is up. It fails only if it
+    /// copied nothing, so that one unreadable extent does not block the others.
     async fn copy_batch(
         &self,
         shard: Shard<'_>,
@@ -122,7 +126,7 @@ impl Catalog {
         }
     }
 
-    /// Copies one extent, then rests so that clients keep their share of disks and network.
+    /// Copies one extent, then pauses to leave disk and network capacity for clients.
     async fn copy_paced(
         &self,
         bytes: NewBytes,
@@ -132,7 +136,7 @@ impl Catalog {
         let clock = &self.coordinator.site().clock;
         let started = clock.monotonic();
         let copy = self.copy_extent(bytes.clone(), extent).await?;
-        // Replicas in place of the intended code are an improvement only for an extent that is in danger.
+        // Falling back to replicas is an improvement only for an extent that is at risk.
         if copy.code != bytes.code && mismatch < Mismatch::ZoneUnsafe {
             self.blobs.discard(vec![copy], &bytes);
             let reason = "too few nodes accepted the fragments".to_owned();
@@ -143,7 +147,8 @@ impl Catalog {
         Ok(copy)
     }
 
-    /// Makes the record of `body` name `place`, or fails with [`CatalogError::ConditionFailed`] if it has another body.
+    /// Updates the record of `body` to reference `place`. Returns [`CatalogError::ConditionFailed`]
+    /// if the record references a different body.
     async fn replace_body(
         &self,
         shard: Shard<'_>,
@@ -172,7 +177,7 @@ impl Catalog {
         }
     }
 
-    /// Replaces the body `before` by `after` in a last-write-wins record.
+    /// Replaces the body `before` with `after` in a last-write-wins record.
     async fn revise_body<R: Record>(
         &self,
         shard: Shard<'_>,

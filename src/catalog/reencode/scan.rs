@@ -1,4 +1,4 @@
-//! Lists the bodies of one index shard, page by page, and finds those that differ from their class.
+//! The paged scan of one index shard for bodies that differ from their storage class.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ use crate::replication::{Level, RowKey, ScanEntry, ScanQuery, Shown, TableId, Wa
 use crate::ring::Shift;
 use crate::types::{Key, UploadId};
 
-/// Records in one page.
+/// The number of records per page.
 const PAGE: usize = 256;
 
-/// Where a pass over a shard continues.
+/// The position of a pass over a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     table: TableId,
@@ -36,7 +36,8 @@ impl Cursor {
         Self { table: TableId::Uploads, from: Bytes::new() }
     }
 
-    /// The start of the next table, in the order in which bodies move between the tables.
+    /// Returns the start of the next table. Tables are visited in the order in which bodies move
+    /// between them.
     fn next_table(&self, bucket: &BucketRecord) -> Option<Self> {
         let table = match self.table {
             TableId::Uploads => TableId::Objects,
@@ -47,21 +48,21 @@ impl Cursor {
     }
 }
 
-/// The record that names a body.
+/// The record that references a body.
 #[derive(Clone, Debug)]
 pub(super) enum Holder {
     /// An object or one of its versions.
     Object(VersionId),
     /// The part in this row.
     Part(RowKey),
-    /// An upload that is being completed. Its body is rewritten once it is an object.
+    /// An upload that is being completed. Its body is rewritten after it has become an object.
     Completion,
 }
 
 /// A body that a scan found.
 #[derive(Clone, Debug)]
 pub(super) struct Body {
-    /// The position of its record.
+    /// The position of the body's record.
     pub(super) cursor: Cursor,
     pub(super) key: Key,
     pub(super) holder: Holder,
@@ -69,7 +70,7 @@ pub(super) struct Body {
     pub(super) place: BodyPlace,
 }
 
-/// One index shard, and how it is read.
+/// One index shard and the parameters for reading it.
 #[derive(Clone, Copy)]
 pub(super) struct Shard<'a> {
     pub(super) bucket: &'a BucketRecord,
@@ -83,14 +84,14 @@ impl Shard<'_> {
         Copies { level: self.level, ..Copies::of(self.bucket) }
     }
 
-    /// Whether a body can differ from its class, as far as that is known without reading its manifest.
+    /// Returns whether a body may differ from its class, without reading its manifest.
     fn may_differ(&self, body: &Body) -> bool {
         matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
             && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
     }
 }
 
-/// The upload whose parts are being listed, with its class if its parts are still needed.
+/// The upload whose parts are being listed, with its class if the parts are still needed.
 type KnownUpload = Option<(UploadId, Option<StorageClass>)>;
 
 fn key_of(sort: Bytes) -> Result<Key, CatalogError> {
@@ -118,7 +119,8 @@ fn body_of_version(cursor: Cursor, record: &[u8]) -> Result<Option<Body>, Catalo
 }
 
 impl Catalog {
-    /// The bodies in the page at `cursor` that may differ from their class, and the position of the next page.
+    /// Returns the bodies in the page at `cursor` that may differ from their class, and the
+    /// position of the next page.
     pub(super) async fn bodies_at(
         &self,
         shard: Shard<'_>,
@@ -178,7 +180,7 @@ impl Catalog {
         Ok(class.map(|class| Body { cursor, key, holder, class, place }))
     }
 
-    /// The class of an upload; `None` once the upload is closed, because its parts are then only garbage.
+    /// Returns the class of an upload, or `None` if the upload is closed and its parts are garbage.
     async fn class_of_parts(
         &self,
         shard: Shard<'_>,
@@ -197,7 +199,7 @@ impl Catalog {
         })
     }
 
-    /// Reads the record of `body` again; `None` if the object or part no longer exists.
+    /// Rereads the record of `body`. Returns `None` if the object or part no longer exists.
     pub(super) async fn reread(
         &self,
         shard: Shard<'_>,
@@ -229,7 +231,7 @@ impl Catalog {
         Ok(found.map(|(class, place)| Body { class, place, ..body.clone() }))
     }
 
-    /// The extents of `body` that differ from its class.
+    /// Returns the extents of `body` that differ from its class.
     pub(super) async fn mismatches(
         &self,
         shard: Shard<'_>,
@@ -240,7 +242,8 @@ impl Catalog {
         if is_fine || body.cursor.table != TableId::Versions {
             return found;
         }
-        // An interrupted PUT leaves a stale copy of the current version in this table, and no rewrite reaches that copy.
+        // An interrupted PUT leaves a stale copy of the current version in this table, and rewrites
+        // never update that copy.
         match self.reread(shard, body).await? {
             Some(body) => self.judge_extents(shard, &body).await,
             None => Ok(Vec::new()),
@@ -276,7 +279,8 @@ impl Catalog {
         Ok(extents.into_iter().filter_map(judge).collect())
     }
 
-    /// Whether all nodes that the operator has not given up confirm that too few fragments of `extent` exist.
+    /// Returns whether all nodes that are not declared lost confirm that too few fragments of
+    /// `extent` exist.
     pub(super) async fn is_unrecoverable(
         &self,
         bucket: &BucketRecord,
@@ -302,7 +306,8 @@ impl Catalog {
         if fragments.len() >= code.data() {
             return Ok(false);
         }
-        // A node also reports no fragment if it cannot read the disk that stores it. The probe tells these cases apart.
+        // A node also reports no fragment if it cannot read the disk that stores the fragment. The
+        // probe distinguishes the two cases.
         let probed = [RoutedExtent { extent, routing }];
         let health =
             self.blobs.extent_health(&probed, usize::from(bucket.n), Level::Strict).await?;

@@ -1,4 +1,5 @@
-//! When one index shard is counted and rewritten, and when it is cleared for a shrinking plan (pure).
+//! The schedule of one index shard. It determines when the shard is counted, rewritten, and cleared
+//! for a shrinking plan. This module performs no I/O.
 
 use std::time::Duration;
 
@@ -9,19 +10,20 @@ use crate::ring::LayoutVersion;
 
 use super::scan::Cursor;
 
-/// A shard without mismatches is counted this often, in case a write went unnoticed.
+/// The interval at which a shard without mismatches is recounted, in case a write went unnoticed.
 const RECOUNT: Duration = Duration::from_secs(24 * 3600);
 
-/// After a count, a shard rests for at least `REST_MIN`, and `REST_FACTOR` times as long as the count took.
+/// The pause after a count is `REST_FACTOR` times the count's duration, and at least `REST_MIN`.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_FACTOR: u32 = 20;
 
-/// The backoff after a failure doubles from `BACKOFF_MIN` up to a limit, which is lower while a plan waits.
+/// The backoff after a failure doubles from `BACKOFF_MIN` up to a limit. The limit is lower while a
+/// plan is waiting.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 const BACKOFF_MAX_IN_PLAN: Duration = Duration::from_secs(15);
 
-/// What a pass over a shard does.
+/// The kind of a pass over a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PassKind {
     Count,
@@ -51,7 +53,7 @@ pub(super) struct Schedule {
     pub(super) pass: Option<Pass>,
     /// The longest time between choosing the extents of a body and committing its record.
     settle: Duration,
-    /// Only a count that begins at this time or later can clear the shard.
+    /// The earliest start time of a count that can clear the shard.
     settled_at: Monotonic,
     count_at: Monotonic,
     rested_at: Monotonic,
@@ -60,7 +62,7 @@ pub(super) struct Schedule {
     is_dirty: bool,
     /// Whether the last pass was a count, so that a rewrite may follow.
     is_counted: bool,
-    /// Failed attempts since the last success.
+    /// The number of failed attempts since the last success.
     pub(super) failures: u32,
 }
 
@@ -81,7 +83,7 @@ impl Schedule {
         }
     }
 
-    /// Notes that a record with that mismatch has arrived.
+    /// Records the arrival of a record with `mismatch`.
     pub(super) fn note_written(&mut self, mismatch: Mismatch, now: Monotonic) {
         self.is_dirty = true;
         if mismatch == Mismatch::TooWide {
@@ -91,7 +93,8 @@ impl Schedule {
         }
     }
 
-    /// The pass that is due. Mismatches from `least` upwards may be rewritten now.
+    /// Returns the kind of pass that is due, if any. `least` is the least urgent mismatch that may
+    /// be rewritten.
     pub(super) fn due(&self, now: Monotonic, least: Option<Mismatch>) -> Option<PassKind> {
         if now < self.retry_at {
             return None;
@@ -108,7 +111,8 @@ impl Schedule {
         }
     }
 
-    /// Takes the pass in progress, or begins one of that kind. A rewrite that has no work left ends early.
+    /// Takes the pass in progress, or starts a pass of `kind`. A rewrite that has no work left ends
+    /// early.
     pub(super) fn take_pass(&mut self, kind: PassKind, now: Monotonic) -> Pass {
         match self.pass.take() {
             Some(pass) if pass.kind == kind => return pass,
@@ -120,7 +124,7 @@ impl Schedule {
         Pass { kind, cursor, begun: now, found, has_rewritten: false, failure: None }
     }
 
-    /// Notes a failure, and backs off.
+    /// Records a failure and backs off.
     pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
         let most = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
         self.retry_at = now + BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(most);
@@ -128,17 +132,17 @@ impl Schedule {
         self.status.wait = failure;
     }
 
-    /// Ends a backoff, because a node has returned.
+    /// Ends the backoff after a node has come back up.
     pub(super) fn retry(&mut self, now: Monotonic) {
         self.retry_at = self.retry_at.min(now);
     }
 
-    /// Draws the conclusions from a finished pass.
+    /// Updates the schedule with the results of a finished pass.
     pub(super) fn end(&mut self, pass: Pass, now: Monotonic) {
         self.is_counted = pass.kind == PassKind::Count;
         self.count_at = now;
         if pass.has_rewritten {
-            // A completion or a change of tags may have read a body before it was rewritten.
+            // A completion or a tag change may have read a body before it was rewritten.
             self.settled_at = now + self.settle;
         }
         let is_success = match pass.kind {
@@ -162,7 +166,8 @@ impl Schedule {
         self.count_at = match self.plan {
             Some(_) if is_narrow && !is_settled => self.settled_at,
             _ if is_complete && pass.found.0.is_empty() => now + RECOUNT,
-            // Clients may delete what is left, and the health warning must follow.
+            // Recount soon, so that the health warning clears if clients delete the remaining
+            // objects.
             _ => self.rested_at,
         };
         self.status.census = Some(pass.found.clone());

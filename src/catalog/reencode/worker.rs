@@ -1,4 +1,5 @@
-//! The re-encoding worker: each step counts one page of one shard, or rewrites bodies for a bounded time.
+//! The re-encoding worker. Each step counts one page of one shard, or rewrites bodies for a bounded
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -39,7 +40,8 @@ static FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
 });
 
 static PENDING: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Objects and parts that this node has yet to re-encode, by reason.";
+    let help = "Objects and parts that this node has yet to re-encode. The label 'reason' is outdated, \
+         zone_unsafe or too_wide.";
     metrics::gauges("quorate_reencoding_pending_objects", help, &["reason"])
 });
 
@@ -53,46 +55,49 @@ static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge("quorate_zone_unsafe_objects", help)
 });
 
-/// The worker reviews its shards this often, but spends at most one part in `REVIEW_FACTOR` of the time on that.
+/// The interval at which the worker reviews its shards. Reviews take at most `1 / REVIEW_FACTOR` of
+/// the time.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 const REVIEW_FACTOR: u32 = 200;
 
-/// A step begins no further body after this time.
+/// The time after which a step starts no further body.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
-/// The longest rest after a page that no plan waits for.
+/// The longest pause after a page for which no plan is waiting.
 const PAGE_REST_MAX: Duration = Duration::from_millis(500);
 
-/// Nothing is rewritten from this disk usage on. It lies above the usage at which the collector shortens the read
-/// grace, so that replaced extents are freed quickly and the job can continue.
+/// The disk usage, in percent, at which rewrites stop. It is above the usage at which the collector
+/// shortens the read grace period, so replaced extents are freed quickly and the job can continue.
 const USED_PERCENT_MAX: u64 = 92;
 
-/// A code is written only if all its nodes are up in one of this many partitions; the writer tries 16.
+/// A code is used only if all its nodes are up in at least one of every this many partitions. The
+/// writer tries 16 partitions.
 const PARTITIONS_PER_USABLE: usize = 3;
 
-/// A shard counts as stuck after this many failures in a row.
+/// The number of consecutive failures after which a shard counts as stuck.
 const FAILURES_STUCK: u32 = 3;
 
-/// One shard that this node is responsible for.
+/// A shard for which this node is responsible.
 struct Task {
     bucket: Arc<BucketRecord>,
     policy: Arc<EncodingPolicy>,
     schedule: Schedule,
 }
 
-/// The state of the cluster, as far as it limits rewrites.
+/// The cluster conditions that limit rewrites.
 #[derive(Default)]
 struct Conditions {
-    /// Why nothing is rewritten.
+    /// The reason why all rewrites are halted, if they are.
     halt: Option<&'static str>,
     has_plan: bool,
-    /// The most fragments for which enough nodes are up.
+    /// The maximum number of fragments for which enough nodes are up.
     width: usize,
     up: BTreeSet<NodeId>,
 }
 
 impl Conditions {
-    /// The least urgent mismatch that may be rewritten in a shard, and why others wait.
+    /// Returns the least urgent mismatch that may be rewritten in a shard, and the reason why the
+    /// others must wait.
     fn least(&self, task: &Task) -> (Option<Mismatch>, Option<&'static str>) {
         let needed = task.policy.widest().unwrap_or(0).max(usize::from(task.bucket.n));
         if self.halt.is_some() {
@@ -118,7 +123,8 @@ struct Reencoder {
 }
 
 impl Catalog {
-    /// The worker that re-encodes stored objects. Pausing `repair` pauses its rewrites.
+    /// Returns the worker that re-encodes stored objects. Pausing `repair` also pauses its
+    /// rewrites.
     #[must_use]
     pub fn reencoder(&self, repair: &Arc<Repair>) -> Worker {
         let state = Reencoder {
@@ -175,7 +181,8 @@ impl Reencoder {
         Next::after(rest + Duration::from_millis(1 + busy)).telling(&next)
     }
 
-    /// Shards that a plan waits for come first. First counts precede rewrites, so that the total is known early.
+    /// Returns the next shard to process. Shards that block a plan come first. Initial counts
+    /// precede rewrites, so that the total is known early.
     fn most_urgent(&self, now: Monotonic) -> Option<(Bytes, PassKind)> {
         let due = self.tasks.iter().filter_map(|(routing, task)| {
             let schedule = &task.schedule;
@@ -186,7 +193,7 @@ impl Reencoder {
         due.min_by_key(|(rank, ..)| *rank).map(|(_, routing, kind)| (routing.clone(), kind))
     }
 
-    /// Brings the set of shards, their policies and the conditions up to date, and reports the totals.
+    /// Refreshes the set of shards, their policies and the conditions, and reports the totals.
     async fn review(&mut self, layout: &Layout) {
         let now = self.now();
         self.assign(layout, now);
@@ -212,8 +219,9 @@ impl Reencoder {
 
     fn assign(&mut self, layout: &Layout, now: Monotonic) {
         let mut before = std::mem::take(&mut self.tasks);
-        // A member that is too old to read erasure codes would change what every class means.
-        // One that was given up does not count: a new node may never have seen which release it ran.
+        // A member that is too old to read erasure codes would change the meaning of every class. A
+        // member that is down and declared lost is ignored, because a new node may never have
+        // learned its release.
         let is_behind = |node: NodeId| {
             let is_gone = layout.course().lost.contains(&node) && !self.catalog.is_node_up(node);
             !is_gone && !self.catalog.coordinator.peers().knows_kept(node)
@@ -222,7 +230,7 @@ impl Reencoder {
             return;
         }
         let (plan, placements) = (shrinking_plan(layout), self.catalog.classes.placements(layout));
-        // One timeout to assemble a body, and one to write its record.
+        // Allow one timeout for assembling a body and one for writing its record.
         let settle = self.catalog.coordinator.patience().answer * 2;
         for bucket in self.catalog.directory.buckets() {
             let policy =
@@ -263,7 +271,7 @@ impl Reencoder {
         Conditions { halt, has_plan: layout.course().goal.is_some(), width, up }
     }
 
-    /// Makes the status of a shard visible to the rest of the node.
+    /// Publishes the status of a shard to the rest of the node.
     fn share(&self, routing: &Bytes, task: &Task) {
         let mut status = task.schedule.status.clone();
         let (least, reason) = self.conditions.least(task);
@@ -302,7 +310,8 @@ impl Reencoder {
         }
     }
 
-    /// The value of [`facts::REENCODING`], by which other nodes tell a waiting plan from a stalled one.
+    /// Returns the value of [`facts::REENCODING`], which lets other nodes distinguish a waiting
+    /// plan from a stalled one.
     fn state_for_plan(&self) -> &'static str {
         let schedules = self.tasks.values().map(|task| &task.schedule);
         let awaited: Vec<&Schedule> =
@@ -318,7 +327,7 @@ impl Reencoder {
         }
     }
 
-    /// Continues `pass` with one page, and returns where it goes on.
+    /// Processes one page of `pass` and returns the position at which it continues.
     async fn work(
         &self,
         layout: &Layout,
@@ -374,7 +383,7 @@ impl Reencoder {
     ) -> Result<(), CatalogError> {
         let (mut worst, mut bytes) = (None, 0);
         for (mismatch, extent) in self.catalog.mismatches(shard, body).await? {
-            // Asking the nodes for their fragments is worth it only after a rewrite has failed.
+            // Querying the nodes for their fragments is worthwhile only after a rewrite has failed.
             if task.schedule.failures > 0
                 && self.catalog.is_unrecoverable(shard.bucket, extent).await?
             {
@@ -383,7 +392,8 @@ impl Reencoder {
             worst = worst.max(Some(mismatch));
             bytes += extent.length;
         }
-        // A completion is counted as an object once it has one. Until then it matters only to a shrinking plan.
+        // A completion is counted after it has become an object. Until then, it matters only to a
+        // shrinking plan.
         let is_completion = matches!(body.holder, Holder::Completion);
         if let Some(mismatch) = worst.filter(|it| !is_completion || *it == Mismatch::TooWide) {
             pass.found.add(mismatch, Amount::one(bytes));
@@ -419,7 +429,7 @@ impl Reencoder {
     }
 }
 
-/// The mismatch that a written record has, or may have.
+/// Returns the mismatch that a written record has or may have.
 fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
     match written {
         Written::Extent(class, form) => policy.judge(class, form),
@@ -428,8 +438,11 @@ fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
     }
 }
 
-/// The level at which a pass reads. A plan must not overlook a write that one replica holds alone, and a revision must
-/// not leave a replica with the old body, so both read all replicas unless the operator has given one up.
+/// Returns the consistency level at which a pass reads.
+///
+/// A plan must not miss a write that only one replica holds, and a revision must not leave a
+/// replica with the old body. Both therefore read all replicas, unless the operator has declared
+/// one of them lost.
 fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Level {
     let keepers = Keepers::of(layout, layout.partition_of(routing));
     let replicas = keepers.owners(usize::from(task.bucket.n));
@@ -446,7 +459,7 @@ fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Le
     }
 }
 
-/// The most fragments that can be written while only the nodes `up` are up.
+/// Returns the maximum number of fragments that can be written to the nodes in `up`.
 fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
     let width = |partition| {
         let keepers = Keepers::of(layout, partition);
