@@ -1,5 +1,6 @@
-//! State that the re-encoding job shares with the rest of the node: which forms of extents were written lately, and
-//! how much work is left in each index shard. None of it is stored, because a restarted node counts again.
+//! In-memory state that the re-encoding job shares with the rest of the node: the forms of recently
+//! written extents, and the remaining work in each index shard. A restarted node rebuilds it by
+//! counting again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,18 +15,20 @@ use crate::types::{BucketId, Code};
 use super::encoding_policy::{ExtentForm, Mismatch};
 use super::rows::{BodyPlace, LiveObject};
 
-/// Something that a record written to this node refers to. A shard has a few hundred distinct values at most.
+/// The form of a body that a locally written record references. A shard has at most a few hundred
+/// distinct values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Written {
     /// An extent of an object.
     Extent(StorageClass, ExtentForm),
     /// A manifest, whose extents are unknown until it is read.
     Manifest(StorageClass),
-    /// An erasure-coded extent of a part. Only the record of the upload has the class.
+    /// An erasure-coded extent of a part. Its storage class is stored only in the upload's record.
     Part(Code),
 }
 
-/// The objects of one shard that differ from their class, by their most urgent mismatch.
+/// The counts of one shard's objects that do not match their storage class, grouped by their most
+/// urgent mismatch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Census(pub(super) BTreeMap<Mismatch, Amount>);
 
@@ -44,41 +47,43 @@ impl Census {
         left.bytes = left.bytes.saturating_sub(done.bytes);
     }
 
-    /// The objects that the job will re-encode.
+    /// Returns the amount that the job will re-encode.
     pub(super) fn pending(&self) -> Amount {
         self.of(Mismatch::Outdated) + self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::TooWide)
     }
 
-    /// The number of objects that would not survive the loss of a zone.
+    /// Returns the number of objects that would not survive the loss of a zone.
     pub(super) fn zone_unsafe(&self) -> u64 {
         (self.of(Mismatch::ZoneUnsafe) + self.of(Mismatch::UnsafeAsConfigured)).objects
     }
 }
 
-/// What the job knows about one index shard.
+/// The re-encoding status of one index shard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShardStatus {
-    /// `None` until the shard has been counted under the current policy.
+    /// The mismatch counts, or `None` until the shard has been counted under the current policy.
     pub(super) census: Option<Census>,
-    /// The plan, by the layout version that began it, for which the shard is known to hold nothing too wide.
+    /// The plan for which the shard is known to hold no extent that is too wide, identified by its
+    /// first layout version.
     pub(super) cleared_for: Option<LayoutVersion>,
-    /// Why its work is postponed or has failed.
+    /// The reason why the shard's work is postponed or has failed.
     pub(super) wait: Option<String>,
 }
 
-/// The shared state of one node.
+/// The shared re-encoding state of one node.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// By index shard, since the job last took them.
+    /// The forms written to each index shard since the job last collected them.
     pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<Written>>>,
     /// The shards that this node is responsible for.
     pub(super) shards: Mutex<BTreeMap<Bytes, ShardStatus>>,
-    /// What was re-encoded since the node started.
+    /// The amount re-encoded since the node started.
     pub(super) done: Mutex<Amount>,
 }
 
 impl Backlog {
-    /// Notes an object that was written to `shard`. Small objects, which are never erasure-coded, take no lock.
+    /// Records an object that was written to `shard`. Small objects are never erasure-coded, so
+    /// they skip the lock.
     pub(super) fn note_object(&self, shard: &Bytes, object: &LiveObject) {
         match &object.body {
             BodyPlace::Inline { .. } | BodyPlace::Attached(_) => {}
@@ -90,7 +95,7 @@ impl Backlog {
         }
     }
 
-    /// Notes a part that was written to `shard`.
+    /// Records a part that was written to `shard`.
     pub(super) fn note_part(&self, shard: &Bytes, body: &BodyPlace) {
         if let BodyPlace::Extents(extents) = body {
             self.note(shard, extents.iter().filter_map(|extent| extent.code).map(Written::Part));
@@ -98,11 +103,11 @@ impl Backlog {
     }
 
     fn note(&self, shard: &Bytes, written: impl IntoIterator<Item = Written>) {
-        // A copy, because the routing key may be a slice of a large message.
+        // Copy the routing key, because it may be a slice of a large message.
         self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().extend(written);
     }
 
-    /// The sum over the shards of `bucket`, or over all shards.
+    /// Returns the total over the shards of `bucket`, or over all shards if `bucket` is `None`.
     pub(super) fn census(&self, bucket: Option<BucketId>) -> Census {
         let mut sum = Census::default();
         for (shard, status) in self.shards.lock().iter() {

@@ -1,4 +1,4 @@
-//! Bodies on their way in and out.
+//! Request bodies: the interface through which the frontends stream and verify uploaded data.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -6,41 +6,43 @@ use bytes::Bytes;
 use super::checksum::Checksum;
 use crate::codec::SharedMd5;
 
-/// Why a body did not arrive whole.
+/// An error in receiving a request body.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// The client went away or sent less than it announced.
-    #[error("the body broke off: {reason}")]
+    /// The client disconnected or sent fewer bytes than it declared.
+    #[error("the request body ended prematurely: {reason}")]
     Broken {
-        /// The connection's own words.
+        /// The error message from the connection.
         reason: String,
     },
-    /// A check of the front refused it: digest, signature, length, trailer. The front finds its
-    /// own error inside.
-    #[error("the body was refused: {0}")]
+    /// The frontend rejected the body's digest, signature, length or trailer. The variant wraps the
+    /// frontend's own error.
+    #[error("the request body was rejected: {0}")]
     Rejected(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// The digests of a body, all of which was read and checked.
+/// The digests of a body that was fully read and verified.
 #[derive(Debug)]
 pub struct VerifiedBody {
-    /// MD5 of the bytes, for the ETag.
+    /// The MD5 of the body, for the ETag.
     pub md5: BodyMd5,
-    /// Further checksums that the client gave or asked for, to be stored.
+    /// Additional checksums to store, which the client supplied or requested.
     pub checksums: Vec<Checksum>,
 }
 
 /// The MD5 of a body.
 #[derive(Debug)]
 pub enum BodyMd5 {
-    /// It is this.
+    /// A finished digest.
     Known([u8; 16]),
-    /// Some of it may be left to compute: other bodies do that on the side while this one is stored.
+    /// A digest that may still be incomplete. Other requests advance it along with their own while
+    /// this body is stored.
     Shared(SharedMd5),
 }
 
 impl BodyMd5 {
-    /// The digest, to be asked for as late as can be.
+    /// Returns the digest. Call this as late as possible, so that other requests can share the
+    /// computation.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
         match self {
@@ -50,27 +52,28 @@ impl BodyMd5 {
     }
 }
 
-/// A body that a client sends, decoded and checked as it streams by.
+/// A request body that is decoded and verified while it streams.
 #[async_trait]
 pub trait BodySource: Send {
-    /// Its length in bytes, if the client announced it. No more than that comes.
+    /// Returns the length in bytes, if the client declared one. The body never exceeds this length.
     fn length(&self) -> Option<u64>;
 
-    /// The next bytes; `None` at the end.
+    /// Returns the next bytes, or `None` at the end of the body.
     ///
     /// # Errors
-    /// [`BodyError`] if the client broke off or a check failed.
+    /// Returns a [`BodyError`] if the client disconnected or a check failed.
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError>;
 
-    /// Called once, after the end: the verdict of all checks, before anything is committed.
+    /// Finishes all checks. It is called once, after the end of the body and before anything is
+    /// committed.
     ///
     /// # Errors
-    /// [`BodyError::Rejected`] if a digest, signature or trailer does not match.
+    /// Returns [`BodyError::Rejected`] if a digest, signature or trailer does not match.
     fn verify(&mut self) -> Result<VerifiedBody, BodyError>;
 }
 
-/// Whether a body of that announced length fits beside every request, and so takes no place among those that memory is
-/// kept for.
+/// Returns whether a body with this declared length is small enough (at most 64 KiB) to be exempt
+/// from the limit on concurrent bodies.
 #[must_use]
 pub fn is_small_body(length: Option<u64>) -> bool {
     length.is_some_and(|length| length <= 64 << 10)

@@ -1,5 +1,5 @@
-//! The checksums of the S3 API: which there are, and how each is computed as bytes stream by (pure; S3 user guide,
-//! "Checking object integrity").
+//! The checksum algorithms of the S3 API and their streaming computation (S3 user guide, "Checking
+//! object integrity"). This module performs no I/O.
 
 use std::hash::Hasher as _;
 
@@ -34,10 +34,10 @@ pub enum ChecksumAlgorithm {
     /// XXH64 with seed 0.
     #[serde(rename = "XXHASH64")]
     XxHash64,
-    /// XXH3 of 64 bits with seed 0.
+    /// 64-bit XXH3 with seed 0.
     #[serde(rename = "XXHASH3")]
     XxHash3,
-    /// XXH3 of 128 bits with seed 0.
+    /// 128-bit XXH3 with seed 0.
     #[serde(rename = "XXHASH128")]
     XxHash128,
     /// MD5.
@@ -46,7 +46,7 @@ pub enum ChecksumAlgorithm {
 }
 
 impl ChecksumAlgorithm {
-    /// Every algorithm.
+    /// All supported algorithms.
     pub const ALL: [Self; 10] = [
         Self::Crc32,
         Self::Crc32c,
@@ -60,7 +60,7 @@ impl ChecksumAlgorithm {
         Self::Md5,
     ];
 
-    /// Bytes of a raw checksum.
+    /// Returns the length of a raw checksum, in bytes.
     #[must_use]
     pub const fn width(self) -> usize {
         match self {
@@ -73,7 +73,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The CRC that it is, if it is one.
+    /// Returns the CRC variant, or `None` if the algorithm is not a CRC.
     pub(in crate::catalog) const fn crc(self) -> Option<CrcAlgorithm> {
         match self {
             Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
@@ -83,8 +83,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether an object that is made of parts can have such a checksum. That of all bytes can be had from those
-    /// of the parts for CRCs only; there is no composite CRC-64.
+    /// Returns whether a multipart object can have a checksum of this algorithm and type. Only CRCs
+    /// can be combined into a full-object checksum, and CRC-64 has no composite form.
     #[must_use]
     pub fn allows(self, kind: ChecksumKind) -> bool {
         match kind {
@@ -93,19 +93,20 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether releases read it in a record that know the first five algorithms only.
+    /// Returns whether this is one of the five original algorithms, which older releases can
+    /// decode.
     pub(in crate::catalog) const fn is_of_the_first(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256)
     }
 }
 
-/// Whether a multipart object's checksum is of all its bytes or of its parts' checksums.
+/// The checksum type of a multipart object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChecksumKind {
-    /// Of all bytes.
+    /// A checksum of all bytes of the object.
     #[serde(rename = "FULL_OBJECT")]
     FullObject,
-    /// Of the parts' checksums, with `-<parts>` behind it.
+    /// A checksum of the parts' checksums, followed by `-<parts>`.
     #[serde(rename = "COMPOSITE")]
     Composite,
 }
@@ -113,22 +114,24 @@ pub enum ChecksumKind {
 /// A checksum stored with an object or a part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksum {
-    /// How it was computed.
+    /// The algorithm.
     pub algorithm: ChecksumAlgorithm,
-    /// Over what.
+    /// The checksum type: full-object or composite.
     pub kind: ChecksumKind,
-    /// Its base64 form, as in headers.
+    /// The Base64 value, as it appears in headers.
     pub value: String,
 }
 
-/// Checksums as a record keeps them: those of the first five algorithms, and those of later ones in a field of
-/// their own. A release that does not know an algorithm takes a list that names it for damaged, and with it the
-/// record; a field that it does not know it leaves alone.
+/// Splits checksums into the five original algorithms and the newer ones, which records store in
+/// separate fields.
+///
+/// An older release treats a record as corrupt if a checksum list contains an unknown algorithm,
+/// but it ignores unknown fields.
 pub(in crate::catalog) fn apart(checksums: Vec<Checksum>) -> (Vec<Checksum>, Vec<Checksum>) {
     checksums.into_iter().partition(|sum| sum.algorithm.is_of_the_first())
 }
 
-/// A checksum in the making.
+/// A streaming checksum computation.
 pub struct Summing(Running);
 
 enum Running {
@@ -141,7 +144,7 @@ enum Running {
 }
 
 impl Summing {
-    /// The checksum of no bytes yet.
+    /// Starts a new computation.
     #[must_use]
     pub fn new(algorithm: ChecksumAlgorithm) -> Self {
         let crc = |which| Running::Crc(Crc::new(which), algorithm.width());
@@ -160,14 +163,14 @@ impl Summing {
         })
     }
 
-    /// The raw checksum of `bytes`.
+    /// Returns the raw checksum of `bytes`.
     pub(in crate::catalog) fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
         let mut sum = Self::new(algorithm);
         sum.update(bytes);
         sum.finish()
     }
 
-    /// Takes in the next bytes.
+    /// Adds the next bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         match &mut self.0 {
             Running::Crc(crc, _) => crc.update(bytes),
@@ -179,7 +182,7 @@ impl Summing {
         }
     }
 
-    /// The raw checksum of all bytes taken in: numbers with their greatest byte first, as the API encodes them.
+    /// Returns the raw checksum. Integer checksums are big-endian, as the API encodes them.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         match self.0 {
@@ -199,8 +202,8 @@ mod tests {
 
     use super::{ChecksumAlgorithm, ChecksumKind, Summing};
 
-    /// What the makers of each algorithm publish: the check values of the CRC catalogue, the examples of FIPS 180
-    /// and RFC 1321, and the test vectors of xxHash, for the empty text.
+    /// The vectors are the check values of the CRC catalogue, the examples of FIPS 180 and RFC
+    /// 1321, and the xxHash test vectors for empty input.
     #[test]
     fn the_published_values_hold() {
         use ChecksumAlgorithm::{

@@ -1,7 +1,8 @@
-//! What a storage class means here: whole copies, or an erasure code.
+//! Storage class configuration, which maps each class to replication or to an erasure code.
 //!
-//! The configuration of each node may say it, and nodes tell it each other. The cluster decides, so that it does not
-//! depend on the node that takes a request: what the members say differently counts as not said.
+//! Each node may configure the mapping and publishes its settings through gossip. A setting applies
+//! only if all live members agree on it, so the result does not depend on which node receives a
+//! request. A disputed class is treated as unconfigured.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,12 +16,12 @@ use crate::membership::{Gossip, Liveness, PeerState, facts};
 use crate::ring::{FragmentPlacement, Layout, LayoutVersion};
 use crate::types::{Code, ParseCodeError};
 
-/// How objects are kept.
+/// The redundancy scheme of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Keeping {
-    /// As whole copies, as many as their bucket has.
+    /// Replication with the bucket's replication factor.
     Copies,
-    /// As fragments.
+    /// Erasure coding with this code.
     Coded(Code),
 }
 
@@ -44,7 +45,8 @@ impl FromStr for Keeping {
     }
 }
 
-/// What a configuration says of classes. Text form, in which nodes tell it: `GLACIER=10+4 STANDARD_IA=copies`.
+/// One node's storage class settings. They are gossiped as text, for example
+/// `GLACIER=10+4 STANDARD_IA=copies`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClassSettings(pub BTreeMap<StorageClass, Keeping>);
 
@@ -56,7 +58,8 @@ impl fmt::Display for ClassSettings {
 }
 
 impl ClassSettings {
-    /// What a node tells. What this release cannot read is left out: others find that the two do not agree.
+    /// Parses the settings that a peer gossips. Entries that this release cannot parse are skipped,
+    /// so they count as a disagreement.
     fn told(peer: &PeerState) -> Self {
         let text = peer.facts.get(facts::CLASSES).map_or("", String::as_str);
         let said = text.split_whitespace().filter_map(|one| one.split_once('='));
@@ -65,7 +68,7 @@ impl ClassSettings {
     }
 }
 
-/// What all members say alike, and of which classes they say different things.
+/// The settings on which all members agree, and the classes on which they disagree.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Agreement {
     pub(super) said: ClassSettings,
@@ -89,29 +92,29 @@ impl Agreement {
     }
 }
 
-/// How one version of the layout and its target spread fragments.
+/// The fragment placements of one layout version and of its target layout.
 pub(super) struct Placements {
     version: LayoutVersion,
     pub(super) current: FragmentPlacement,
     pub(super) target: FragmentPlacement,
 }
 
-/// What the members say of classes, as far as this node hears of it.
+/// This node's view of the members' storage class settings.
 pub struct Classes {
     gossip: Arc<dyn Gossip>,
-    /// The agreement, as of so many changes that gossip counted.
+    /// The cached agreement, and the gossip change counter at which it was computed.
     agreement: Mutex<(Option<u64>, Arc<Agreement>)>,
     placements: Mutex<Option<Arc<Placements>>>,
 }
 
 impl Classes {
-    /// Goes by what gossip tells.
+    /// Creates a view that reads the settings from `gossip`.
     #[must_use]
     pub fn new(gossip: Arc<dyn Gossip>) -> Self {
         Self { gossip, agreement: Mutex::default(), placements: Mutex::default() }
     }
 
-    /// The placements of `layout`, which are computed once for each version.
+    /// Returns the placements of `layout`. They are computed once per layout version.
     pub(super) fn placements(&self, layout: &Layout) -> Arc<Placements> {
         let (version, mut cached) = (layout.version(), self.placements.lock());
         if let Some(placements) = cached.as_ref().filter(|cached| cached.version == version) {
@@ -144,42 +147,42 @@ impl Classes {
     }
 }
 
-/// Something about classes that operators should mend.
+/// A storage class misconfiguration that an operator should correct.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClassFault {
-    /// Members say different things.
+    /// The members configure the class differently.
     #[error(
-        "the configurations of the nodes say different things of storage class {0}: it is kept as if \
-         none of them said anything"
+        "the nodes configure storage class {0} differently, so the class is treated as \
+         unconfigured"
     )]
     Disputed(StorageClass),
-    /// There are too few nodes for its code.
+    /// The cluster has too few nodes for the class's erasure code.
     #[error(
-        "storage class {class} is to be kept as {code}, which needs {} storage nodes, in {} zones if a whole \
-         zone may fail; there are {nodes}",
+        "storage class {class} is configured as {code}, which needs {} storage nodes, in {} \
+         zones to survive the loss of a zone; storage nodes available: {nodes}",
         code.fragments(),
         code.fragments().div_ceil(code.parity())
     )]
     TooWide {
-        /// The class.
+        /// The storage class.
         class: StorageClass,
-        /// Its code.
+        /// The configured code.
         code: Code,
-        /// The storage nodes that there are.
+        /// The number of storage nodes.
         nodes: usize,
     },
-    /// Its code does not survive the loss of a zone, although three replicas would.
+    /// The class's code does not survive the loss of a zone, although three replicas would.
     #[error(
         "storage class {class} is configured as {code}, which does not survive the loss of a zone: one zone \
          holds {zone_load} fragments and only {} may be lost",
         code.parity()
     )]
     ZoneUnsafe {
-        /// The class.
+        /// The storage class.
         class: StorageClass,
-        /// Its code.
+        /// The configured code.
         code: Code,
-        /// The most fragments that one zone holds.
+        /// The maximum number of fragments in one zone.
         zone_load: usize,
         /// A setting that survives the loss of a zone in this layout.
         safe: Keeping,
@@ -187,16 +190,16 @@ pub enum ClassFault {
 }
 
 impl ClassFault {
-    /// What the operator should do.
+    /// Returns the action that the operator should take.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Disputed(_) => {
-                "write the same [classes] into the configuration of all nodes, and start them again"
+                "set the same [classes] in the configuration of all nodes and restart them"
                     .to_owned()
             }
             Self::TooWide { .. } => {
-                "set a narrower code in [classes] of all nodes and start them again, or add nodes"
+                "set a narrower code in [classes] on all nodes and restart them, or add nodes"
                     .to_owned()
             }
             Self::ZoneUnsafe { class, safe, .. } => format!(
@@ -228,7 +231,7 @@ mod tests {
         assert_eq!(agreement.said, says(&[(StandardIa, "4+2")]));
         assert_eq!(agreement.disputed, [Glacier].into());
         let silent = Agreement::of(&[one, ClassSettings::default()]);
-        assert_eq!(silent.disputed.len(), 2, "one that says nothing does not agree");
+        assert_eq!(silent.disputed.len(), 2, "a member without settings disagrees");
     }
 
     #[test]

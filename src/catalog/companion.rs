@@ -1,4 +1,5 @@
-//! What the catalogue adds to the batch of every change of a head, a version or an upload.
+//! The catalog's write hook, which runs as part of every local change to an object, version, upload
+//! or KV row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use super::reclaim::note_unrefs;
 use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
 
-/// Notes which bytes lose their names by a change, and which write. Rejects new references to a key generation
-/// that is being retired.
+/// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
+/// writes, and rejects new references to a key generation that is being retired.
 pub struct HeadCompanion {
     site: Arc<Site>,
     pub(super) lost_writes: Arc<LostWrites>,
@@ -25,14 +26,15 @@ pub struct HeadCompanion {
 }
 
 impl HeadCompanion {
-    /// Notes beside `rows` what their changes leave behind; `local` tells the levels of their buckets.
+    /// Creates the hook for the local store `rows`. `local` supplies the consistency level of each
+    /// bucket.
     #[must_use]
     pub fn new(rows: Rows, site: Arc<Site>, local: Arc<LocalCopy>) -> Arc<Self> {
         let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
         Arc::new(Self { site, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
     }
 
-    /// This, for each table whose changes it accompanies.
+    /// Returns this hook for each table to which it applies.
     #[must_use]
     pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn Companion>> {
         let companion = || Arc::clone(self) as Arc<dyn Companion>;

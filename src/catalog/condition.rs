@@ -1,5 +1,5 @@
-//! A client's demands on the object that its write replaces (S3 user guide, "Conditional
-//! requests"; pure).
+//! Preconditions of conditional writes (S3 user guide, "Conditional requests"). This module
+//! performs no I/O.
 
 use crate::causality::HybridTime;
 use crate::replication::Order;
@@ -7,54 +7,54 @@ use crate::replication::Order;
 use super::error::CatalogError;
 use super::rows::{LiveObject, ObjectRow};
 
-/// A condition of a write. It is judged in the round that decides the write, so it holds in the very
-/// moment in which the write takes effect.
+/// The precondition of a write. It is evaluated in the Paxos round that commits the write, so the
+/// check and the write are atomic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum WriteCondition {
-    /// None.
+    /// No precondition.
     #[default]
     Always,
-    /// There is no such object (`If-None-Match: *`).
+    /// The object must not exist (`If-None-Match: *`).
     Absent,
-    /// The object has one of these ETags, without quotes; `*` is any (`If-Match`).
+    /// The object must have one of these unquoted ETags, where `*` matches any (`If-Match`).
     Matches(Vec<String>),
-    /// The object has none of these ETags, or there is none (`If-None-Match`).
+    /// The object must not exist or must have none of these ETags (`If-None-Match`).
     Differs(Vec<String>),
-    /// The object is as it was seen.
+    /// The object must have these attributes.
     Like(Likeness),
-    /// The object is the very write that was seen.
+    /// The object must be exactly this write.
     Same(Order),
 }
 
-/// An object as a client has seen it; a field that is left out may be anything.
+/// The attributes that a client expects an object to have. A field that is `None` is not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Likeness {
-    /// Its ETag, without quotes; `*` is any.
+    /// The ETag without quotes, or `*` for any.
     pub etag: Option<String>,
-    /// Its bytes.
+    /// The size, in bytes.
     pub size: Option<u64>,
-    /// When it was written, in seconds.
+    /// The modification time, in seconds since the Unix epoch.
     pub modified: Option<i64>,
 }
 
 impl WriteCondition {
-    /// Whether there is any.
+    /// Returns whether the write is unconditional.
     #[must_use]
     pub fn is_always(&self) -> bool {
         *self == Self::Always
     }
 
-    /// Whether a deletion on this condition fails where there is no object. AWS answers so where an ETag is
-    /// demanded, and takes any other condition on what is gone for met.
+    /// Returns whether a deletion with this condition fails if the object does not exist. AWS fails
+    /// it if an ETag is required, and treats every other condition on a missing object as met.
     pub(in crate::catalog) const fn needs_object(&self) -> bool {
         matches!(self, Self::Matches(_) | Self::Like(Likeness { etag: Some(_), .. }))
     }
 
-    /// Judges what stands.
+    /// Evaluates the condition against the current object record.
     ///
     /// # Errors
-    /// [`CatalogError::NoSuchKey`] if something is demanded of an object that is not there,
-    /// [`CatalogError::ConditionFailed`] if it is another.
+    /// Returns [`CatalogError::NoSuchKey`] if the condition requires an object and none exists, or
+    /// [`CatalogError::ConditionFailed`] if the object does not match.
     pub(in crate::catalog) fn judge(
         &self,
         standing: Option<&ObjectRow>,
@@ -65,8 +65,8 @@ impl WriteCondition {
             (Self::Same(seen), Some(row)) if row.version.first_order() != *seen => {
                 Err(CatalogError::ConditionFailed)
             }
-            // A client that deletes may mean the delete marker, but not by an ETag: it has none (S3 user guide,
-            // "How to perform conditional deletes").
+            // A conditional deletion may target a delete marker, but not by ETag, because a marker
+            // has none (S3 user guide, "How to perform conditional deletes").
             (Self::Like(Likeness { etag: Some(_), .. }), Some(_)) if is_marker => {
                 Err(CatalogError::ConditionFailed)
             }
@@ -78,10 +78,11 @@ impl WriteCondition {
         }
     }
 
-    /// Judges a version that is to be deleted; one without an object is a delete marker.
+    /// Evaluates the condition against a version that is to be deleted. `object` is `None` for a
+    /// delete marker.
     ///
     /// # Errors
-    /// As [`WriteCondition::judge`].
+    /// Returns the same errors as [`WriteCondition::judge`].
     pub(in crate::catalog) fn judge_version(
         &self,
         object: Option<&LiveObject>,
@@ -102,7 +103,7 @@ impl WriteCondition {
         let holds = match (self, object) {
             (Self::Always, _)
             | (Self::Absent | Self::Differs(_), None)
-            // Which write it is was judged with its row.
+            // The identity of the write was already checked against its row.
             | (Self::Same(_), Some(_)) => true,
             (Self::Absent, Some(_)) => false,
             (Self::Matches(_) | Self::Like(_) | Self::Same(_), None) => return Err(CatalogError::NoSuchKey),
@@ -217,7 +218,7 @@ mod tests {
         assert_eq!(judged(&like(None), Some(&marker)), "holds");
         assert_eq!(judged(&like(Some("a")), Some(&marker)), "failed");
         assert_eq!(judged(&like(Some("*")), Some(&marker)), "failed");
-        // A client that writes finds nothing there.
+        // For a write, a delete marker counts as a missing object.
         assert_eq!(judged(&WriteCondition::Matches(vec!["a".into()]), Some(&marker)), "absent");
     }
 

@@ -1,4 +1,4 @@
-//! Whether a bucket is empty, as the directory asks before it deletes one.
+//! The emptiness check that the registry runs before it deletes a bucket.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -6,14 +6,14 @@ use bytes::Bytes;
 use crate::directory::{BucketRecord, Contents, shards};
 use crate::replication::{Coordinator, Level, ReplicationError, ScanQuery, Shown, TableId};
 
-/// Rows that are looked at in one request.
+/// The number of rows read per scan.
 const PAGE: usize = 8_000;
 
-/// What buckets hold, over the whole cluster.
+/// A cluster-wide check of whether a bucket has objects or values.
 pub struct BucketContents(Coordinator);
 
 impl BucketContents {
-    /// Asks the owners of keys by that coordinator.
+    /// Creates a check that scans the replicas through `coordinator`.
     #[must_use]
     pub const fn new(coordinator: Coordinator) -> Self {
         Self(coordinator)
@@ -33,11 +33,11 @@ impl BucketContents {
                 prefix: Bytes::new(),
                 delimiter: None,
                 from,
-                // Wide, because there may be nothing but tombstones.
+                // Use large pages, because the table may contain only tombstones.
                 max: PAGE,
                 n: usize::from(bucket.n),
                 level,
-                // Of an object with versions the current one may be a delete marker.
+                // Include delete markers, because they may hide older versions.
                 shown: Shown::All,
             };
             let page = self.0.scan(&query).await?;

@@ -1,9 +1,11 @@
-//! How much this node's copies of a bucket hold: counted from the rows themselves, when somebody asks.
+//! Usage counts of the local replicas of a bucket, computed on demand by scanning rows.
 //!
-//! A count is right after crashes, repairs and moves, because nothing is remembered from one to the next. It takes
-//! some time where there are many objects, so it is told for a while: at most one part in [`PARTS_COUNTING`] of the
-//! time goes into counting. If a gateway died while it replaced a version, that version may be in its head and in a row
-//! of its own, and counts twice until its key is written again.
+//! Every count starts from scratch, so it stays correct after crashes, repairs and partition moves.
+//! Counting many objects is slow, so results are cached, and counting takes at most
+//! `1 / PARTS_COUNTING` of the time.
+//!
+//! If a gateway crashed while replacing a version, that version may be stored both in the object
+//! record and in its own row. It is then counted twice until the key is written again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,15 +27,16 @@ use super::error::CatalogError;
 use super::keys::upload_part_of;
 use super::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow};
 
-/// At most one of so many parts of the time goes into counting.
+/// The limit on counting: a cached count is reused for at least this multiple of the time that it
+/// took.
 const PARTS_COUNTING: u32 = 20;
-/// The same while writes would be refused.
+/// The corresponding multiple when a write is about to be rejected for a quota.
 const PARTS_COUNTING_TO_REFUSE: u32 = 2;
 
-/// How long a count that nobody asks for is remembered.
+/// How long an unused count stays in the cache.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 
-/// What was counted, and how old that is.
+/// The usage of one index shard and the age of the count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Counted {
     pub(super) amount: Amount,
@@ -49,7 +52,7 @@ impl Counted {
     }
 }
 
-/// One count of one index shard.
+/// A cached count of one index shard.
 #[derive(Clone, Copy)]
 struct Count {
     usage: Usage,
@@ -57,7 +60,7 @@ struct Count {
     took: Duration,
 }
 
-/// What was counted of each index shard. Who counts one holds its lock.
+/// The cached counts by index shard. A task holds a shard's lock while it counts that shard.
 #[derive(Default)]
 pub(super) struct Counts(Mutex<BTreeMap<Bytes, Arc<tokio::sync::Mutex<Option<Count>>>>>);
 
@@ -74,7 +77,7 @@ impl Counts {
     }
 }
 
-/// What a head adds; versions that are rows are counted there.
+/// Returns the usage of an object record. A version that has its own row is counted with that row.
 fn in_head(record: &[u8]) -> Amount {
     let row = decode_format::<ObjectRow>(record).ok().filter(Record::brings_bytes);
     row.and_then(|row| row.object).map(|object| Amount::one(object.size)).unwrap_or_default()
@@ -105,7 +108,8 @@ impl UploadCounter {
                 self.open.insert(upload);
                 self.total.uploads += 1;
             }
-            // The part rows of a closed upload remain until they are collected, and no longer count.
+            // The part rows of a closed upload remain until garbage collection, but no longer
+            // count.
             UploadKind::Part { size, .. } if self.open.contains(&upload) => {
                 self.total.parts += 1;
                 self.total.bytes = self.total.bytes.saturating_add(size);
@@ -116,8 +120,8 @@ impl UploadCounter {
 }
 
 impl Counts {
-    /// What this node holds of these index shards, counted not much longer ago than `age_max`. It goes on counting if
-    /// nobody waits any more, so that who asks again is told.
+    /// Returns the local usage of each index shard, from counts that are not much older than
+    /// `age_max`. Counting continues if the caller is cancelled, so that a retry finds the result.
     pub(super) async fn count_here(
         self: &Arc<Self>,
         coordinator: &Coordinator,
@@ -134,7 +138,8 @@ impl Counts {
             drop(tell.send(counted.into_iter().collect()));
         };
         coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
-        let stopping = || CatalogError::Internal { reason: "this node is stopping".to_owned() };
+        let stopping =
+            || CatalogError::Internal { reason: "this node is shutting down".to_owned() };
         told.await.unwrap_or_else(|_| Err(stopping()))
     }
 
@@ -148,7 +153,8 @@ impl Counts {
         let known = self.of(shard, clock.monotonic());
         let mut known = known.lock().await;
         let begun = clock.monotonic();
-        // Somebody is to be refused if there is no grace: that is worth more time.
+        // An `age_max` of zero means that a write is about to be rejected, which justifies more
+        // frequent counts.
         let parts = if age_max.is_zero() { PARTS_COUNTING_TO_REFUSE } else { PARTS_COUNTING };
         let is_fresh = |count: &Count| {
             begun.since(count.begun) <= age_max.max(count.took.saturating_mul(parts))
@@ -170,7 +176,8 @@ impl Counts {
     async fn count_rows(coordinator: &Coordinator, shard: &Bytes) -> Result<Usage, CatalogError> {
         let partition = coordinator.layout()?.partition_of(shard);
         let replica = coordinator.replica();
-        // Uploads come first: one that is completed during the count is then counted twice rather than not at all.
+        // Count uploads first, so that an upload that completes during the count is counted twice
+        // instead of being missed.
         let slice = (partition, shard.clone());
         let uploads = replica.fold_slice_rows(TableId::Uploads, slice, UploadCounter::visit).await;
         let open_uploads = uploads.map_err(ReplicationError::from)?.total;

@@ -1,4 +1,5 @@
-//! Which form the extents of a bucket should have, and how a stored extent differs from it (pure).
+//! The encoding policy, which defines the form that a bucket's extents should have and classifies
+//! extents that differ from it. This module performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,9 @@ use super::classes::{ClassSettings, Keeping};
 /// The default codes of cold classes, in order of preference.
 const DEFAULT_CODES: [(u8, u8); 4] = [(10, 4), (8, 4), (6, 3), (4, 2)];
 
-/// The default code of `class` in a bucket with replication factor `n`: the widest that is zone-safe in all
-/// `placements` and tolerates as many lost nodes as the replicas would. One replica takes less space than any code.
+/// Returns the default code of `class` for replication factor `n`. This is the widest code that is
+/// zone-safe in all `placements` and tolerates as many node failures as replication would. A single
+/// replica needs less space than any code, so `n` = 1 has no default code.
 pub(super) fn default_code(
     class: StorageClass,
     placements: &[&FragmentPlacement],
@@ -27,16 +29,17 @@ pub(super) fn default_code(
     codes.find(|code| code.parity() + 1 >= n && is_safe(*code))
 }
 
-/// How a stored extent differs from its class. Later variants are more urgent.
+/// The way in which a stored extent differs from its storage class. Later variants are more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mismatch {
-    /// It would not survive the loss of a zone, and stays as it is until the configuration is corrected.
+    /// The extent would not survive the loss of a zone, and is not rewritten until the
+    /// configuration is corrected.
     UnsafeAsConfigured,
-    /// It is safe, but its class now has another form.
+    /// The extent is safe, but its class now uses a different form.
     Outdated,
-    /// It would not survive the loss of a zone.
+    /// The extent would not survive the loss of a zone.
     ZoneUnsafe,
-    /// It has more fragments than the target layout has storage nodes.
+    /// The extent has more fragments than the target layout has storage nodes.
     TooWide,
 }
 
@@ -44,7 +47,7 @@ pub(super) enum Mismatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ExtentForm {
     pub(super) code: Option<Code>,
-    /// Its chunks, up to the most data fragments that a code can have.
+    /// The number of chunks, capped at the maximum number of data fragments of any code.
     chunks: u64,
 }
 
@@ -55,20 +58,22 @@ impl ExtentForm {
     }
 }
 
-/// Which stored extents of a class are re-encoded.
+/// The set of a class's stored extents that are re-encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// Every extent of another form.
+    /// Every extent whose form differs from the rule.
     Exact,
-    /// Replicas and unsuitable codes. Growing a cluster must not rewrite all data for a slightly wider default code.
+    /// Replicated extents and unsuitable codes. Growing a cluster must not rewrite all data for a
+    /// slightly wider default code.
     Suitable,
-    /// Only extents that are too wide, because the configuration is disputed or asks for a zone-unsafe code.
+    /// Only extents that are too wide. This applies if the configuration is disputed or specifies a
+    /// zone-unsafe code.
     TooWideOnly,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Rule {
-    /// The code that re-encoded extents get; `None` means replicas.
+    /// The code of re-encoded extents, or `None` for replication.
     code: Option<Code>,
     scope: Scope,
 }
@@ -82,7 +87,7 @@ pub(super) struct EncodingPolicy {
 }
 
 impl EncodingPolicy {
-    /// The policy of a bucket with that many `replicas`.
+    /// Creates the policy of a bucket with replication factor `replicas`.
     pub(super) fn new(
         placement: &FragmentPlacement,
         replicas: usize,
@@ -107,27 +112,29 @@ impl EncodingPolicy {
         Self { placement: placement.clone(), replicas, rules }
     }
 
-    /// The code that long extents of `class` get when they are re-encoded.
+    /// Returns the code to which long extents of `class` are re-encoded.
     pub(super) fn code(&self, class: StorageClass) -> Option<Code> {
         self.rules.get(&class).and_then(|rule| rule.code)
     }
 
-    /// The most fragments that a re-encoded extent of any class has; `None` if all classes use replicas.
+    /// Returns the maximum number of fragments of any class's code, or `None` if all classes use
+    /// replication.
     pub(super) fn widest(&self) -> Option<usize> {
         self.rules.values().filter_map(|rule| rule.code).map(Code::fragments).max()
     }
 
-    /// Whether the target layout has a node for each fragment of `code`.
+    /// Returns whether the target layout has a node for each fragment of `code`.
     pub(super) const fn fits(&self, code: Code) -> bool {
         self.placement.fits(code)
     }
 
-    /// The code that an extent gets when it is re-encoded. An extent shorter than a stripe is stored as replicas.
+    /// Returns the code to which an extent is re-encoded. An extent shorter than one stripe is
+    /// replicated.
     pub(super) fn destination(&self, class: StorageClass, form: ExtentForm) -> Option<Code> {
         self.code(class).filter(|code| form.chunks >= code.data() as u64)
     }
 
-    /// How an extent differs from what `class` asks for; `None` if it may stay as it is.
+    /// Returns how an extent differs from `class`, or `None` if it does not need re-encoding.
     pub(super) fn judge(&self, class: StorageClass, form: ExtentForm) -> Option<Mismatch> {
         let scope = self.rules.get(&class)?.scope;
         let is_unsafe = form.code.is_some_and(|code| !self.placement.is_zone_safe(code));
@@ -148,7 +155,7 @@ mod tests {
     use crate::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 
-    /// The placement of a first layout whose zones have these numbers of nodes.
+    /// Returns the placement of an initial layout whose zones have these numbers of nodes.
     fn placement(zone_sizes: &[usize]) -> FragmentPlacement {
         let zones = zone_sizes.iter().enumerate().flat_map(|(zone, size)| vec![zone; *size]);
         let member = |(number, zone): (u8, usize)| Member {
@@ -201,7 +208,11 @@ mod tests {
         assert_eq!(default_code(StandardIa, &[&nine, &six], 3), "4+2".parse().ok());
         assert_eq!(default_code(StandardIa, &[&six, &placement(&[3, 2, 1])], 3), None);
         assert_eq!(default_code(Standard, &[&six], 3), None);
-        assert_eq!(default_code(StandardIa, &[&six], 4), None, "four replicas survive more");
+        assert_eq!(
+            default_code(StandardIa, &[&six], 4),
+            None,
+            "four replicas tolerate more failures"
+        );
         assert_eq!(default_code(StandardIa, &[&six], 1), None, "one replica takes less space");
     }
 

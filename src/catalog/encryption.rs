@@ -1,12 +1,15 @@
-//! Encrypted objects: under whose key theirs is wrapped, and how a request gets at it.
+//! Encryption metadata of objects. Each object has its own data key, which is stored wrapped under
+//! a master key.
 //!
-//! The bytes are encrypted before they are cut into extents, so no disk, hint or row beside a head has them in clear,
-//! and repair needs no key. [`cipher`](crate::cipher) has the format.
+//! Data is encrypted before it is split into extents, so no disk, hint or inline body holds
+//! plaintext, and repair needs no key. [`cipher`](crate::cipher) defines the format.
 //!
-//! # What can go wrong, and what answers it
-//! - *A member is of a release that does not know encryption.* It would serve the encrypted bytes, and forget the key
-//!   when it changes the object's tags: nothing is encrypted as long as there is one.
-//! - *A row is put in the place of another.* Its key is wrapped for its own bucket and name, and does not open.
+//! # Failure cases
+//! - *A member runs a release without encryption support.* It would serve ciphertext, and would
+//!   drop the key when it changes an object's tags. Encryption is therefore rejected while such a
+//!   member exists.
+//! - *A row is substituted for another row.* The data key is bound to its bucket and object key, so
+//!   unwrapping fails.
 
 use std::fmt;
 
@@ -22,43 +25,43 @@ use super::error::CatalogError;
 use super::key_generation::{KeyGeneration, KeySource, vault_key_version};
 use super::kms_attributes::{BoundAttributes, KmsAttributes};
 
-/// Under whose key that of an object is wrapped.
+/// The master key that wraps an object's data key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeptBy {
-    /// The cluster's own (SSE-S3): that generation of the usual key.
+    /// The cluster's default key (SSE-S3).
     #[serde(rename = "s")]
     Cluster {
-        /// The generation.
+        /// The generation of the default key.
         #[serde(rename = "g")]
         generation: u32,
     },
-    /// A named one of the cluster's (SSE-KMS).
+    /// A named cluster key (SSE-KMS).
     #[serde(rename = "k")]
     Named {
-        /// Its name.
+        /// The name of the key.
         #[serde(rename = "n")]
         name: KeyName,
-        /// Its generation.
+        /// The generation of the key.
         #[serde(rename = "g")]
         generation: u32,
     },
-    /// One that a keeper outside the cluster encrypted (SSE-KMS).
+    /// An intermediate key that an external KMS has encrypted (SSE-KMS).
     #[serde(rename = "o")]
     Outer {
-        /// The name of the keeper's own key.
+        /// The name of the KMS key.
         #[serde(rename = "n")]
         name: KeyName,
-        /// The key as the keeper encrypted it.
+        /// The intermediate key, as encrypted by the KMS.
         #[serde(rename = "e")]
         encrypted: String,
     },
-    /// The client's, which comes with each request and is kept nowhere (SSE-C).
+    /// A customer-provided key, which is sent with each request and never stored (SSE-C).
     #[serde(rename = "c")]
     Client,
 }
 
 impl KeptBy {
-    /// The master key generation; `None` for a client's own key.
+    /// Returns the master key generation, or `None` for a customer-provided key.
     pub(super) fn key_generation(&self) -> Option<KeyGeneration> {
         match self {
             Self::Cluster { generation } => {
@@ -84,52 +87,53 @@ impl fmt::Display for KeptBy {
             Self::Outer { name, encrypted } => {
                 write!(f, "Vault key {name}, version {}", vault_key_version(encrypted))
             }
-            Self::Client => f.write_str("its client's own key"),
+            Self::Client => f.write_str("a customer-provided key"),
         }
     }
 }
 
-/// How a client wants a new object to be encrypted.
+/// The encryption that a client requests for a new object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NewEncryption {
-    /// Under the cluster's own key.
+    /// Encryption under the cluster's default key (SSE-S3).
     Cluster,
-    /// Under this key of the cluster's; under the usual one if none is named.
+    /// Encryption under a named key, or under the default key if no name is given (SSE-KMS).
     Named(Option<KeyName>),
-    /// Under its own.
+    /// Encryption under a customer-provided key (SSE-C).
     Client(WrappingKey),
 }
 
-/// How the bytes of an object are encrypted.
+/// The encryption metadata of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Encryption {
-    /// Under whose key the object's own is wrapped.
+    /// The master key that wraps the data key.
     #[serde(rename = "k")]
     pub kept_by: KeptBy,
-    /// The object's own key, wrapped.
+    /// The wrapped data key.
     #[serde(rename = "w")]
     pub(super) wrapped: Bytes,
-    /// The salt of each of its bodies: of its parts, or of the whole.
+    /// One salt per part, or a single salt for an object without parts.
     #[serde(rename = "s", default, skip_serializing_if = "Vec::is_empty")]
     pub(super) salts: Vec<Salt>,
     /// The SSE-KMS attributes, if the writer set any.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub(super) kms: Option<Box<BoundAttributes>>,
-    /// The object's own key while a request has it. It is never stored.
+    /// The unwrapped data key, present only during a request. It is never stored.
     #[serde(skip)]
     pub(super) own: Option<ObjectKey>,
 }
 
 impl Encryption {
-    /// As it is stored, of bodies with these salts.
+    /// Returns the stored form, with the given salts and without the unwrapped key.
     pub(super) fn of_bodies(&self, salts: Vec<Salt>) -> Self {
         Self { salts, own: None, ..self.clone() }
     }
 
-    /// Attaches SSE-KMS attributes to the result of [`Catalog::new_encryption`].
+    /// Attaches SSE-KMS attributes to the result of
+    /// [`Catalog::new_encryption`](super::Catalog::new_encryption).
     ///
     /// # Errors
-    /// [`EncryptionError::NeedsClientsKey`] if the object's key is not unwrapped.
+    /// Returns [`EncryptionError::NeedsClientsKey`] if the data key is not unwrapped.
     pub fn with_kms_attributes(self, attributes: KmsAttributes) -> Result<Self, CatalogError> {
         if attributes == KmsAttributes::default() {
             return Ok(self);
@@ -139,38 +143,45 @@ impl Encryption {
         Ok(Self { kms, ..self })
     }
 
-    /// The SSE-KMS attributes, if the writer set any.
+    /// Returns the SSE-KMS attributes, if the writer set any.
     #[must_use]
     pub fn kms_attributes(&self) -> Option<&KmsAttributes> {
         self.kms.as_ref().map(|bound| &bound.attributes)
     }
 
-    /// The [revision](crate::replication::Record::revision) of a record with this encryption: each rewrap raises it.
+    /// Returns the [revision](crate::replication::Record::revision) of a record with this
+    /// encryption. Each rewrap increases it.
     pub(super) fn revision_of(encryption: Option<&Self>) -> u32 {
         encryption.and_then(|it| it.kept_by.key_generation()).map_or(0, |key| key.generation)
     }
 
-    /// The salt of its only body.
+    /// Returns the salt of a single-part body.
     pub(super) fn salt(&self) -> Option<Salt> {
         self.salts.first().copied()
     }
 
-    /// Whether ETags must not tell the MD5 of the text (S3 API reference, "Object", `ETag`).
+    /// Returns whether the ETag must not reveal the MD5 of the plaintext (S3 API reference,
+    /// "Object", `ETag`).
     const fn hides_md5(&self) -> bool {
         !matches!(self.kept_by, KeptBy::Cluster { .. })
     }
 
-    /// What encrypts a new body.
+    /// Returns the key for encrypting a new body, with a new random salt.
     pub(super) fn new_body(&self, entropy: &dyn Entropy) -> Result<BodyKey, CatalogError> {
         let key = self.own.clone().ok_or(EncryptionError::NeedsClientsKey)?;
         Ok(BodyKey { key, salt: Salt::new(entropy.next_id()), hides_md5: self.hides_md5() })
     }
 
-    /// What decrypts an object of that size, with these parts.
+    /// Returns the data key and the body descriptors for decryption. `sizes` has the size of each
+    /// part, or the object's size if it has no parts.
     pub(super) fn bodies(&self, sizes: Vec<u64>) -> Result<(ObjectKey, Vec<Body>), CatalogError> {
         let key = self.own.clone().ok_or(EncryptionError::NeedsClientsKey)?;
         if sizes.len() != self.salts.len() {
-            let reason = format!("{} bodies have {} salts", sizes.len(), self.salts.len());
+            let reason = format!(
+                "the number of encrypted parts ({}) does not match the number of salts ({})",
+                sizes.len(),
+                self.salts.len()
+            );
             return Err(CatalogError::Internal { reason });
         }
         let bodies = sizes.into_iter().zip(&self.salts).map(|(size, &salt)| Body { size, salt });
@@ -178,7 +189,7 @@ impl Encryption {
     }
 }
 
-/// Encrypts one new body.
+/// The key and salt that encrypt one new body.
 pub(super) struct BodyKey {
     key: ObjectKey,
     pub(super) salt: Salt,
@@ -194,7 +205,7 @@ impl BodyKey {
         Ok(encrypt_whole(&self.key, self.salt, text)?)
     }
 
-    /// The ETag of the text that has this MD5.
+    /// Returns the ETag for a plaintext with this MD5.
     pub(super) fn etag(&self, md5: &[u8; 16]) -> Result<String, CatalogError> {
         match self.hides_md5 {
             true => Ok(hex::encode(self.key.tag(md5)?)),
@@ -205,7 +216,7 @@ impl BodyKey {
 
 #[cfg(test)]
 impl Encryption {
-    /// That of an object with one body.
+    /// Returns sample metadata for a single-part object.
     pub(super) fn sample() -> Self {
         let (kept_by, wrapped) =
             (KeptBy::Cluster { generation: 1 }, Bytes::from_static(b"wrapped"));

@@ -2,24 +2,25 @@
 
 use super::key_generation::KeyGeneration;
 
-/// Why encrypted bytes cannot be written or read.
+/// An error that prevents encrypted data from being written or read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncryptionError {
-    /// The object needs its client's key, and none came.
+    /// The object uses a customer-provided key, and the request has none.
     #[error(
-        "the object is encrypted under a key of its client's, which must come with the request"
+        "the object is encrypted with a customer-provided key (SSE-C); send that key with the \
+         request"
     )]
     NeedsClientsKey,
-    /// A key came that is not the one under which the object was encrypted.
-    #[error("the object was encrypted under another key")]
+    /// The key does not match the key that encrypted the object.
+    #[error("the object was encrypted with a different key")]
     OtherKey,
-    /// A key came, and the object is encrypted under none of its client's.
-    #[error("the object is not encrypted under a key of its client's")]
+    /// The request has a customer-provided key, but the object does not use one.
+    #[error("the object is not encrypted with a customer-provided key (SSE-C)")]
     NoClientsKey,
-    /// There is no such key, or no more.
-    #[error("there is no key '{name}': 'quorate encryption list' shows which there are")]
+    /// The named key does not exist.
+    #[error("key '{name}' does not exist; run 'quorate encryption list' to see the available keys")]
     NoSuchKey {
-        /// What was asked for.
+        /// The requested key name.
         name: String,
     },
     /// The generation that the data is encrypted under was retired.
@@ -30,7 +31,7 @@ pub enum EncryptionError {
     /// This node does not have the generation, although it was not retired.
     #[error("this node cannot use {0}: retry, and see 'quorate status' if the error persists")]
     NotLoaded(KeyGeneration),
-    /// Vault did not encrypt or decrypt.
+    /// Vault failed to encrypt or decrypt.
     #[error("cannot use Vault key '{name}': {error}; 'quorate status' shows the remedy")]
     Vault {
         /// The key's name.
@@ -41,7 +42,7 @@ pub enum EncryptionError {
 }
 
 impl EncryptionError {
-    /// Whether the same request may succeed later without a change to keys, tokens or policies.
+    /// Returns whether a retry may succeed without a change to keys, tokens or policies.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         match self {
@@ -52,25 +53,25 @@ impl EncryptionError {
     }
 }
 
-/// Why the key manager did not encrypt or decrypt.
+/// An error from the key management service (KMS).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeeperError {
-    /// It has no key of that name.
-    #[error("Vault has no key of that name")]
+    /// The KMS has no key with that name.
+    #[error("Vault has no key with that name")]
     NoSuchKey,
-    /// It did not respond, or responded with a server error.
+    /// The KMS did not respond, or returned a server error.
     #[error("Vault is unreachable: {0}")]
     Unavailable(String),
-    /// It is sealed.
+    /// The KMS is sealed.
     #[error("Vault is sealed")]
     Sealed,
-    /// The node's token has expired, was revoked, or is not a token.
+    /// The node's token is expired, revoked or invalid.
     #[error("Vault rejects the token as expired, revoked or invalid")]
     TokenRejected,
     /// The token's policy does not allow the request.
     #[error("Vault denies the token access to {path}")]
     PermissionDenied {
-        /// The path as a Vault policy names it.
+        /// The path in the form that Vault policies use.
         path: String,
     },
     /// The key exists but cannot serve the request, for example because the version is disabled.
@@ -79,7 +80,8 @@ pub enum KeeperError {
 }
 
 impl KeeperError {
-    /// Whether the key manager gave no verdict, so that a retry may succeed.
+    /// Returns whether the KMS is unavailable, as opposed to rejecting the request. A retry may
+    /// then succeed.
     #[must_use]
     pub const fn is_outage(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Sealed)

@@ -1,4 +1,4 @@
-//! Why the catalogue did not do what it was asked.
+//! The error type of catalog operations.
 
 use crate::blob::BlobError;
 use crate::cipher::CannotDecrypt;
@@ -14,54 +14,59 @@ use super::classes::ClassFault;
 use super::encryption_error::EncryptionError;
 use super::version_name::VersionId;
 
-/// A refusal or failure; each variant asks the client for another reaction.
+/// An error from a catalog operation. Each variant calls for a different reaction from the client.
 #[derive(Debug, thiserror::Error)]
 pub enum CatalogError {
     /// The bucket does not exist.
-    #[error("there is no such bucket")]
+    #[error("the bucket does not exist")]
     NoSuchBucket,
-    /// The bucket is being deleted or was changed: nothing was done; ask again.
-    #[error("the bucket is being changed or deleted: nothing was done, ask again")]
+    /// The bucket is being deleted or was modified. Nothing was changed, and the request can be
+    /// retried.
+    #[error("the bucket is being modified or deleted; nothing was changed, retry the request")]
     BucketChanging,
-    /// There is no such object.
-    #[error("there is no such key")]
+    /// The object does not exist.
+    #[error("the key does not exist")]
     NoSuchKey,
-    /// The object has no such version.
-    #[error("there is no such version")]
+    /// The requested version does not exist.
+    #[error("the version does not exist")]
     NoSuchVersion,
-    /// The version must not be deleted yet, or its lock not be loosened.
+    /// Object lock forbids deleting the version or weakening its lock.
     #[error("the version is protected by object lock")]
     Locked,
-    /// The version that was asked for is a delete marker.
+    /// The requested version is a delete marker.
     #[error("version {version} is a delete marker")]
     DeleteMarker {
-        /// The marker.
+        /// The version ID of the marker.
         version: VersionId,
-        /// When it was written.
+        /// The time at which the marker was written.
         modified: UnixMillis,
-        /// The version that was asked for; the current one if none was.
+        /// The requested version ID, or `None` if the current version was requested.
         asked: Option<VersionId>,
     },
-    /// The object is not as the write demands: nothing was done.
-    #[error("the object is not as the request demands: nothing was done")]
+    /// The write's precondition does not hold. Nothing was changed.
+    #[error("the precondition does not hold; nothing was changed")]
     ConditionFailed,
-    /// Other writes of the same key were always ahead: nothing was done, ask again.
-    #[error("other writes of the same key were ahead: nothing was done, ask again")]
+    /// The write repeatedly lost races with other writes of the same key. Nothing was changed, and
+    /// it can be retried.
+    #[error(
+        "the request conflicted with concurrent writes of the same key; nothing was changed, \
+         retry the request"
+    )]
     Overtaken,
-    /// The object of a completion was made already, and perhaps replaced since.
-    #[error("the upload's object was made already")]
+    /// A completion's object was already created, and may have been replaced since.
+    #[error("the upload's object was already created")]
     Superseded,
-    /// A condition can be kept in strong buckets only: nothing was done.
-    #[error("conditional writes need a bucket of level 'strong'; this one is '{level}'")]
+    /// Conditional writes require a strong bucket. Nothing was changed.
+    #[error("conditional writes require consistency level 'strong', but the level is '{level}'")]
     Unconditional {
-        /// The level at hand.
+        /// The consistency level of the request.
         level: Level,
     },
-    /// There is no such upload, or it was completed or aborted.
-    #[error("there is no such upload, or it was completed or aborted")]
+    /// The upload does not exist, or was completed or aborted.
+    #[error("the upload does not exist, or it was completed or aborted")]
     NoSuchUpload,
-    /// A part named in a completion was never uploaded, or has another ETag.
-    #[error("part {part} was not uploaded or has another ETag")]
+    /// A part listed in a completion was never uploaded or has a different ETag.
+    #[error("part {part} was not uploaded or has a different ETag")]
     InvalidPart {
         /// The part number.
         part: u16,
@@ -69,85 +74,87 @@ pub enum CatalogError {
     /// The parts of a completion are not in ascending order.
     #[error("the parts are not in ascending order")]
     InvalidPartOrder,
-    /// A part that is not the last has less than 5 MiB.
-    #[error("part {part} has {size} bytes; every part but the last needs 5 MiB")]
+    /// A part other than the last is smaller than 5 MiB.
+    #[error(
+        "part {part} is too small ({size} B); every part except the last must be at least 5 MiB"
+    )]
     PartTooSmall {
         /// The part number.
         part: u16,
-        /// Its bytes.
+        /// The size of the part, in bytes.
         size: u64,
     },
-    /// The checksum that the client demands of a completed object is another.
-    #[error("the object's {algorithm:?} checksum is not the one that was given")]
+    /// The checksum of a completed object differs from the value that the client expects.
+    #[error("the object's {algorithm:?} checksum does not match the value in the request")]
     ChecksumMismatch {
-        /// The algorithm.
+        /// The checksum algorithm.
         algorithm: ChecksumAlgorithm,
     },
-    /// The body ended early, was refused by the caller's checks, or could not be read.
+    /// The body ended early, failed the frontend's checks, or could not be read.
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// The bytes are encrypted, or are to be, and the key is missing.
+    /// A key that is needed to encrypt or decrypt the data is missing or wrong.
     #[error(transparent)]
     Encryption(#[from] EncryptionError),
-    /// Not enough owners answered: 503 with the outcome.
+    /// Too few replicas responded. The frontends return 503 and report the outcome.
     #[error("not enough replicas: {reason}")]
     Unavailable {
-        /// Whether the operation may have happened.
+        /// Whether the operation may have taken effect.
         outcome: Outcome,
-        /// Who was missing.
+        /// The cause, such as the replicas that did not respond.
         reason: String,
     },
-    /// Too much is under way: 503 SlowDown; nothing was done.
+    /// The node is overloaded (503 SlowDown). Nothing was changed.
     #[error("too busy: {reason}")]
     SlowDown {
-        /// Which bound was reached.
+        /// The limit that was reached.
         reason: String,
     },
-    /// No room on the disks of enough owners; nothing was committed.
-    #[error("not enough room: {reason}")]
+    /// Too few replicas have free disk space. Nothing was committed.
+    #[error("not enough free space: {reason}")]
     Full {
-        /// Which nodes are full.
+        /// The nodes that are full.
         reason: String,
     },
-    /// Bytes of a live object cannot be had in an undamaged copy now: never answered as 404.
-    #[error("no undamaged copy of the object's bytes can be reached: {reason}")]
+    /// No intact replica of an existing object's data is reachable. This is never reported as 404.
+    #[error("no intact replica of the object's data is reachable: {reason}")]
     BytesUnavailable {
-        /// Which extent, and what its owners said.
+        /// The affected extent and the responses of its replicas.
         reason: String,
     },
-    /// There are too few nodes for what operators want of a storage class: nothing was done.
+    /// The cluster has too few nodes for the configured storage class. Nothing was changed.
     #[error(transparent)]
     Class(ClassFault),
-    /// A bucket, or its owner, may hold no more: nothing was done.
-    #[error("{name} may hold {quota}, and this would be more")]
+    /// The write would exceed the quota of the bucket or of its owner. Nothing was changed.
+    #[error("the write would exceed the quota of {quota} for {name}")]
     QuotaExceeded {
-        /// Whose quota it is.
+        /// A description of the bucket or owner to which the quota applies.
         name: String,
-        /// The quota.
+        /// The limits of the quota.
         quota: Quota,
     },
-    /// The request cannot be served as it is: nothing was done.
+    /// The request is invalid or not permitted in the current state. Nothing was changed.
     #[error("{reason}")]
     Refused {
-        /// What stands in the way.
+        /// The reason for the rejection.
         reason: String,
     },
-    /// The request took so long that its bytes may have been collected: nothing was done.
+    /// The request took so long that its data may have been garbage collected. Nothing was changed.
     #[error("the request took too long: {reason}")]
     TooSlow {
-        /// How long it may take.
+        /// A message that states the time limit.
         reason: String,
     },
-    /// A defect of ours or a damaged record.
+    /// A bug in Quorate, or a corrupt record.
     #[error("internal error: {reason}")]
     Internal {
-        /// What happened.
+        /// A description of the failure.
         reason: String,
     },
 }
 
 impl CatalogError {
-    /// The same error of an operation for which nobody demanded a condition: it may simply be tried again.
+    /// Adapts the error for an unconditional operation: a lost race becomes a retryable `SlowDown`.
     #[must_use]
     pub(super) fn without_condition(self) -> Self {
         match self {
@@ -156,8 +163,8 @@ impl CatalogError {
         }
     }
 
-    /// The same error of an operation that has done something durable already: what is left of
-    /// it may still happen.
+    /// Adapts the error for an operation that has already made a durable change. The operation may
+    /// still complete, so transient errors report an unknown outcome.
     #[must_use]
     pub(super) fn after_a_durable_step(self) -> Self {
         match self {
@@ -166,11 +173,12 @@ impl CatalogError {
             | Self::SlowDown { reason } => Self::Unavailable { outcome: Outcome::Unknown, reason },
             Self::BucketChanging => Self::Unavailable {
                 outcome: Outcome::Unknown,
-                reason: "the bucket was changed meanwhile".into(),
+                reason: "the bucket was modified during the request".into(),
             },
             Self::Overtaken => Self::Unavailable {
                 outcome: Outcome::Unknown,
-                reason: "other writes of the same key were always ahead".into(),
+                reason: "the request repeatedly conflicted with concurrent writes of the same key"
+                    .into(),
             },
             other => other,
         }
@@ -195,7 +203,8 @@ impl From<ReplicationError> for CatalogError {
             }
             ReplicationError::Rejected(reason) => Self::Refused { reason },
             ReplicationError::TooLate(reason) => Self::TooSlow { reason },
-            // A local failure after a write was queued does not tell whether it will be found.
+            // A write that was queued before a local storage failure may or may not have been
+            // persisted.
             ReplicationError::Store(_) => {
                 Self::Unavailable { outcome: Outcome::Unknown, reason: error.to_string() }
             }
@@ -208,7 +217,7 @@ impl From<ReplicationError> for CatalogError {
 }
 
 impl From<CannotDecrypt> for CatalogError {
-    /// The key was opened, so it is the bytes that are not what they were.
+    /// The key was unwrapped successfully, so a decryption failure means that the data is corrupt.
     fn from(error: CannotDecrypt) -> Self {
         Self::BytesUnavailable { reason: error.to_string() }
     }
@@ -224,7 +233,7 @@ impl From<DirectoryError> for CatalogError {
                 Self::Unavailable { outcome, reason }
             }
             DirectoryError::Internal { reason } => Self::Internal { reason },
-            // The catalogue asks for no change that could be refused so.
+            // The catalog makes no registry request that can fail with the remaining errors.
             other => Self::Internal { reason: other.to_string() },
         }
     }

@@ -1,7 +1,8 @@
-//! The head under a key, and how a round replaces it by what a write makes of it.
+//! Reads and Paxos updates of a key's object record.
 //!
 //! # Invariant
-//! A change replaces the very head that it was made from: the round that decides it asks the change itself.
+//! An update replaces exactly the record from which it was computed, because the update function
+//! runs inside the Paxos round.
 
 use std::sync::Arc;
 
@@ -19,17 +20,17 @@ use super::records::ObjectHead;
 use super::rows::{Lineup, LiveObject, ObjectRow};
 use super::service::{Catalog, Copies, ReadRow};
 
-/// The answer to a write that was stored.
+/// The result of a successful write.
 #[derive(Clone, Debug)]
 pub struct PutReceipt {
-    /// The object, or the part as if it were one.
+    /// The metadata of the object. For a part, it describes the part as if it were an object.
     pub head: ObjectHead,
-    /// How the write was served.
+    /// The consistency level that the write achieved.
     pub served: Served,
 }
 
 impl PutReceipt {
-    /// The answer to the client that wrote this head under `key`.
+    /// Builds the receipt for an object record that was written under `key`.
     pub(super) fn of(written: &WriteReceipt, key: &Key) -> Result<Self, CatalogError> {
         let row = decode_format::<ObjectRow>(&written.record)?;
         let version = row.lineup.as_ref().map(Lineup::id);
@@ -38,27 +39,27 @@ impl PutReceipt {
     }
 }
 
-/// A head that is to stand under a key: an object or nothing, and the bytes beside it.
+/// The new contents of an object record: an object or a deletion, and its inline data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NewHead {
     pub(super) object: Option<LiveObject>,
     pub(super) inline: Bytes,
-    /// When the object was written, if not now.
+    /// The time at which the object was written, if that is earlier than this write.
     pub(super) written: Option<HybridTime>,
-    /// Which version it is, in a bucket that has them.
+    /// The versioning state, in a versioned bucket.
     pub(super) lineup: Option<Lineup>,
 }
 
-/// Makes a new head of the one that stands, with the bytes beside it; or says why not. It is asked more
-/// than once, and decides by its arguments alone.
+/// A function that computes a new object record from the current record and its inline data, or
+/// rejects the update. It may be called several times and must depend only on its arguments.
 pub(super) type MakeHead =
     dyn Fn(Option<&ObjectRow>, &Bytes) -> Result<NewHead, CatalogError> + Send + Sync;
 
 impl Catalog {
-    /// Reads the head under a key, tombstones included, without its bytes.
+    /// Reads the object record or tombstone of a key, without inline data.
     ///
     /// # Errors
-    /// If too few owners answer.
+    /// Returns an error if too few replicas respond.
     pub(super) async fn read_head(
         &self,
         bucket: &BucketRecord,
@@ -67,10 +68,11 @@ impl Catalog {
         self.read(&object_row(bucket, key), Copies::of(bucket), Want::Record).await
     }
 
-    /// Lets `make` decide what stands under a key from now on, as it is: whatever the bucket does with versions.
+    /// Replaces the object record with the result of `make` in a Paxos round. It does not retain
+    /// the previous version, even in a versioned bucket.
     ///
     /// # Errors
-    /// Those of `make`, or unavailable.
+    /// Returns the error of `make`, or an error if too few replicas respond.
     pub(super) async fn decide_head(
         &self,
         bucket: &BucketRecord,
@@ -85,7 +87,7 @@ impl Catalog {
             era: era_of(bucket.epoch),
             begun,
             tombstone: nothing.clone(),
-            // The lineup of the new head is made of that before.
+            // The new versioning state is derived from the previous record.
             keeps_base: bucket.is_versioned(),
         };
         let make = move |standing: Option<&ObjectRow>, inline: &Bytes| {

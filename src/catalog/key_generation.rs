@@ -11,24 +11,24 @@ use crate::directory::KeyName;
 use crate::env::Monotonic;
 use crate::types::OperationId;
 
-/// How long a fence lasts unless it is lifted. A count must finish within this time. After a retirement, the rest of
-/// this time outlasts every write that was in flight.
+/// How long a fence lasts unless it is lifted. A count must finish within this time. After a
+/// retirement, the remaining lifetime outlasts every write that was in flight.
 const FENCE_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// Where a master key is stored.
+/// The location of a master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeySource {
-    /// In the cluster, encrypted under `cluster.secret`.
+    /// The key is stored in the cluster, encrypted under `cluster.secret`.
     Cluster,
-    /// In Vault's transit engine.
+    /// The key is stored in Vault's transit engine.
     Vault,
 }
 
 /// One generation of a master key. For a Vault key, the generation is Vault's key version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyGeneration {
-    /// Where the key is stored.
+    /// The location of the key.
     pub source: KeySource,
     /// The key's name.
     pub name: KeyName,
@@ -37,7 +37,7 @@ pub struct KeyGeneration {
 }
 
 impl KeyGeneration {
-    /// A generation of one of the cluster's own keys.
+    /// Returns a generation of a cluster key.
     #[must_use]
     pub const fn of_cluster(name: KeyName, generation: u32) -> Self {
         Self { source: KeySource::Cluster, name, generation }
@@ -59,8 +59,8 @@ struct Fence {
     expires: Monotonic,
 }
 
-/// This node's fences, by the retirement that set them. They are held in memory only, so a retirement confirms after
-/// its count that every fence is still in place.
+/// This node's fences, by the ID of the retirement that set them. They exist only in memory, so a
+/// retirement confirms after its count that every fence is still in place.
 #[derive(Default)]
 pub(super) struct KeyFences(RwLock<BTreeMap<OperationId, Fence>>);
 
@@ -82,7 +82,8 @@ impl KeyFences {
         self.0.write().remove(&id);
     }
 
-    /// The generations that are fenced. The clock is read only if there is a fence, because every write calls this.
+    /// Returns the fenced generations. Every write calls this, so the clock is read only if a fence
+    /// exists.
     pub(super) fn fenced_keys(&self, now: impl Fn() -> Monotonic) -> Vec<KeyGeneration> {
         let fences = self.0.read();
         let active = fences.values().filter(|fence| now() < fence.expires);
@@ -90,7 +91,7 @@ impl KeyFences {
     }
 }
 
-/// The key version in a transit ciphertext (`vault:v3:...`); 0 if it has none.
+/// Returns the key version in a transit ciphertext (`vault:v3:...`), or 0 if it has none.
 pub(crate) fn vault_key_version(encrypted: &str) -> u32 {
     let version = encrypted.split(':').nth(1).and_then(|field| field.strip_prefix('v'));
     version.and_then(|number| number.parse().ok()).unwrap_or(0)

@@ -16,7 +16,7 @@ use crate::types::{BucketId, NodeId, OperationId};
 use super::error::CatalogError;
 use super::key_generation::KeyGeneration;
 
-/// A position in the walk over one node's rows.
+/// A position in a scan of one node's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RowCursor {
     /// The index into the list of tables that hold wrapped keys.
@@ -25,7 +25,7 @@ pub(super) struct RowCursor {
     pub(super) key: Bytes,
 }
 
-/// How many records of each kind cannot be decrypted without a key generation.
+/// The numbers of records that cannot be decrypted without a key generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependents {
     /// Current objects.
@@ -38,7 +38,7 @@ pub struct Dependents {
     pub values: u64,
 }
 
-/// The rows that one count covers.
+/// The key generation, bucket and partition to which a count applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct CountScope {
     pub(super) key: KeyGeneration,
@@ -50,7 +50,7 @@ pub(super) struct CountScope {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct CountPage {
     pub(super) counts: Vec<(CountScope, Dependents)>,
-    /// Rows that could not be decoded, so that their keys are unknown.
+    /// The number of rows that could not be decoded. Their key generations are unknown.
     pub(super) corrupt: u64,
     pub(super) next: Option<RowCursor>,
 }
@@ -58,7 +58,8 @@ pub(super) struct CountPage {
 /// One page of a node's rewrap.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct RewrapPage {
-    /// Rows for which the node is the first replica, so that the sum over all nodes counts each row once.
+    /// The number of rows for which the node is the first replica, so that the sum over all nodes
+    /// counts each row once.
     pub(super) seen: u64,
     pub(super) rewrapped: u64,
     /// Each row that was not rewrapped, with the reason.
@@ -104,7 +105,7 @@ pub(super) enum KeyReply {
     Failed(String),
 }
 
-/// Why a node did not carry out a [`KeyRequest`]. Each message follows the node's name.
+/// An error from running a [`KeyRequest`] on a node. Each message is appended to the node's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum KeyCallError {
     #[error("is down")]
@@ -120,7 +121,7 @@ impl KeyCallError {
         Self::Failed("it sent an unexpected response".to_owned())
     }
 
-    /// The error as a sentence about `node`.
+    /// Formats the error as a sentence about `node`.
     pub(super) fn about_node(&self, node: NodeId) -> String {
         format!("node {} {self}", node.short())
     }
@@ -135,7 +136,8 @@ impl KeyReply {
     }
 }
 
-/// Every node that may hold rows: the members, except those that were declared lost and are down.
+/// Returns every node that may hold rows: the current and planned members, except those that were
+/// declared lost and are down.
 pub(super) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, CatalogError> {
     let layout = coordinator.layout()?;
     let course = layout.course();

@@ -1,4 +1,5 @@
-//! Row keys: how buckets, keys, uploads and parts are laid out in order.
+//! Row keys of objects, KV keys, uploads and parts, and the encoding that determines their sort
+//! order.
 
 use bytes::Bytes;
 
@@ -7,37 +8,38 @@ use crate::directory::{BucketRecord, routing_of};
 use crate::replication::{RowKey, TableId};
 use crate::types::{Key, UploadId};
 
-/// Sort keys of uploads begin so; those of parts with [`PARTS`].
+/// The first byte of an upload's sort key. A part's sort key starts with [`PARTS`].
 const UPLOADS: u8 = 0;
 const PARTS: u8 = 1;
 
-/// The row of an object.
+/// Returns the row key of an object record.
 pub(super) fn object_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Objects, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
-/// The object of a head.
+/// Returns the name of the object whose record has this row key.
 pub(super) fn object_name(row: &RowKey) -> ObjectName {
     ObjectName { routing: row.routing.clone(), sort: row.sort.clone() }
 }
 
-/// The head of an object.
+/// Returns the row key of the named object's record.
 pub(super) fn head_of(object: &ObjectName) -> RowKey {
     let (routing, sort) = (object.routing.clone(), object.sort.clone());
     RowKey { table: TableId::Objects, routing, sort }
 }
 
-/// The row of a key of the key-value API.
+/// Returns the row key of a KV key with siblings.
 pub(super) fn kv_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Kv, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
-/// The row of a key that has one value, which rounds decide.
+/// Returns the row key of a KV register.
 pub(super) fn register_row(bucket: &BucketRecord, key: &Key) -> RowKey {
     RowKey { table: TableId::Registers, routing: routing_of(bucket, key), sort: key.to_bytes() }
 }
 
-/// Appends `key` so that order is kept and nothing that follows can be taken for a part of it.
+/// Appends `key` with its zero bytes escaped. The encoding preserves order and makes the end of the
+/// key unambiguous.
 pub(super) fn push_escaped(sort: &mut Vec<u8>, key: &[u8]) {
     for &byte in key {
         sort.push(byte);
@@ -47,7 +49,7 @@ pub(super) fn push_escaped(sort: &mut Vec<u8>, key: &[u8]) {
     }
 }
 
-/// The beginning of the sort keys of all uploads of keys that begin with `prefix`.
+/// Returns the sort key prefix of all uploads whose object keys start with `prefix`.
 pub(super) fn uploads_prefix(prefix: &[u8]) -> Bytes {
     let mut sort = vec![UPLOADS];
     push_escaped(&mut sort, prefix);
@@ -62,7 +64,7 @@ fn upload_sort(kind: u8, key: &[u8], upload: UploadId) -> Vec<u8> {
     sort
 }
 
-/// The row of an upload. It is routed as its object.
+/// Returns the row key of an upload. It has the same routing key as its object.
 pub(super) fn upload_row(bucket: &BucketRecord, key: &Key, upload: UploadId) -> RowKey {
     RowKey {
         table: TableId::Uploads,
@@ -71,24 +73,24 @@ pub(super) fn upload_row(bucket: &BucketRecord, key: &Key, upload: UploadId) -> 
     }
 }
 
-/// The beginning of the sort keys of an upload's parts.
+/// Returns the sort key prefix of an upload's parts.
 pub(super) fn parts_prefix(key: &Key, upload: UploadId) -> Bytes {
     upload_sort(PARTS, key.as_bytes(), upload).into()
 }
 
-/// The row of a part.
+/// Returns the row key of a part.
 pub(super) fn part_row(bucket: &BucketRecord, key: &Key, upload: UploadId, part: u16) -> RowKey {
     let mut sort = upload_sort(PARTS, key.as_bytes(), upload);
     sort.extend_from_slice(&part.to_be_bytes());
     RowKey { table: TableId::Uploads, routing: routing_of(bucket, key), sort: sort.into() }
 }
 
-/// The part number of a part's sort key.
+/// Extracts the part number from a part's sort key.
 pub(super) fn part_number(sort: &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes(*sort.last_chunk::<2>()?))
 }
 
-/// The first sort key after a part's.
+/// Returns the first sort key after a part.
 pub(super) fn after_part(key: &Key, upload: UploadId, part: u16) -> Bytes {
     let mut sort = upload_sort(PARTS, key.as_bytes(), upload);
     sort.extend_from_slice(&part.to_be_bytes());
@@ -96,7 +98,7 @@ pub(super) fn after_part(key: &Key, upload: UploadId, part: u16) -> Bytes {
     sort.into()
 }
 
-/// The beginnings of the sort keys of all uploads of `key`, and of all their parts.
+/// Returns the sort key prefixes of the uploads of `key` and of their parts, in that order.
 pub(super) fn uploads_of_key(key: &[u8]) -> [Bytes; 2] {
     [UPLOADS, PARTS].map(|kind| {
         let mut sort = vec![kind];
@@ -106,7 +108,7 @@ pub(super) fn uploads_of_key(key: &[u8]) -> [Bytes; 2] {
     })
 }
 
-/// The object key and upload that a sort key of an upload or of a part names.
+/// Extracts the object key and upload ID from the sort key of an upload or a part.
 pub(super) fn upload_part_of(sort: &[u8]) -> Option<(Bytes, UploadId)> {
     let whole = match *sort.first()? {
         UPLOADS => sort,
@@ -118,7 +120,7 @@ pub(super) fn upload_part_of(sort: &[u8]) -> Option<(Bytes, UploadId)> {
     Some((unescaped(escaped).into(), UploadId::from_bytes(*upload)))
 }
 
-/// The key and upload of an upload's sort key.
+/// Extracts the object key and upload ID from the sort key of an upload.
 pub(super) fn upload_of(sort: &[u8]) -> Option<(Key, UploadId)> {
     let (rest, upload) = sort.split_last_chunk::<16>()?;
     let escaped = rest.strip_prefix(&[UPLOADS])?.strip_suffix(&[0, 1])?;
@@ -137,7 +139,7 @@ pub(super) fn unescaped(escaped: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The first sort key after every upload of `key`, or after one of them.
+/// Returns the first sort key after `upload`, or after all uploads of `key` if `upload` is `None`.
 pub(super) fn after_upload(key: &[u8], upload: Option<UploadId>) -> Bytes {
     let mut sort = match upload {
         Some(upload) => upload_sort(UPLOADS, key, upload),

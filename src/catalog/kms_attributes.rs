@@ -1,10 +1,12 @@
-//! SSE-KMS attributes of an object: the key id as the client sent it, the bucket key flag and the encryption context.
+//! SSE-KMS attributes of an object: the key ID as the client sent it, the bucket key flag and the
+//! encryption context.
 //!
 //! # Invariants
-//! 1. No attribute is needed to decrypt the object. An older release drops them when it rewrites the record, and the
-//!    object must stay readable then.
-//! 2. A stored context has a MAC under the object's key, so a context that was altered, or moved to another object,
-//!    is detected whenever the key is unwrapped. Rewrapping keeps the object's key, and so keeps the MAC valid.
+//! 1. No attribute is needed to decrypt the object. An older release drops the attributes when it
+//!    rewrites the record, and the object must remain readable.
+//! 2. A stored context has a MAC under the object's data key. A context that was altered or moved
+//!    to another object is therefore detected whenever the key is unwrapped. Rewrapping does not
+//!    change the data key, so the MAC stays valid.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,7 +19,7 @@ use super::error::CatalogError;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KmsAttributes {
-    /// The key id, exactly as the request or the bucket's encryption rule spelled it.
+    /// The key ID, exactly as the request or the bucket's encryption rule specified it.
     #[serde(rename = "i", skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
     /// The value of `BucketKeyEnabled`, if the request or the bucket's encryption rule set it.

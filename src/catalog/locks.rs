@@ -1,8 +1,8 @@
-//! Object lock: what keeps a version from being deleted, and who may change that (S3 user guide,
-//! "Locking objects with Object Lock"; pure).
+//! S3 Object Lock: retention periods, legal holds, and the rules for changing them (S3 user guide,
+//! "Locking objects with Object Lock"). This module performs no I/O.
 //!
-//! A lock is a part of its version's record. Whoever deletes the version, or changes the lock, is judged
-//! in the round that decides about that record: no order of steps passes a lock by.
+//! A lock is part of its version's record. Deletions and lock changes are checked in the Paxos
+//! round that updates that record, so no interleaving of requests can bypass a lock.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,55 +11,56 @@ use crate::env::UnixMillis;
 
 use super::error::CatalogError;
 
-/// Keeps a version from being deleted until it is taken off.
+/// The status of a legal hold, which prevents the deletion of a version until the hold is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LegalHold {
-    /// It is on.
+    /// The hold is active.
     #[serde(rename = "1")]
     On,
-    /// It was taken off.
+    /// The hold was removed.
     #[serde(rename = "0")]
     Off,
 }
 
-/// The locks that keep a version from being deleted.
+/// The locks that protect a version from deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectLock {
-    /// Until a certain time.
+    /// The retention mode and the time until which it applies.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
-    /// Until somebody takes it off.
+    /// The legal hold, which has no expiry.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<LegalHold>,
 }
 
-/// Whether the caller insists on passing by retention in governance mode.
+/// Whether a request bypasses governance-mode retention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bypass {
-    /// It does not.
+    /// The request bypasses no retention.
     #[default]
     Nothing,
-    /// It does, and may.
+    /// The request bypasses governance mode and has permission to do so.
     Governance,
 }
 
 impl ObjectLock {
-    /// The lock of a version that is put at `now` into a bucket with that rule.
+    /// Applies the bucket's default retention to a version that is written at `now` without its own
+    /// retention.
     #[must_use]
     pub fn under(self, rule: &LockRule, now: UnixMillis) -> Self {
         Self { retention: self.retention.or_else(|| rule.retention(now)), ..self }
     }
 
-    /// Whether there is none and never was.
+    /// Returns whether the version has neither a retention nor a legal hold status.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether the version may be deleted at `now`.
+    /// Checks that the version may be deleted at `now`.
     ///
     /// # Errors
-    /// [`CatalogError::Locked`].
+    /// Returns [`CatalogError::Locked`] if a retention or a legal hold protects the version.
     pub(super) fn allow_deletion(
         &self,
         bypass: Bypass,
@@ -73,10 +74,11 @@ impl ObjectLock {
         }
     }
 
-    /// The same with another retention, if that may be changed at `now`.
+    /// Returns this lock with a new retention, if the change is allowed at `now`.
     ///
     /// # Errors
-    /// [`CatalogError::Locked`] if it would end earlier, or in another mode.
+    /// Returns [`CatalogError::Locked`] if an active retention would be shortened, removed or
+    /// switched to another mode.
     pub fn retained(
         self,
         retention: Option<Retention>,
@@ -94,7 +96,7 @@ impl ObjectLock {
     }
 }
 
-/// Whether a retention binds somebody who bypasses what can be.
+/// Returns whether a retention is active at `now` and is not bypassed.
 fn binds(retention: &Retention, bypass: Bypass, now: UnixMillis) -> bool {
     let is_passed_by = retention.mode == RetentionMode::Governance && bypass == Bypass::Governance;
     now < retention.until && !is_passed_by

@@ -18,17 +18,18 @@ use super::lost_writes::{AT_ONCE, LOST, LostWrite, Place, UNTOLD, Untold, after}
 use super::remote::{CatalogReply, CatalogRequest};
 use super::service::Catalog;
 
-/// How often settled ones are told to the first owner of their row.
+/// The interval at which entries are reported to the first replica of their row.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 
-/// The longest pause, if much waits for owners that do not answer.
+/// The longest interval, used when many entries are waiting for unreachable replicas.
 const TELL_EVERY_MAX: Duration = Duration::from_secs(600);
 
-/// How often what is too old is looked for.
+/// The interval at which expired entries are deleted.
 const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
 
 impl Catalog {
-    /// Tells the first owner of each row what was lost here, and removes what is too old.
+    /// Returns the worker that reports lost writes to the first replica of each row and deletes
+    /// expired entries.
     pub(super) fn loss_teller(&self) -> Worker {
         let step: Step<(Self, Monotonic)> =
             |(catalog, swept)| catalog.tell_and_sweep(swept).map(Some).boxed();
@@ -39,22 +40,22 @@ impl Catalog {
     async fn tell_and_sweep(&self, swept: &mut Monotonic) -> Next {
         let told = self.tell_lost().await;
         if let Err(error) = &told {
-            tracing::debug!(%error, "lost writes wait to be told");
+            tracing::debug!(%error, "reporting lost writes failed and will be retried");
         }
         let now = self.coordinator.site().clock.monotonic();
         if now.since(*swept) >= SWEEP_EVERY {
             *swept = now;
             if let Err(error) = self.lost_writes.sweep().await {
-                tracing::warn!(%error, "old lost writes stay listed");
+                tracing::warn!(%error, "failed to delete expired lost-write entries");
             }
         }
-        // All that is left is read again each time.
+        // Every pass rereads the pending entries, so the interval grows with their number.
         let left = told.as_ref().map_or(0, |left| *left);
         let pages = u32::try_from(1 + left / AT_ONCE).unwrap_or(u32::MAX);
         Next::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
     }
 
-    /// Tells all that is to be told; how much of it still waits.
+    /// Reports all pending entries. Returns the number that remain pending.
     async fn tell_lost(&self) -> Result<usize, CatalogError> {
         let (mut start, mut left, mut silent) = (vec![UNTOLD], 0, BTreeSet::new());
         loop {
@@ -66,7 +67,7 @@ impl Catalog {
             for Untold { key, listed, lost } in page {
                 let told = self.tell_one(listed, lost, &mut silent).await;
                 let is_done = told.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "a lost write waits to be told");
+                    tracing::debug!(%error, "reporting a lost write failed and will be retried");
                     false
                 });
                 match is_done {
@@ -81,8 +82,9 @@ impl Catalog {
         }
     }
 
-    /// Tells a lost write to the first owner of its row, unless that is one of the `silent`, whom
-    /// it joins if it does not answer. Whether there is nothing more to tell.
+    /// Reports a lost write to the first replica of its row, and returns whether the entry is
+    /// finished. Replicas in `silent` are skipped, and a replica that does not respond is added to
+    /// that set.
     async fn tell_one(
         &self,
         key: Bytes,
@@ -115,7 +117,7 @@ impl Catalog {
         }
     }
 
-    /// An object's lost writes, as one of its owners lists them.
+    /// Returns the lost writes of an object as recorded by one replica.
     pub(super) async fn lost_at(
         &self,
         owner: NodeId,
@@ -128,11 +130,13 @@ impl Catalog {
         match ask(&self.coordinator, owner, &CatalogRequest::Lost { routing, sort }).await? {
             CatalogReply::Lost { lost } => Ok(lost),
             CatalogReply::Failed { error } => Err(error.into()),
-            other => Err(CatalogError::Internal { reason: format!("unexpected {other:?}") }),
+            other => {
+                Err(CatalogError::Internal { reason: format!("unexpected response: {other:?}") })
+            }
         }
     }
 
-    /// An object's lost writes, as this node lists them.
+    /// Returns the lost writes of an object as recorded by this node.
     pub(super) fn lost_here(
         &self,
         routing: Bytes,

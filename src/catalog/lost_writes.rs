@@ -1,11 +1,14 @@
-//! Writes that lost to a concurrent one, in buckets where the last writer wins: listed with the
-//! row where the two met, and counted once, by the first owner of the row.
+//! The conflict log of last-write-wins buckets. A *lost write* is a write that a concurrent write
+//! replaced. The replica that merges the two writes records the loser, and the row's first replica
+//! counts it once.
 //!
 //! # Invariants
-//! 1. What is listed was written and is not what the key holds: neither writer knew of the other.
-//! 2. A write and its repetition above a newer one are one request: it did not lose.
-//! 3. A write that its own side had replaced before the two sides met did not lose to the other
-//!    side, in whatever order they arrive.
+//! 1. A recorded write was stored but is not the key's current value, and neither writer had seen
+//!    the other's write.
+//! 2. A write that is reissued with a version above a newer write is still one request, and does
+//!    not count as lost.
+//! 3. A write that was replaced on its own side of a network partition before the two sides merged
+//!    did not lose to the other side, regardless of the order in which the writes arrive.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -25,48 +28,49 @@ use crate::store::{Batch, Decided, Family, KeyRange, Rows, StoreError, Visit};
 use super::error::CatalogError;
 use super::rows::ObjectRow;
 
-/// Lost writes that are listed of one key; older ones are forgotten.
+/// The maximum number of lost writes recorded per key. Older entries are deleted.
 const PER_KEY_MAX: usize = 32;
-/// How long a lost write is listed.
+/// How long a lost write is retained.
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// So long after it was noted, a write that was repeated is known to have been.
+/// The delay before an entry is reported. By then it is known whether the write was reissued.
 const SETTLED_AFTER: Duration = Duration::from_secs(15);
-/// Rows that are told, or removed, in one go.
+/// The number of entries reported or deleted per batch.
 pub(super) const AT_ONCE: usize = 256;
 
-/// Before the keys of lists, and of what is still to be told.
+/// The key prefixes of the per-row lists and of the entries that are not yet reported.
 const LISTED: u8 = b'l';
 pub(super) const UNTOLD: u8 = b'u';
 
 pub(super) static LOST: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_lww_conflicts_total",
-        "Writes that lost to a concurrent one, counted by the first owner of their key.",
+        "Writes that lost to a concurrent write. Each is counted once, by the first replica of \
+         its key.",
     )
 });
 
-/// A write that lost to a concurrent one.
+/// A write that a concurrent write replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWrite {
-    /// When and where it was stamped.
+    /// The HLC timestamp of the write.
     #[serde(rename = "s")]
     pub stamp: Stamp,
-    /// Its name.
+    /// The dot that identifies the write.
     #[serde(rename = "d")]
     pub dot: Dot,
-    /// Its bytes; `None` for a deletion.
+    /// The object's size in bytes, or `None` for a deletion.
     #[serde(rename = "z")]
     pub size: Option<u64>,
-    /// Its ETag; `None` for a deletion.
+    /// The object's ETag, or `None` for a deletion.
     #[serde(rename = "e")]
     pub etag: Option<String>,
-    /// The stamp of the write that it lost to.
+    /// The HLC timestamp of the winning write.
     #[serde(rename = "t")]
     pub lost_to: Stamp,
-    /// The name of the write that it lost to.
+    /// The dot of the winning write.
     #[serde(rename = "b", default)]
     pub by: Option<Dot>,
-    /// When that was found out.
+    /// The time at which the conflict was detected.
     #[serde(rename = "n")]
     pub noted: UnixMillis,
 }
@@ -82,7 +86,7 @@ impl LostWrite {
     }
 }
 
-/// Which row a list belongs to.
+/// The row to which a list of lost writes belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) partition: Partition,
@@ -90,8 +94,8 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// The beginning of the keys of all lost writes of the row. Lengths stand before what varies,
-    /// so that no row's list begins with another's.
+    /// Returns the key prefix of the row's lost writes. Variable-length fields are length-prefixed,
+    /// so no row's prefix is a prefix of another row's.
     fn prefix(&self) -> BytesMut {
         let mut key = BytesMut::with_capacity(64 + self.row.sort.len());
         key.extend_from_slice(&[LISTED]);
@@ -112,7 +116,7 @@ impl Place {
         key.freeze()
     }
 
-    /// The row of a key that [`Place::key`] made.
+    /// Parses a key produced by [`Place::key`].
     pub(super) fn of(key: &[u8]) -> Option<Self> {
         let mut rest = key.strip_prefix(&[LISTED])?;
         let partition = Partition(rest.try_get_u32().ok()?);
@@ -131,15 +135,15 @@ fn untold_key(noted: UnixMillis, listed: &[u8]) -> Vec<u8> {
     [&[UNTOLD][..], &noted.0.to_be_bytes(), listed].concat()
 }
 
-/// A lost write that the first owner of its row has not heard of.
+/// A lost write that has not been reported to the first replica of its row.
 pub(super) struct Untold {
     pub(super) key: Bytes,
-    /// Its key in the list.
+    /// The entry's key in the row's list.
     pub(super) listed: Bytes,
     pub(super) lost: Bytes,
 }
 
-/// The lists of one node.
+/// One node's lists of lost writes.
 pub(super) struct LostWrites {
     pub(super) rows: Rows,
     site: Arc<Site>,
@@ -152,7 +156,7 @@ impl LostWrites {
         Arc::new(Self { rows, site, copy })
     }
 
-    /// Lists the loser if `change` brings two writes together neither of which knew of the other.
+    /// Records the losing write if `change` merges two concurrent writes.
     pub(super) fn note_conflict(
         &self,
         change: &Change<'_>,
@@ -174,7 +178,7 @@ impl LostWrites {
         }
         self.forget_replaced(&place, [&before, &incoming], batch)?;
         if before.version.seen.contains(incoming.version.dot) {
-            // It was merged elsewhere, and comes late: where it met the other it was dealt with.
+            // The write was already merged on another replica, which handled the conflict.
             return Ok(());
         }
         let incoming_wins = incoming.version.order() > before.version.order();
@@ -200,8 +204,8 @@ impl LostWrites {
         Ok(())
     }
 
-    /// Takes writes from the list that one of two concurrent ones had replaced before it met what
-    /// they were said to have lost to.
+    /// Removes entries for writes that one of the `concurrent` writes replaced without having seen
+    /// the recorded winner (invariant 3).
     fn forget_replaced(
         &self,
         place: &Place,
@@ -220,7 +224,7 @@ impl LostWrites {
         Ok(())
     }
 
-    /// Takes a write from the list that turned out to have been repeated.
+    /// Removes an entry and its pending report.
     fn forget(&self, key: &[u8], batch: &mut Batch) -> Result<(), ReplicationError> {
         let Some(listed) = self.rows.newest(Family::Conflicts, key)? else { return Ok(()) };
         let lost = decode_format::<LostWrite>(&listed)?;
@@ -229,7 +233,7 @@ impl LostWrites {
         Ok(())
     }
 
-    /// Removes what is too old or too much of the row's list.
+    /// Removes expired and excess entries from the row's list.
     fn make_room(&self, place: &Place, batch: &mut Batch) -> Result<(), ReplicationError> {
         let mut listed = self.listed(place)?;
         listed.sort_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
@@ -248,14 +252,14 @@ impl LostWrites {
         self.rows.meta().scan(Family::Conflicts, &range, &mut |key, value| {
             match decode_format::<LostWrite>(value) {
                 Ok(lost) => listed.push((Bytes::copy_from_slice(key), lost)),
-                Err(error) => tracing::warn!(%error, "a lost write cannot be read"),
+                Err(error) => tracing::warn!(%error, "skipped a corrupt lost-write entry"),
             }
             Visit::Next
         })?;
         Ok(listed)
     }
 
-    /// The lost writes of a row that are listed here, latest first.
+    /// Returns the locally recorded lost writes of a row, newest first.
     pub(super) fn of_row(
         &self,
         partition: Partition,
@@ -267,14 +271,14 @@ impl LostWrites {
         Ok(lost)
     }
 
-    /// Takes in what another owner noted, and counts it if it is new here.
+    /// Stores an entry that another replica reported, and counts it if it is new.
     pub(super) async fn take_told(&self, key: Bytes, lost: Bytes) -> Result<(), CatalogError> {
         let place = Place::of(&key).ok_or_else(unreadable)?;
         let noted = decode_format::<LostWrite>(&lost).map_err(|_| unreadable())?;
         if place.key(noted.dot) != key {
             return Err(unreadable());
         }
-        // Under the lock of the object's row, as everything that lists its lost writes.
+        // Hold the lock of the object's row, like every other change to its list.
         let object = place.row.stored(place.partition);
         let taken = self.rows.update(Family::Objects, object, |_| {
             let known = self.rows.newest(Family::Conflicts, &key)?.is_some();
@@ -291,7 +295,7 @@ impl LostWrites {
         Ok(())
     }
 
-    /// Removes what is too old of all lists, and of what was never told.
+    /// Deletes all expired entries, including unreported ones.
     pub(super) async fn sweep(&self) -> Result<(), StoreError> {
         let mut start = Vec::new();
         loop {
@@ -304,7 +308,7 @@ impl LostWrites {
         }
     }
 
-    /// The first keys of what is too old, from that key on.
+    /// Returns the keys of one batch of expired entries, starting at `start`.
     async fn too_old(&self, start: Vec<u8>) -> Result<Vec<Bytes>, StoreError> {
         let now = self.site.clock.wall();
         let range = KeyRange { start, end: None };
@@ -322,7 +326,7 @@ impl LostWrites {
             .await
     }
 
-    /// Lost writes that were noted long enough ago and not told to the first owner yet, from that key on.
+    /// Returns one batch of entries that are old enough to report, starting at `start`.
     pub(super) async fn untold(&self, start: Vec<u8>) -> Result<Vec<Untold>, StoreError> {
         let settled = u64::try_from(SETTLED_AFTER.as_millis()).unwrap_or(u64::MAX);
         let until = UnixMillis(self.site.clock.wall().0.saturating_sub(settled));
@@ -342,13 +346,13 @@ impl LostWrites {
     }
 }
 
-/// The first key after `key`.
+/// Returns the first key after `key`.
 pub(super) fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
 fn unreadable() -> CatalogError {
-    CatalogError::Internal { reason: "a lost write that was told cannot be read".into() }
+    CatalogError::Internal { reason: "cannot decode a lost-write entry from a peer".into() }
 }
 
 fn encoded(lost: &LostWrite) -> Result<Vec<u8>, ReplicationError> {
@@ -387,7 +391,7 @@ mod tests {
         LostWrites::new(rows, site, LocalCopy::new(SecretBox::new(b"secret").unwrap()))
     }
 
-    /// Lists lost writes of a row that were noted so many minutes ago, none of them told.
+    /// Records unreported lost writes for a row. `minutes` gives the age of each.
     async fn list(conflicts: &LostWrites, place: &Place, minutes: impl Iterator<Item = u64>) {
         let (node, now) = (NodeId::from_bytes([1; 16]), conflicts.site.clock.wall());
         let stamp = Stamp { time: HybridTime(1), node };

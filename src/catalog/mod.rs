@@ -1,13 +1,17 @@
-//! Which objects, uploads and values exist.
+//! The catalog, which stores the metadata of objects, versions and multipart uploads, and the
+//! values of the key-value API.
+//!
+//! [`Catalog`] provides the object operations and hands out the other components: [`Uploads`],
+//! [`KvStore`], [`KeyRotation`] and [`GarbageCollector`].
 //!
 //! # Invariants
-//! 1. An object exists from the moment its head is durable on a quorum; before it nothing of a
-//!    put is visible, after it everything is.
-//! 2. A refused body (digest, signature, length) is never committed.
-//! 3. "There is no such key" is said by a quorum only.
-//! 4. A write that lost to a concurrent one is listed.
-//! 5. A value of the key-value API that was acknowledged stands until a write supersedes it whose
-//!    writer had seen it; where a key has one value, until a later write replaces it.
+//! 1. An object exists from the moment its object record is durable on a quorum. No part of a PUT
+//!    is visible before that point, and all of it is visible afterwards.
+//! 2. A body that fails a digest, signature or length check is never committed.
+//! 3. A key is reported as missing only if a quorum confirms it.
+//! 4. A write that lost to a concurrent write is recorded.
+//! 5. An acknowledged value of the key-value API is retained until a client that has seen it
+//!    supersedes it. In a register, it is retained until any later write replaces it.
 
 mod backlog;
 mod body;

@@ -11,17 +11,18 @@ use super::error::CatalogError;
 use super::key_generation::KeyGeneration;
 use super::service::Catalog;
 
-/// What an object's key is wrapped for.
+/// Returns the associated data that binds a data key to its bucket and object key.
 fn subject(bucket: &BucketRecord, key: &Key) -> Vec<u8> {
     [&bucket.id.as_bytes()[..], key.as_bytes()].concat()
 }
 
 impl Catalog {
-    /// Draws a key for a new object.
+    /// Generates the data key of a new object and wraps it under the requested master key.
     ///
     /// # Errors
-    /// [`EncryptionError::NoSuchKey`], or unavailable: as long as a member does not know encryption, or if the cluster
-    /// has no key yet and cannot make one.
+    /// Returns [`EncryptionError::NoSuchKey`] if the named key does not exist. Returns
+    /// [`CatalogError::Unavailable`] if a member does not support encryption, or if the cluster has
+    /// no key yet and cannot create one.
     pub async fn new_encryption(
         &self,
         bucket: &BucketRecord,
@@ -62,8 +63,8 @@ impl Catalog {
         Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: Some(own) })
     }
 
-    /// Derives an SSE-S3 object key from `seed` and the cluster key `under`, so that several gateways arrive at the
-    /// same key without coordination.
+    /// Derives an SSE-S3 data key from `seed` and the cluster key `under`, so that several gateways
+    /// compute the same key without coordination.
     pub(super) fn derive_encryption(
         &self,
         bucket: &BucketRecord,
@@ -79,8 +80,8 @@ impl Catalog {
         Ok(Encryption { kept_by, wrapped, salts: Vec::new(), kms: None, own: None })
     }
 
-    /// Wraps an object's key under the current generation of its master key. Returns whether it was under an earlier
-    /// one. Everything but the wrapping stays as it is.
+    /// Rewraps an object's data key under the current generation of its master key. Returns whether
+    /// it used an earlier generation. Only the wrapping changes.
     pub(super) async fn rewrap_key(
         &self,
         bucket: &BucketRecord,
@@ -101,7 +102,8 @@ impl Catalog {
         Ok(true)
     }
 
-    /// The current generation of the same master key; `None` if that is `old`, or if `old` is a client's own key.
+    /// Returns the current generation of the same master key. Returns `None` if `old` is already
+    /// current or is a customer-provided key.
     async fn successor_key(
         &self,
         old: &KeptBy,
@@ -127,8 +129,9 @@ impl Catalog {
         Ok(is_later.then_some((new, secret)))
     }
 
-    /// Moves a new object to the current generation if its master key was rotated while the body was uploaded.
-    /// `drawn` still holds the object's own key, so the earlier generation may already be retired.
+    /// Rewraps a new object's data key if its master key was rotated during the upload. `drawn`
+    /// still holds the unwrapped data key, so this works even if the earlier generation has been
+    /// retired.
     pub(super) async fn follow_rotation(
         &self,
         bucket: &BucketRecord,
@@ -139,16 +142,16 @@ impl Catalog {
         stored.own = drawn.own;
         if let Err(error) = self.rewrap_key(bucket, key, stored).await {
             // The earlier wrapping is still valid, and the next rewrap finds it.
-            tracing::debug!(%error, "could not check a new object's key for a rotation");
+            tracing::debug!(%error, "failed to check a new object's master key for rotation");
         }
         stored.own = None;
     }
 
-    /// Opens the key of an object, or of an upload, for the request at hand. `clients` is the key that came with the
-    /// request; it must be there if the object needs it, and only then.
+    /// Unwraps the data key of an object or upload for the current request. `clients` is the
+    /// request's customer-provided key, which must be present if and only if the object uses SSE-C.
     ///
     /// # Errors
-    /// [`EncryptionError`].
+    /// Returns an [`EncryptionError`] if the master key is missing, wrong or unavailable.
     pub async fn open_key(
         &self,
         bucket: &BucketRecord,
@@ -181,7 +184,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Refuses to make an object whose key nobody can open any more: it was drawn before its body came.
+    /// Checks that the object's cluster key still exists. It may have been retired while the body
+    /// was uploaded.
     pub(super) fn check_kept(&self, encryption: Option<&Encryption>) -> Result<(), CatalogError> {
         let (name, generation) = match encryption.map(|encryption| &encryption.kept_by) {
             Some(KeptBy::Cluster { generation }) => (KeyName::usual(), *generation),
@@ -192,7 +196,7 @@ impl Catalog {
     }
 }
 
-/// The secret of one generation of a cluster key.
+/// Returns the secret of one generation of a cluster key.
 pub(super) fn cluster_key(
     directory: &Directory,
     name: &KeyName,
@@ -213,9 +217,10 @@ fn missing_key(directory: &Directory, key: KeyGeneration) -> EncryptionError {
     }
 }
 
-/// Refuses to encrypt while a member does not know how.
+/// Returns an error if a member runs a release without encryption support.
 pub(super) fn refuse_old_members(coordinator: &Coordinator) -> Result<(), CatalogError> {
     let Some(name) = coordinator.member_behind()? else { return Ok(()) };
-    let reason = format!("{name} is of a release that cannot encrypt: upgrade it first");
+    let reason =
+        format!("node {name} runs a release that does not support encryption; upgrade it first");
     Err(CatalogError::Unavailable { outcome: Outcome::None, reason })
 }

@@ -1,11 +1,13 @@
-//! The cache of keys that an external key manager (Vault) protects. Its master keys never leave it, so each node
-//! generates an intermediate key, has Vault encrypt that, and wraps object keys under it.
+//! The cache of keys that an external key management service (KMS), currently Vault, protects.
+//! Vault never reveals its master keys, so each node generates an intermediate key, has Vault
+//! encrypt it, and wraps data keys under it.
 //!
 //! # Invariants
 //! 1. While Vault responds, a cached key is used for at most [`FRESH`] after Vault confirmed it.
-//! 2. While Vault is sealed or unreachable, a cached key opens objects for another [`FRESH`], on every node: a node
-//!    that lacks the key requests it from its peers. An object therefore stays readable for at least [`FRESH`] after
-//!    its key was generated. A rejection by Vault is never overridden in this way.
+//! 2. While Vault is sealed or unreachable, a cached key can decrypt objects for another [`FRESH`]
+//!    on every node, because a node that lacks the key requests it from its peers. An object
+//!    therefore stays readable for at least [`FRESH`] after its key was generated. A rejection by
+//!    Vault is never overridden in this way.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -28,11 +30,12 @@ use super::key_messages::{KeyReply, KeyRequest, SharedKey, send_key_request, sto
 
 /// How long a key is used before Vault must confirm it again.
 const FRESH: Duration = Duration::from_secs(300);
-/// How long a key opens objects while Vault is sealed or unreachable.
+/// How long a key can decrypt objects while Vault is sealed or unreachable.
 const USABLE: Duration = FRESH.saturating_mul(2);
-/// The most entries of each cache.
+/// The maximum number of entries in each cache.
 const ENTRIES_MAX: usize = 4_096;
-/// How long peers may take to share a key, and how long they are not asked again for a key that none of them had.
+/// The timeout for requesting a key from peers. It is also the delay before requesting a key again
+/// that no peer had.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl KeeperError {
@@ -45,7 +48,7 @@ impl KeeperError {
     }
 }
 
-/// An external key manager.
+/// An external key management service (KMS).
 #[async_trait]
 pub trait OuterKeeper: Send + Sync + 'static {
     /// Encrypts a short plaintext under the latest version of the named key.
@@ -59,9 +62,9 @@ pub trait OuterKeeper: Send + Sync + 'static {
 #[derive(Clone)]
 pub(super) struct OuterKey {
     secret: [u8; 32],
-    /// The key as Vault encrypted it.
+    /// The key as encrypted by Vault.
     pub(super) encrypted: String,
-    /// When the key stops being usable: [`USABLE`] after Vault last confirmed it.
+    /// The expiry time, which is [`USABLE`] after Vault last confirmed the key.
     expires: Monotonic,
 }
 
@@ -86,7 +89,7 @@ pub(super) struct OuterKeys {
     newest: Mutex<BTreeMap<KeyName, OuterKey>>,
     /// The keys for reading, including those in `newest`.
     opened: Mutex<BTreeMap<Ciphertext, OuterKey>>,
-    /// Keys that no peer had, and when to ask again.
+    /// Keys that no peer had, each with the earliest time for the next request.
     unshared: Mutex<BTreeMap<Ciphertext, Monotonic>>,
 }
 
@@ -107,7 +110,7 @@ fn insert_bounded<K: Ord + Clone, V>(
 }
 
 impl OuterKeys {
-    /// Sets the key manager. Only the first call has an effect.
+    /// Sets the KMS. Only the first call has an effect.
     pub(super) fn rely_on(&self, keeper: Arc<dyn OuterKeeper>) {
         drop(self.keeper.set(keeper));
     }
@@ -121,7 +124,7 @@ impl OuterKeys {
         insert_bounded(&self.opened, entry, |key| key.expires);
     }
 
-    /// Writes new objects under `key`, unless a concurrent request has obtained a later version.
+    /// Uses `key` for new objects, unless a concurrent request has obtained a later version.
     fn cache_for_writing(&self, name: &KeyName, key: &OuterKey, now: Monotonic) {
         self.cache_for_reading(name, key);
         let is_later = |cached: &OuterKey| {
@@ -133,7 +136,7 @@ impl OuterKeys {
         }
     }
 
-    /// A usable key, for a peer that cannot reach Vault.
+    /// Returns a usable cached key for a peer that cannot reach Vault.
     pub(super) fn share_key(&self, wanted: &Ciphertext, now: Monotonic) -> Option<SharedKey> {
         let key = self.opened.lock().get(wanted).filter(|key| now < key.expires).cloned()?;
         let age = USABLE.saturating_sub(key.expires.since(now)).as_millis();
@@ -152,10 +155,11 @@ impl KmsClient<'_> {
         self.coordinator.site().clock.monotonic()
     }
 
-    /// The intermediate key for new objects under the named Vault key.
+    /// Returns the intermediate key for new objects under the named Vault key.
     ///
     /// # Errors
-    /// [`EncryptionError::NoSuchKey`], also if no Vault is configured; [`EncryptionError::Vault`].
+    /// Returns [`EncryptionError::NoSuchKey`] if the key does not exist or Vault is not configured,
+    /// and [`EncryptionError::Vault`] for other failures.
     pub(super) async fn newest_outer_key(&self, name: &KeyName) -> Result<OuterKey, CatalogError> {
         let cached = self.outer_keys.newest.lock().get(name).cloned();
         if let Some(cached) = cached.filter(|cached| cached.is_fresh(self.monotonic_now())) {
@@ -178,7 +182,8 @@ impl KmsClient<'_> {
     /// Replaces each cached key for new objects whose Vault key has been rotated.
     ///
     /// # Errors
-    /// [`EncryptionError::Vault`] if the latest version of a key in use cannot be determined.
+    /// Returns [`EncryptionError::Vault`] if the latest version of a key in use cannot be
+    /// determined.
     pub(super) async fn refresh_outer_keys(&self) -> Result<(), CatalogError> {
         let mut in_use = self.outer_keys.newest.lock().clone();
         in_use.retain(|_, key| key.is_fresh(self.monotonic_now()));
@@ -200,7 +205,7 @@ impl KmsClient<'_> {
     /// Decrypts an intermediate key.
     ///
     /// # Errors
-    /// As [`Catalog::newest_outer_key`].
+    /// Returns the same errors as [`Self::newest_outer_key`].
     pub(super) async fn open_outer_key(
         &self,
         name: &KeyName,

@@ -1,4 +1,4 @@
-//! How listings go on from page to page.
+//! Pagination helpers for listings.
 
 use bytes::Bytes;
 
@@ -7,8 +7,8 @@ use crate::store::next_prefix;
 
 use super::error::CatalogError;
 
-/// The first key that a page may begin with: after `after`, and after everything that begins
-/// with it if it is itself a common prefix of the listing.
+/// Returns the first key of the page that follows `after`. If `after` is a common prefix of the
+/// listing, all keys with that prefix are skipped.
 pub(super) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Bytes) -> Bytes {
     if after.is_empty() {
         return prefix.clone();
@@ -21,7 +21,8 @@ pub(super) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
         })
     });
     if is_common_prefix {
-        // A prefix of nothing but 0xff bytes has no end and nothing after it.
+        // A prefix that consists only of 0xff bytes has no successor, so start after the longest
+        // possible key.
         return next_prefix(after).map_or_else(|| Bytes::from(vec![0xff; 1025]), Bytes::from);
     }
     let mut start = after.to_vec();
@@ -29,8 +30,8 @@ pub(super) fn page_start(prefix: &Bytes, delimiter: Option<&Bytes>, after: &Byte
     start.into()
 }
 
-/// Scans until a page has an entry or the bucket ends: a page of tombstones alone would give
-/// the client nothing to go on from.
+/// Scans until a page has an entry or the bucket ends. A page of only tombstones would give the
+/// client no position to continue from.
 pub(super) async fn scan_to_something(
     coordinator: &Coordinator,
     mut query: ScanQuery,

@@ -12,33 +12,33 @@ use crate::directory::settings::Amount;
 use crate::env::{Clock, Monotonic};
 use crate::types::BucketId;
 
-/// Writes that end within so long are remembered as one.
+/// The window within which completed writes are merged into one entry.
 const TOGETHER: Duration = Duration::from_millis(100);
 
-/// Whom a quota is for.
+/// The bucket or bucket owner to which a quota applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
     Bucket(BucketId),
     Owner(OwnerId),
 }
 
-/// Writes that were done.
+/// A batch of completed writes.
 struct Done {
     first: Monotonic,
     last: Monotonic,
     amount: Amount,
 }
 
-/// What is known of what a holder holds.
+/// The estimated usage of a bucket or bucket owner.
 #[derive(Default)]
 pub(super) struct Known {
-    /// What was said of each index shard last.
+    /// The last reported usage of each index shard.
     shards: BTreeMap<Bytes, Amount>,
-    /// When the owners began to be asked the last time that they were.
+    /// The start time of the last query to the replicas.
     pub(super) asked: Option<Monotonic>,
-    /// What is on its way through this node.
+    /// The writes in flight through this node.
     pub(super) under_way: Amount,
-    /// What came through this node and may not have been counted yet.
+    /// The writes completed through this node that may not have been counted yet.
     done: VecDeque<Done>,
 }
 
@@ -49,8 +49,9 @@ impl Known {
         counted + self.under_way + done
     }
 
-    /// Takes in what was counted at that time or later, of all index shards that there are; what was done before is in
-    /// there. A shard of which nobody says anything holds what it held.
+    /// Applies the counts of all current index shards, taken at `counted` or later. A shard without
+    /// a count retains its previous value. If every shard has a count, writes completed before
+    /// `counted` are dropped, because the counts include them.
     pub(super) fn take(&mut self, told: Vec<(Bytes, Option<Amount>)>, counted: Monotonic) {
         let is_whole = told.iter().all(|(_, amount)| amount.is_some());
         let mut before = std::mem::take(&mut self.shards);
@@ -74,18 +75,19 @@ impl Known {
     }
 }
 
-/// One holder's book. Who asks the owners holds the lock of `asking`.
+/// The ledger of one bucket or bucket owner. A task holds `asking` while it queries the replicas.
 #[derive(Default)]
 pub(super) struct Book {
     pub(super) known: Mutex<Known>,
     pub(super) asking: tokio::sync::Mutex<()>,
 }
 
-/// What this node knows of holders that have quotas.
+/// This node's ledgers for all buckets and bucket owners that have quotas.
 #[derive(Default)]
 pub(super) struct Quotas(pub(super) Mutex<BTreeMap<Holder, Arc<Book>>>);
 
-/// A write that was let in, for as long as it is under way. Unless it is [`LetIn::done`], nothing is left of it.
+/// The quota reserved for a write in flight. Dropping it without calling [`LetIn::done`] releases
+/// the amount.
 pub(super) struct LetIn {
     pub(super) books: Vec<Arc<Book>>,
     pub(super) amount: Amount,
@@ -93,7 +95,7 @@ pub(super) struct LetIn {
 }
 
 impl LetIn {
-    /// What was let in is there: it counts until the owners have counted it.
+    /// Marks the write as completed. Its amount counts until a replica's count includes it.
     pub(super) fn done(self) {
         for book in &self.books {
             book.known.lock().note_done(self.amount, self.clock.monotonic());
@@ -131,9 +133,9 @@ mod tests {
         known.take(vec![(shard.clone(), Some(Amount::one(5)))], at(3));
         assert_eq!(known.amount(), Amount { bytes: 12, objects: 2 });
         known.take(vec![(shard.clone(), None)], at(6));
-        assert_eq!(known.amount(), Amount { bytes: 12, objects: 2 }, "nobody said anything");
+        assert_eq!(known.amount(), Amount { bytes: 12, objects: 2 }, "no replica responded");
         known.take(vec![(shard, Some(Amount::default()))], at(6));
-        assert_eq!(known.amount(), Amount::default(), "all was deleted");
+        assert_eq!(known.amount(), Amount::default(), "all objects were deleted");
     }
 
     #[test]

@@ -1,16 +1,20 @@
-//! Quotas: how much buckets and owners may hold, as the gateway judges it before it takes a body.
+//! Quota enforcement for buckets and bucket owners. The gateway checks the quota before it accepts
+//! a body.
 //!
-//! The first living owner of each index shard says how much it holds. To that the gateway adds what it let in itself
-//! since. So what other gateways let in since the last count may come on top of a quota, and no more.
+//! The first live replica of each index shard reports that shard's usage, and the gateway adds the
+//! writes that it has admitted since. A quota can therefore be exceeded only by the writes that
+//! other gateways admitted since the last count.
 //!
-//! The bytes of a multipart upload count from the moment each part is stored. Its completion adds only the object.
+//! The data of a multipart upload counts from the moment each part is stored. The completion adds
+//! only to the object count.
 //!
-//! # What can go wrong, and what answers it
-//! - *Objects were deleted or overwritten since the count.* Before a write is refused all is counted anew.
-//! - *There are very many objects.* They are counted less often, so that counting takes a small part of the time, and
-//!   nobody waits for it but who would be refused.
-//! - *An owner does not answer.* What it said last counts; nothing, if it never did. A quota is no reason to refuse what
-//!   can be stored.
+//! # Failure cases
+//! - *Objects were deleted or overwritten since the count.* The gateway recounts before it rejects
+//!   a write.
+//! - *A bucket has very many objects.* It is counted less often, so counting takes a small share of
+//!   the time. A write waits for a recount only if it would otherwise be rejected.
+//! - *A replica does not respond.* Its last reported usage applies, or zero if it never reported.
+//!   An unavailable count does not cause a write to be rejected.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -32,20 +36,23 @@ use super::remote::{CatalogReply, CatalogRequest};
 use super::service::Catalog;
 
 static REFUSED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_quota_refusals_total", "Writes that were refused for a quota.")
+    metrics::counter(
+        "quorate_quota_refusals_total",
+        "Writes rejected because they would exceed a quota.",
+    )
 });
 
-/// How old a count may be by which writes are let in.
+/// The age after which a count is refreshed.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// Who would be refused waits so long after the last count for another one.
+/// The minimum time between the last count and a recount for a write that would be rejected.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Catalog {
-    /// Lets `more` into a bucket, if its quota and its owner's allow it.
+    /// Reserves `more` against the quotas of the bucket and of its owner.
     ///
     /// # Errors
-    /// [`CatalogError::QuotaExceeded`].
+    /// Returns [`CatalogError::QuotaExceeded`] if either quota would be exceeded.
     pub(super) async fn let_in(
         &self,
         bucket: &BucketRecord,
@@ -97,19 +104,20 @@ impl Catalog {
         if let_in() {
             return Ok(book);
         }
-        // Something may have been deleted since.
+        // Recount before rejecting, because objects may have been deleted.
         let asked = book.known.lock().asked.unwrap_or(arrived);
         clock.sleep_until(asked + PAUSE).await;
         self.recount(&holder, &book, (clock.monotonic(), Duration::ZERO)).await;
         if let_in() {
             return Ok(book);
         }
-        probe::sometimes("a quota refuses a write");
+        probe::sometimes("a quota rejects a write");
         REFUSED.inc();
         Err(CatalogError::QuotaExceeded { name, quota })
     }
 
-    /// Asks how much there is, unless somebody has begun to since that moment. What was counted a while ago will do.
+    /// Queries the usage, unless another query started at or after `since`. Replicas may return
+    /// counts up to `age_max` old.
     async fn recount(&self, holder: &Holder, book: &Book, (since, age_max): (Monotonic, Duration)) {
         let _one_asks = book.asking.lock().await;
         if book.known.lock().asked.is_some_and(|asked| asked >= since) {
@@ -135,7 +143,8 @@ impl Catalog {
         known.take(told, counted);
     }
 
-    /// What the owners of these buckets' index shards hold of each; `None` if nobody says it.
+    /// Queries the usage of each index shard of `buckets`. A shard's result is `None` if its
+    /// replica did not respond.
     async fn ask_owners(
         &self,
         buckets: &[Arc<BucketRecord>],
@@ -167,7 +176,7 @@ impl Catalog {
             false => self.count_there(node, shards.clone(), age_max).await,
         };
         let counted = counted.unwrap_or_else(|error| {
-            tracing::debug!(%node, %error, "a node does not say how much it holds");
+            tracing::debug!(%node, %error, "usage query to a node failed");
             Vec::new()
         });
         let counted = counted.into_iter().map(Some).chain(std::iter::repeat(None));
@@ -185,16 +194,20 @@ impl Catalog {
         match ask(&self.coordinator, node, &request).await? {
             CatalogReply::Counted { counted } => Ok(counted),
             CatalogReply::Failed { error } => Err(error.into()),
-            other => Err(CatalogError::Internal { reason: format!("unexpected {other:?}") }),
+            other => {
+                Err(CatalogError::Internal { reason: format!("unexpected response: {other:?}") })
+            }
         }
     }
 
-    /// How much a bucket holds, as far as its owners answer.
+    /// Returns the number and total size of a bucket's objects. Shards whose replica does not
+    /// respond are omitted.
     pub async fn amount_in(&self, bucket: &Arc<BucketRecord>) -> Amount {
         self.usage_of(bucket).await.objects
     }
 
-    /// Counts a bucket's objects and open uploads, as far as its replicas respond.
+    /// Returns the usage of a bucket's objects and open uploads. Shards whose replica does not
+    /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
         let told = self.ask_owners(std::slice::from_ref(bucket), Duration::ZERO).await;
         told.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()

@@ -1,4 +1,4 @@
-//! Objects and uploads as the fronts see them.
+//! The descriptions of objects, uploads and parts that the catalog exchanges with the frontends.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,57 +14,58 @@ use super::encryption::Encryption;
 use super::locks::ObjectLock;
 use super::version_name::VersionId;
 
-/// What is set on an object, beside its headers.
+/// The mutable settings of an object, other than its headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ObjectSettings {
-    /// Who owns it, unless it is the bucket's owner.
+    /// The object's owner, if it differs from the bucket owner.
     #[serde(rename = "o", skip_serializing_if = "Option::is_none")]
     pub owner: Option<OwnerId>,
-    /// Who else may do what; nobody if there is no list.
+    /// The access control list. `None` grants no additional access.
     #[serde(rename = "a", skip_serializing_if = "Option::is_none")]
     pub acl: Option<Acl>,
-    /// Its tags.
+    /// The object's tags.
     #[serde(rename = "t", skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
-    /// When its bytes were written, if its settings were changed since.
+    /// The time at which the data was written. It is set only if the settings have changed since.
     #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
     pub written: Option<UnixMillis>,
 }
 
 impl ObjectSettings {
-    /// Whether there are none.
+    /// Returns whether all settings have their default values.
     #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// All that a client says of an object besides its bytes.
+/// The metadata that a client supplies for a new object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewObject {
-    /// `content-type`, `cache-control`, `content-disposition`, `content-encoding`,
-    /// `content-language`, `expires`, and `x-amz-meta-*`: lower-case names with their values.
+    /// The stored headers, as lower-case names with their values: `content-type`, `cache-control`,
+    /// `content-disposition`, `content-encoding`, `content-language`, `expires` and `x-amz-meta-*`.
     pub headers: Vec<(String, String)>,
-    /// The algorithm and kind that a multipart upload was started with.
+    /// The checksum algorithm and type that a multipart upload was created with.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// The same of a stored upload, if it is none of the first algorithms: see [`NewObject::begun_with`].
+    /// The replacement for `checksum` in a stored upload whose algorithm older releases cannot
+    /// decode. Use [`NewObject::begun_with`] to read either field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// The locks that are to keep the object from being deleted.
+    /// The object lock settings.
     #[serde(default, skip_serializing_if = "ObjectLock::is_none")]
     pub lock: ObjectLock,
-    /// Its owner, its tags, and who else may do what with it.
+    /// The owner, tags and access control list.
     #[serde(default, skip_serializing_if = "ObjectSettings::is_default")]
     pub settings: ObjectSettings,
-    /// Its storage class; if none is named, its bucket's.
+    /// The storage class, or `None` for the bucket's default class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StorageClass>,
-    /// How its bytes are to be encrypted, if they are.
+    /// The encryption metadata, or `None` for a plaintext object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Box<Encryption>>,
-    /// The headers of the request that created an upload, as far as bucket policies test them. Uploads of older
-    /// releases have `None`.
+    /// The headers of the request that created an upload, limited to those that bucket policies
+    /// test. It is `None` for uploads created by older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_headers: Option<Vec<(String, String)>>,
     /// The key state of an upload that was created without encryption. The catalog sets it.
@@ -85,7 +86,8 @@ pub enum LateKey {
 }
 
 impl NewObject {
-    /// The generation with which the upload's key was derived, if the upload was encrypted after its creation.
+    /// Returns the generation with which the upload's key was derived, if the upload was encrypted
+    /// after its creation.
     pub(super) const fn late_generation(&self) -> Option<u32> {
         match self.late_key {
             Some(LateKey::Derived(generation)) => Some(generation),
@@ -93,7 +95,8 @@ impl NewObject {
         }
     }
 
-    /// It as an upload keeps it, so that releases that know the first algorithms only can read it.
+    /// Converts to the form stored in an upload, which releases with only the original checksum
+    /// algorithms can decode.
     pub(super) fn kept(self) -> Self {
         match self.checksum {
             Some((algorithm, _)) if !algorithm.is_of_the_first() => {
@@ -103,7 +106,7 @@ impl NewObject {
         }
     }
 
-    /// The algorithm and kind that its upload was started with.
+    /// Returns the checksum algorithm and type that the upload was created with.
     #[must_use]
     pub fn begun_with(&self) -> Option<(ChecksumAlgorithm, ChecksumKind)> {
         self.checksum.or(self.later_checksum)
@@ -113,10 +116,10 @@ impl NewObject {
 /// A part of a completed multipart object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartFacts {
-    /// Its number, 1 to 10,000.
+    /// The part number, from 1 to 10,000.
     #[serde(rename = "n")]
     pub number: u16,
-    /// Its bytes.
+    /// The size, in bytes.
     #[serde(rename = "s")]
     pub size: u64,
     #[serde(rename = "c", default, skip_serializing_if = "Vec::is_empty")]
@@ -126,49 +129,48 @@ pub struct PartFacts {
 }
 
 impl PartFacts {
-    /// The part of that number, bytes and checksums.
     pub(super) fn new(number: u16, size: u64, checksums: Vec<Checksum>) -> Self {
         let (checksums, later_checksums) = apart(checksums);
         Self { number, size, checksums, later_checksums }
     }
 
-    /// Its checksums; not kept for objects of very many parts.
+    /// Returns the part's checksums. They are not stored for objects with more than 64 parts.
     pub fn checksums(&self) -> impl Iterator<Item = &Checksum> {
         self.checksums.iter().chain(&self.later_checksums)
     }
 }
 
-/// An object, without its bytes.
+/// The metadata of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectHead {
-    /// Its key.
+    /// The object key.
     pub key: Key,
-    /// Which version it is, if its bucket has versions.
+    /// The version ID, if the bucket is versioned.
     pub version: Option<VersionId>,
-    /// Its bytes.
+    /// The size, in bytes.
     pub size: u64,
-    /// When it was last written.
+    /// The last modification time.
     pub modified: UnixMillis,
-    /// The ETag without quotes: MD5 in hexadecimal, with `-<parts>` after a multipart upload.
+    /// The ETag without quotes: a hexadecimal MD5, followed by `-<parts>` for a multipart object.
     pub etag: String,
-    /// Headers as in [`NewObject::headers`].
+    /// The stored headers, as in [`NewObject::headers`].
     pub headers: Vec<(String, String)>,
-    /// Its checksums.
+    /// The checksums of the object.
     pub checksums: Vec<Checksum>,
-    /// The parts that it was completed from; empty for a plain put.
+    /// The parts of a multipart object. The list is empty for a single PUT.
     pub parts: Vec<PartFacts>,
-    /// The locks that keep it from being deleted.
+    /// The object lock settings.
     pub lock: ObjectLock,
-    /// Its owner, its tags, and who else may do what with it.
+    /// The owner, tags and access control list.
     pub settings: ObjectSettings,
-    /// Its storage class.
+    /// The storage class.
     pub class: StorageClass,
-    /// How its bytes are encrypted, if they are.
+    /// The encryption metadata, or `None` for a plaintext object.
     pub encryption: Option<Box<Encryption>>,
 }
 
 impl ObjectHead {
-    /// The answer for a key whose object was deleted.
+    /// Returns placeholder metadata for a deleted object.
     pub(super) fn nothing(key: &Key, deleted: &Version) -> Self {
         Self {
             key: key.clone(),
@@ -192,25 +194,25 @@ impl ObjectHead {
 pub struct UploadSummary {
     /// The object's key.
     pub key: Key,
-    /// The upload.
+    /// The upload ID.
     pub upload: UploadId,
-    /// When it was started.
+    /// The creation time.
     pub initiated: UnixMillis,
-    /// The object as the client announced it.
+    /// The metadata that the client supplied for the object.
     pub object: NewObject,
 }
 
 /// A part in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartSummary {
-    /// Its number.
+    /// The part number.
     pub number: u16,
-    /// Its bytes.
+    /// The size, in bytes.
     pub size: u64,
-    /// MD5 in hexadecimal.
+    /// The ETag without quotes, in hexadecimal.
     pub etag: String,
-    /// When it was uploaded.
+    /// The upload time.
     pub modified: UnixMillis,
-    /// Its checksums.
+    /// The checksums of the part.
     pub checksums: Vec<Checksum>,
 }

@@ -1,4 +1,5 @@
-//! What nodes ask each other about objects. The same service carries requests about buckets and credentials.
+//! Peer requests about objects, and their responses. The same service also carries requests about
+//! buckets and credentials.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,22 +13,23 @@ use super::counting::Counted;
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
 
-/// A question about objects.
+/// A peer request about objects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum CatalogRequest {
-    /// How far the past of this partition is closed.
+    /// Return the purge watermark of this partition.
     PurgeFloor { partition: u32 },
-    /// What this node knows of writes of an object that lost to concurrent ones.
+    /// Return the lost writes that this node has recorded for an object.
     Lost { routing: Bytes, sort: Bytes },
-    /// How much this node holds of these index shards, counted not much longer ago than that.
+    /// Return the local usage of these index shards, from counts not much older than
+    /// `age_max_millis`.
     Count { shards: Vec<Bytes>, age_max_millis: u64 },
-    /// Take note of a lost write, as the first owner of its object.
+    /// Record a lost write. The receiver is the first replica of the object.
     TakeLost { key: Bytes, lost: Bytes },
-    /// How much of this bucket the node has yet to re-encode.
+    /// Return how much of this bucket the node has yet to re-encode.
     Reencoding { bucket: BucketId },
 }
 
-/// The answer.
+/// The response to a [`CatalogRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum CatalogReply {
     Done,

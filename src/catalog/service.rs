@@ -1,4 +1,4 @@
-//! The catalogue itself: what it stands on, and how all its rooms read rows and let rounds decide them.
+//! The [`Catalog`] type, and the row reads, writes and Paxos updates that its operations share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,17 +28,19 @@ use super::lost_writes::LostWrites;
 use super::outer_keys::{KmsClient, OuterKeeper, OuterKeys};
 use super::quota_ledger::Quotas;
 
-/// The longest pause before an operation that was overtaken begins again.
+/// The longest random backoff, in milliseconds, before an operation that lost a race is retried.
 const PAUSE_MILLIS_MAX: u64 = 40;
 
-/// Sizes at which bodies change their place, and bounds.
+/// The size thresholds for body placement, and the limit on concurrent bodies.
 #[derive(Clone, Copy, Debug)]
 pub struct CatalogLimits {
-    /// Bodies up to this lie beside their head.
+    /// The largest body that is stored inline with the object record. The default is 16 KiB.
     pub inline_max: ByteCount,
-    /// Bodies up to this go to the object's owners in one message.
+    /// The largest body that is sent to the object record's replicas in one message. The default is
+    /// 1 MiB.
     pub attached_max: ByteCount,
-    /// Bodies that may be on their way in at once; beyond it 503 SlowDown.
+    /// The maximum number of request bodies in flight. Further requests get 503 SlowDown. The
+    /// default is 256.
     pub bodies_max: usize,
 }
 
@@ -59,18 +61,18 @@ impl BodyLimiter {
         Self { permits: Semaphore::new(max), max }
     }
 
-    /// A place among the bodies that may be on their way in.
+    /// Acquires a permit for one request body.
     ///
     /// # Errors
-    /// [`CatalogError::SlowDown`] if there is none.
+    /// Returns [`CatalogError::SlowDown`] if no permit is available.
     pub(super) fn try_acquire(&self) -> Result<SemaphorePermit<'_>, CatalogError> {
         self.permits.try_acquire().map_err(|_| CatalogError::SlowDown {
-            reason: format!("{} bodies are on their way in", self.max),
+            reason: format!("the limit on concurrent request bodies ({}) was reached", self.max),
         })
     }
 }
 
-/// Objects, uploads and values, over the whole cluster. Cheap to clone.
+/// The cluster-wide catalog of objects, uploads and values. It is cheap to clone.
 #[derive(Clone)]
 pub struct Catalog {
     pub(super) coordinator: Coordinator,
@@ -88,7 +90,7 @@ pub struct Catalog {
     pub(super) key_fences: Arc<KeyFences>,
 }
 
-/// How many copies a row has, and what is asked of its owners.
+/// The replication factor and the consistency level of a row operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Copies {
     pub(super) n: usize,
@@ -96,29 +98,30 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// Those of a bucket's rows.
+    /// Returns the settings of a bucket.
     pub(super) fn of(bucket: &BucketRecord) -> Self {
         Self { n: usize::from(bucket.n), level: bucket.level }
     }
 }
 
-/// A row as it was read.
+/// The result of reading a row.
 #[derive(Debug)]
 pub(super) struct ReadRow<R> {
-    /// Its record, tombstones included.
+    /// The record, which may be a tombstone.
     pub(super) row: Option<R>,
-    /// The bytes beside it, if they were asked for.
+    /// The inline data, if it was requested.
     pub(super) inline: Bytes,
-    /// Whether that stands at a quorum of its owners.
+    /// Whether a quorum of replicas holds the record.
     pub(super) held_by: HeldBy,
-    /// How the read was served.
+    /// The consistency level that the read achieved.
     pub(super) served: Served,
 }
 
-/// Reads a row.
+/// Reads and decodes a row.
 ///
 /// # Errors
-/// [`CatalogError::Unavailable`] if too few of its owners answer: that there is nothing is said by a quorum only.
+/// Returns [`CatalogError::Unavailable`] if too few replicas respond. A row is reported as missing
+/// only if a quorum confirms it.
 pub(super) async fn read_row<R: Record>(
     coordinator: &Coordinator,
     row: &RowKey,
@@ -142,12 +145,14 @@ impl Catalog {
         read_row(&self.coordinator, row, copies, want)
     }
 
-    /// Writes the record that `make` makes for the bucket, with the bytes beside it. Owners refuse a write that was
-    /// begun before the bucket was changed: it begins again, once, with the bucket as it is now.
+    /// Writes the record that `make` builds for the bucket, together with its inline data. Replicas
+    /// reject a write that uses an outdated bucket record; the write is then retried once with the
+    /// current one.
     ///
     /// # Errors
-    /// [`CatalogError::Unavailable`] with what is known of the outcome; [`CatalogError::BucketChanging`] if it is a
-    /// head, and the bucket does something else with versions now: nothing was done.
+    /// Returns [`CatalogError::Unavailable`] if too few replicas respond. Returns
+    /// [`CatalogError::BucketChanging`], without changing anything, if the row is an object record
+    /// and the bucket's versioning state has changed.
     pub(super) async fn write_current<R: Record>(
         &self,
         bucket: &BucketRecord,
@@ -163,7 +168,7 @@ impl Catalog {
         };
         match self.coordinator.write(row, write(bucket)?).await {
             Err(ReplicationError::StaleBucket) => {
-                probe::sometimes("a write meets a bucket that was changed");
+                probe::sometimes("a write finds that the bucket changed");
                 let fresh = self.directory.refreshed(bucket).await?;
                 if row.table == TableId::Objects && fresh.versioning != bucket.versioning {
                     return Err(CatalogError::BucketChanging);
@@ -174,10 +179,11 @@ impl Catalog {
         }
     }
 
-    /// Lets a round replace a row by what `make` makes of it: see [`Coordinator::change_row`].
+    /// Replaces a row with the result of `make` in a Paxos round. See [`Coordinator::change_row`].
     ///
     /// # Errors
-    /// Those of `make`, of what stood when the round decided; or unavailable.
+    /// Returns the error that `make` produced for the row's current value, or an error if too few
+    /// replicas respond.
     pub(super) async fn decide<R: Record>(
         &self,
         subject: RowToChange<'_, R>,
@@ -189,26 +195,27 @@ impl Catalog {
         }
     }
 
-    /// Until when an operation that others overtake is begun again.
+    /// Returns the deadline for retrying an operation that loses races.
     pub(super) fn patience_ends(&self) -> Monotonic {
         deadline_in(&*self.coordinator.site().clock, self.coordinator.patience().answer)
     }
 
-    /// Lets those who were ahead come to their end.
+    /// Sleeps for a short random time, so that competing requests can finish.
     pub(super) async fn pause_after_overtaking(&self) {
         let site = self.coordinator.site();
         let pause = Duration::from_millis(1 + site.entropy.below(PAUSE_MILLIS_MAX));
         site.clock.sleep(pause).await;
     }
 
-    /// How many bodies may be on their way in at once, those of objects included.
+    /// Returns the maximum number of request bodies in flight, counting both objects and values.
     #[must_use]
     pub fn bodies_max(&self) -> usize {
         self.limits.bodies_max
     }
 
-    /// The purge floor of a partition as this node knows it: no write that began up to it is taken in any more, and
-    /// all that were are at all owners. Zero if this node does not know.
+    /// Returns the local purge watermark of a partition, or zero if it is unknown. Writes that
+    /// started at or before the watermark are rejected, and those accepted earlier have reached all
+    /// replicas.
     pub(super) fn own_floor(&self, partition: Partition) -> HybridTime {
         self.coordinator.replica().standings().of(partition).ground.purged
     }
@@ -218,36 +225,38 @@ impl Catalog {
         KmsClient { coordinator: &self.coordinator, outer_keys: &self.outer_keys }
     }
 
-    /// A text that people read, with the names of nodes in place of their ids.
+    /// Replaces the node IDs in a message with node names.
     #[must_use]
     pub fn with_names(&self, text: &str) -> String {
         with_names(text, &self.coordinator.peers().names())
     }
 
-    /// Asks that keeper for the keys that clients name and the cluster has not. The first call counts.
+    /// Sets the external KMS, which is used for key names that the cluster does not have. Only the
+    /// first call has an effect.
     pub fn rely_on_keeper(&self, keeper: Arc<dyn OuterKeeper>) {
         self.outer_keys.rely_on(keeper);
     }
 
-    /// Its buckets and credentials.
+    /// Returns the registry of buckets and credentials.
     #[must_use]
     pub const fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// The store of extents below.
+    /// Returns the extent store.
     #[must_use]
     pub const fn blobs(&self) -> &Blobs {
         &self.blobs
     }
 
-    /// The coordinator below.
+    /// Returns the coordinator of replicated rows.
     #[must_use]
     pub fn coordinator(&self) -> &Coordinator {
         &self.coordinator
     }
 
-    /// The owner that looks after an index shard of a bucket now; `None` if all its owners seem to be away.
+    /// Returns the first live replica of an index shard, which is responsible for the shard.
+    /// Returns `None` if all its replicas appear to be down.
     pub(in crate::catalog) fn first_living_owner(
         &self,
         bucket: &BucketRecord,

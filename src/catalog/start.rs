@@ -1,4 +1,5 @@
-//! The rooms of the catalogue come together: its tables, its start, its answers to peers.
+//! Construction of the catalog, its tables and background workers, and the handler for peer
+//! requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,24 +20,24 @@ use super::rows::{ObjectRow, UploadRow, VersionRow};
 use super::service::{BodyLimiter, Catalog, CatalogLimits};
 use super::values::{KvRow, RegisterRow};
 
-/// What the catalogue is made of.
+/// The dependencies of a [`Catalog`].
 pub struct CatalogParts {
-    /// The way to rows.
+    /// The coordinator of replicated rows.
     pub coordinator: Coordinator,
-    /// Buckets and credentials.
+    /// The registry of buckets and credentials.
     pub directory: Directory,
-    /// The way to extents.
+    /// The extent store.
     pub blobs: Blobs,
-    /// What accompanies changes of objects on this node.
+    /// The write hook that is installed on the local replica.
     pub heads: Arc<HeadCompanion>,
-    /// What storage classes mean.
+    /// The storage class settings.
     pub classes: Classes,
-    /// Sizes and bounds.
+    /// The size thresholds and concurrency limits.
     pub limits: CatalogLimits,
 }
 
 impl Catalog {
-    /// The tables of the catalogue, of its extents and of the directory.
+    /// Returns the replicated tables of the catalog, the extent store and the registry.
     #[must_use]
     pub fn tables() -> Tables {
         Directory::tables()
@@ -48,7 +49,8 @@ impl Catalog {
             .with::<RegisterRow>()
     }
 
-    /// The catalogue of these parts; it serves, and does nothing by itself without its workers.
+    /// Creates a catalog that is ready to serve requests. Background work runs only after its
+    /// workers are started.
     #[must_use]
     pub fn new(parts: CatalogParts) -> Self {
         let CatalogParts { coordinator, directory, blobs, heads, classes, limits } = parts;
@@ -69,7 +71,8 @@ impl Catalog {
         }
     }
 
-    /// What goes on beside requests.
+    /// Returns the background workers for lost writes, garbage collection, orphans and lifecycle
+    /// rules.
     #[must_use]
     pub fn workers(&self, settings: CollectionSettings) -> [Worker; 4] {
         let gc = self.garbage_collector();
@@ -81,10 +84,11 @@ impl Catalog {
         ]
     }
 
-    /// Answers a peer.
+    /// Handles a request from a peer.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns a [`HandlerError`] if the request cannot be decoded or the response cannot be
+    /// encoded.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
         if let Ok(about_keys) = decode_message::<KeyRequest>(&request.body) {
             let reply = encode_message(&self.key_rotation().serve_key_request(about_keys).await);

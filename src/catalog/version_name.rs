@@ -1,4 +1,4 @@
-//! The names of versions, and where their rows lie.
+//! Version names, version IDs, and the row keys of noncurrent versions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,53 +10,54 @@ use crate::blob::ObjectName;
 use crate::catalog::keys::{push_escaped, unescaped};
 use crate::replication::{RowKey, TableId};
 
-/// A version's own name: greater ones are newer, and no two are alike.
+/// The unique internal name of a version. A greater name denotes a newer version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VersionName {
-    /// Its place among the versions of its key.
+    /// The position among the key's versions.
     #[serde(rename = "o")]
     pub(in crate::catalog) order: u64,
-    /// Drawn by who wrote it.
+    /// A random number chosen by the writer.
     #[serde(rename = "s")]
     pub(in crate::catalog) salt: u64,
 }
 
 impl VersionName {
-    /// The object that was there before its bucket had versions.
+    /// The name of the object that existed before versioning was enabled.
     pub(in crate::catalog) const FIRST: Self = Self { order: 0, salt: 0 };
 
-    /// Sixteen bytes that sort as versions are listed: newest first.
+    /// Encodes the name as 16 bytes that sort in listing order, newest first.
     pub(in crate::catalog) fn to_bytes(self) -> [u8; 16] {
         (!((u128::from(self.order) << 64) | u128::from(self.salt))).to_be_bytes()
     }
 
-    /// The name that [`VersionName::to_bytes`] was asked for.
+    /// Decodes the result of [`VersionName::to_bytes`].
     pub(in crate::catalog) fn from_bytes(bytes: [u8; 16]) -> Self {
         let both = !u128::from_be_bytes(bytes);
-        // The halves of a number of 128 bits.
+        // The casts select the two halves of the 128-bit number.
         Self { order: (both >> 64) as u64, salt: both as u64 }
     }
 
-    /// When it was written at the earliest, by the clock that orders writes.
+    /// Returns a lower bound on the HLC time at which the version was written.
     pub(in crate::catalog) const fn not_before(self) -> u64 {
         self.order
     }
 }
 
-/// A version as clients name it (`x-amz-version-id`).
+/// The version ID that clients use (`x-amz-version-id`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionId {
-    /// The one version of a key that was written while its bucket kept none.
+    /// The `null` version, written while versioning was disabled or suspended. A key has at most
+    /// one.
     Null,
-    /// Any other.
+    /// A version written while versioning was enabled.
     Named(VersionName),
 }
 
-/// A text that is no version's id.
+/// The error for a string that is not a valid version ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("'{given}' is no version id")]
+#[error("'{given}' is not a valid version ID")]
 pub struct InvalidVersionId {
-    /// The text.
+    /// The invalid string.
     pub given: String,
 }
 
@@ -86,27 +87,27 @@ impl FromStr for VersionId {
     }
 }
 
-/// The beginning of the sort keys of all versions of a key.
+/// Returns the sort key prefix of all versions of a key.
 pub(in crate::catalog) fn versions_of_key(key: &[u8]) -> Bytes {
     let mut sort = versions_prefix(key).to_vec();
     sort.extend_from_slice(&[0, 1]);
     sort.into()
 }
 
-/// The beginning of the sort keys of all versions of keys that begin with `prefix`.
+/// Returns the sort key prefix of all versions of the keys that start with `prefix`.
 pub(in crate::catalog) fn versions_prefix(prefix: &[u8]) -> Bytes {
     let mut sort = Vec::with_capacity(prefix.len() + 18);
     push_escaped(&mut sort, prefix);
     sort.into()
 }
 
-/// The row of a version that is not current, routed as its object.
+/// Returns the row key of a noncurrent version. It has the same routing key as its object.
 pub(in crate::catalog) fn version_row_of(object: &ObjectName, name: VersionName) -> RowKey {
     let sort = [&versions_of_key(&object.sort)[..], &name.to_bytes()].concat().into();
     RowKey { table: TableId::Versions, routing: object.routing.clone(), sort }
 }
 
-/// The key and version that a sort key names.
+/// Extracts the object key and the version name from a sort key.
 pub(in crate::catalog) fn version_of(sort: &[u8]) -> Option<(Bytes, VersionName)> {
     let (rest, name) = sort.split_last_chunk::<16>()?;
     let escaped = rest.strip_suffix(&[0, 1])?;
