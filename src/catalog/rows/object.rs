@@ -182,7 +182,7 @@ pub(crate) struct ObjectRow {
 }
 
 impl Format for ObjectRow {
-    const NAME: &'static str = "object head";
+    const NAME: &'static str = "object record";
     const NUMBER: u16 = 1;
     const NEWEST: u16 = 2;
 
