@@ -2,7 +2,7 @@
 //! `tests/consensus_model/` replaces each rule with a faulty one and checks that it detects the
 //! fault. The exception is [`Rules::acknowledges_again`], which affects only liveness.
 //!
-//! Rule numbers refer to `docs/strong-rounds.md`. R1 to R9 cover retried writes, and take
+//! Rule numbers refer to `docs/internals/paxos.md`. R1 to R9 cover retried writes, and take
 //! precedence where they differ from the other rules. The protocol is based on Rystsov, "CASPaxos:
 //! Replicated State Machines without logs" (2018), and Lamport, "Paxos Made Simple" (2001).
 

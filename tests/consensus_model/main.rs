@@ -4,7 +4,7 @@
 //!
 //! In every state, the results returned to clients must be linearizable together with a new read
 //! from any majority. The tests then break each rule of `quorate::consensus::rules` and each duty
-//! of its drivers in turn, and require the search to find a violation. `docs/strong-rounds.md`
+//! of its drivers in turn, and require the search to find a violation. `docs/internals/paxos.md`
 //! describes the coverage.
 
 mod history;
