@@ -1,4 +1,4 @@
-//! Calls: the line that begins an operation, and the one that ends it.
+//! Calls, which pair the invocation of an operation with its completion.
 
 use std::collections::BTreeMap;
 
@@ -10,51 +10,51 @@ use crate::history::{CONDITION, Entry, Kind, NEMESIS, RACE};
 /// One operation of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// Its `invoke`.
+    /// The invocation entry.
     pub begin: &'a Entry,
-    /// What ended it; nothing if the history breaks off before.
+    /// The completion entry, or `None` if the history ends first.
     pub end: Option<&'a Entry>,
 }
 
 impl<'a> Call<'a> {
-    /// What was done.
+    /// Returns the function name.
     #[must_use]
     pub fn f(&self) -> &'a str {
         &self.begin.f
     }
 
-    /// The key.
+    /// Returns the key.
     #[must_use]
     pub fn key(&self) -> Option<&'a str> {
         self.begin.key.as_deref()
     }
 
-    /// How it ended.
+    /// Returns the outcome. A call without a completion is indeterminate.
     #[must_use]
     pub fn outcome(&self) -> Kind {
         self.end.map_or(Kind::Info, |end| end.kind)
     }
 
-    /// Whether it certainly happened.
+    /// Returns whether the call definitely took effect.
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.outcome() == Kind::Ok
     }
 
-    /// Whether it may have happened, or may still.
+    /// Returns whether the call took effect or may still take effect.
     #[must_use]
     pub fn may_be(&self) -> bool {
         self.outcome() != Kind::Fail
     }
 
-    /// Whether the store gave the answer that was due: success, that a condition was not met, or
-    /// that a race was lost.
+    /// Returns whether the store gave a valid response: success, a failed precondition, or a lost
+    /// race.
     #[must_use]
     pub fn was_served(&self) -> bool {
         self.is_ok() || self.failed_as(CONDITION) || self.failed_as(RACE)
     }
 
-    /// Whether it certainly did not happen because its condition was not met.
+    /// Returns whether the call failed because its precondition was not met.
     #[must_use]
     pub fn missed_condition(&self) -> bool {
         self.failed_as(CONDITION)
@@ -65,7 +65,8 @@ impl<'a> Call<'a> {
         self.outcome() == Kind::Fail && error.is_some_and(|error| error.starts_with(word))
     }
 
-    /// What came back if it happened, else what was asked.
+    /// Returns the value of the response if the call succeeded, and otherwise the value of the
+    /// request.
     #[must_use]
     pub fn value(&self) -> &'a Value {
         match self.end {
@@ -74,13 +75,14 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Where it begins among the lines.
+    /// Returns the index of the invocation.
     #[must_use]
     pub fn begins(&self) -> u64 {
         self.begin.index
     }
 
-    /// The line after which it takes effect no more: never, if its outcome is unknown.
+    /// Returns the index after which the call cannot take effect, or `u64::MAX` if the call is
+    /// indeterminate.
     #[must_use]
     pub fn ends(&self) -> u64 {
         match self.end {
@@ -89,30 +91,30 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Whether it certainly took effect before `other` began.
+    /// Returns whether this call definitely completed before `other` was invoked.
     #[must_use]
     pub fn precedes(&self, other: &Self) -> bool {
         self.ends() < other.begins()
     }
 
-    /// The level that it was served at, or that was asked for.
+    /// Returns the consistency level that was served, or otherwise the requested level.
     #[must_use]
     pub fn level(&self) -> Option<&'a str> {
         self.end.and_then(|end| end.mode.as_deref()).or(self.begin.mode.as_deref())
     }
 
-    /// Its lines.
+    /// Returns the history entries of this call.
     #[must_use]
     pub fn lines(&self) -> Vec<Entry> {
         [Some(self.begin), self.end].into_iter().flatten().cloned().collect()
     }
 }
 
-/// All calls of a history, in the order of their beginnings.
+/// Returns all calls of a history in invocation order.
 ///
 /// # Errors
-/// Names the line that ends nothing, or begins before its process had ended something else: such
-/// a history proves nothing.
+/// Returns an error that names the line if a completion has no matching invocation, or if a process
+/// invokes an operation before its previous operation has completed.
 pub fn calls(entries: &[Entry]) -> anyhow::Result<Vec<Call<'_>>> {
     let mut found: Vec<Call<'_>> = Vec::new();
     let mut open: BTreeMap<&str, usize> = BTreeMap::new();
@@ -121,24 +123,27 @@ pub fn calls(entries: &[Entry]) -> anyhow::Result<Vec<Call<'_>>> {
         if entry.kind == Kind::Invoke {
             if let Some(place) = open.insert(process, found.len()) {
                 let begun = found[place].begin.index;
-                bail!("line {line}: process {process} begins again before line {begun} has ended");
+                bail!(
+                    "line {line}: process {process} invoked an operation while line {begun} was \
+                     still pending"
+                );
             }
             found.push(Call { begin: entry, end: None });
             continue;
         }
         let Some(place) = open.remove(process) else {
-            bail!("line {line}: process {process} ends what it has not begun");
+            bail!("line {line}: process {process} has a completion without an invocation");
         };
         let call = &mut found[place];
         if call.begin.f != entry.f || call.begin.key != entry.key {
-            bail!("line {line}: process {process} ends another call than it began");
+            bail!("line {line}: the completion of process {process} does not match its invocation");
         }
         call.end = Some(entry);
     }
     Ok(found)
 }
 
-/// The calls of each key that do one of `functions`, in the order of their beginnings.
+/// Groups the calls whose function is in `functions` by key, in invocation order.
 #[must_use]
 pub fn by_key<'a>(calls: &[Call<'a>], functions: &[&str]) -> BTreeMap<&'a str, Vec<Call<'a>>> {
     let mut keys: BTreeMap<&str, Vec<Call<'_>>> = BTreeMap::new();
@@ -150,21 +155,21 @@ pub fn by_key<'a>(calls: &[Call<'a>], functions: &[&str]) -> BTreeMap<&'a str, V
     keys
 }
 
-/// The line at which final reads begin, if the history says so.
+/// Returns the index of the entry that marks the start of the final reads, if there is one.
 #[must_use]
 pub fn final_reads_begin(entries: &[Entry]) -> Option<u64> {
     let says = |entry: &&Entry| entry.process == NEMESIS && entry.f == crate::history::FINAL_READS;
     entries.iter().find(says).map(|entry| entry.index)
 }
 
-/// Numbers in a value: of one write, of several, or of none.
+/// Returns the write numbers in a value, which may be null, a number, or an array of numbers.
 ///
 /// # Errors
-/// If it is something else.
+/// Returns an error if the value has any other form.
 pub fn numbers(value: &Value) -> anyhow::Result<Vec<u64>> {
     let number = |value: &Value| match value.as_u64() {
         Some(number) => Ok(number),
-        None => bail!("{value} is no write's number"),
+        None => bail!("{value} is not a valid write number"),
     };
     match value {
         Value::Null => Ok(Vec::new()),

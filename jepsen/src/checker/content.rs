@@ -1,4 +1,4 @@
-//! Every byte that was read is one that was written (I5).
+//! The content checker. It verifies that every byte read is a byte that was written (I5).
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use super::call::{Call, calls};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// Whether reads returned whole bodies of the writes that they name.
+/// Checks that each read returned the complete body of the write that it identifies.
 ///
 /// # Errors
-/// If the history is none.
+/// Returns an error if the history is malformed.
 pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("content");
     let calls = calls(entries)?;
     let writes: BTreeMap<u64, &Call<'_>> = calls
         .iter()
         .filter(|call| !matches!(call.f(), "read" | "list"))
-        // A cas names what it replaces, and then what it puts.
+        // The value of a cas is `[old, new]`.
         .filter_map(|call| {
             let value = &call.begin.value;
             Some((value.as_u64().or_else(|| value.get(1)?.as_u64())?, call))
@@ -26,7 +26,7 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     for call in calls.iter().filter(|call| call.is_ok()) {
         let Some(end) = call.end else { continue };
         if let Some(error) = &end.error {
-            let what = format!("an answer is not what anybody wrote: {error}");
+            let what = format!("a response does not match any write: {error}");
             verdict.violate(Violation::of(call.key(), what, [call]));
             continue;
         }
@@ -38,7 +38,7 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
             if differs(write.begin.bytes.as_ref(), end.bytes.as_ref())
                 || differs(write.begin.sha.as_ref(), end.sha.as_ref())
             {
-                let what = "a read returned other bytes than the write that it names";
+                let what = "the body of a read differs from the body of the corresponding write";
                 verdict.violate(Violation::of(call.key(), what, [*write, call]));
             }
         }

@@ -1,14 +1,15 @@
-//! A counter that is added to by loops of read and conditional write: each value that is read
-//! lies between what was certainly added before and what may have been added by then.
+//! The counter checker, for counters that are updated with a read and a conditional write. Each
+//! read must lie between the sum of the definite additions and the sum of all possible additions at
+//! that time.
 
 use super::call::{Call, by_key};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// Whether every read of a counter lies within its bounds: `add` with a number, `read`.
+/// Checks that every `read` lies within the bounds set by the `add` operations.
 ///
 /// # Errors
-/// If a value is no number.
+/// Returns an error if a value is not a number.
 pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("counter");
     let calls = super::call::calls(entries)?;
@@ -20,8 +21,7 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
             let (least, most) = bounds(&calls, read)?;
             if !(least..=most).contains(&seen) {
                 let what = format!(
-                    "a read saw {seen}; what was added by then gives {least} at least and {most} \
-                     at most"
+                    "a read returned {seen}, but the additions so far allow only {least} to {most}"
                 );
                 verdict.violate(Violation::of(Some(key), what, [read]));
             }
@@ -51,5 +51,5 @@ fn bounds(calls: &[Call<'_>], read: &Call<'_>) -> anyhow::Result<(i64, i64)> {
 
 fn amount(call: &Call<'_>, value: &serde_json::Value) -> anyhow::Result<i64> {
     let amount = value.as_i64();
-    amount.ok_or_else(|| anyhow::anyhow!("line {}: {value} is no number", call.begins()))
+    amount.ok_or_else(|| anyhow::anyhow!("line {}: {value} is not a number", call.begins()))
 }

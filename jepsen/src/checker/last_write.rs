@@ -1,8 +1,8 @@
-//! Last write wins, at sloppy levels: in the end every node returns one and the same write, and
-//! none that a later one beats.
+//! The last-write-wins checker for sloppy consistency levels. In the final reads, every node must
+//! return the same write, and no acknowledged write may be newer than that write.
 //!
-//! Stamps order writes. Without them in the history a write certainly beats another if it began
-//! later than that one had ended by more than the clocks of nodes may differ.
+//! HLC timestamps order the writes. If the history has no timestamps, write A is definitely newer
+//! than write B only if A was invoked more than the maximum clock skew after B completed.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::register::{FUNCTIONS, Past, Told, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// Whether keys converge to their last write, if clocks differ by `skew` at most.
+/// Checks that every key converges to its last write, given a maximum clock skew of `skew`.
 ///
 /// # Errors
-/// If the history cannot be read as one of registers.
+/// Returns an error if the history is not a valid register history.
 pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("last write wins");
     let calls = calls(entries)?;
@@ -37,18 +37,19 @@ pub fn check(entries: &[Entry], skew: Duration) -> anyhow::Result<Verdict> {
         lost += lost_to_concurrent(&past, &finals);
     }
     if keys == 0 {
-        verdict.doubt("nothing was written or read");
+        verdict.doubt("the history has no reads or writes");
     }
     if unread > 0 {
-        verdict.doubt(format!("{unread} keys were written and not read at the end"));
+        verdict.doubt(format!("written keys without a final read: {unread}"));
     }
     verdict.figure("keys", keys);
-    verdict.figure("keys that changed to an unknown write while they were read", late);
+    verdict.figure("keys that changed to an indeterminate write during the final reads", late);
     verdict.figure("acknowledged writes that lost to concurrent ones", lost);
     Ok(verdict)
 }
 
-/// Reads after the mark, or else after all writes of the key.
+/// Returns the reads after the final-reads marker. Without a marker, returns the reads after the
+/// last write of the key.
 fn final_reads<'a>(past: &Past<'a>, marked: Option<u64>) -> Vec<Told<'a>> {
     let last_line = |write: &Told<'_>| write.call.end.map_or(u64::MAX, |end| end.index);
     let settled = past.writes.iter().map(last_line).max().unwrap_or(0);
@@ -67,7 +68,8 @@ fn check_read<'a>(past: &Past<'a>, read: &Told<'a>, skew: Duration) -> Option<Vi
             && source.is_none_or(|source| beats(write, source, skew))
     })?;
     let what = format!(
-        "in the end a read saw {}, though {} was acknowledged and certainly stamped later",
+        "a final read returned {}, although {} was acknowledged and definitely has a later \
+         timestamp",
         describe(read.content),
         describe(better.content),
     );
@@ -76,7 +78,7 @@ fn check_read<'a>(past: &Past<'a>, read: &Told<'a>, skew: Duration) -> Option<Vi
     Some(Violation::of(Some(past.key), what, &calls))
 }
 
-/// Whether the acknowledged `write` certainly has the greater stamp.
+/// Returns whether the acknowledged `write` definitely has a greater timestamp than `other`.
 fn beats(write: &Told<'_>, other: &Told<'_>, skew: Duration) -> bool {
     if let (Some(one), Some(other)) = (stamp(&write.call), stamp(&other.call)) {
         return one > other;
@@ -86,15 +88,15 @@ fn beats(write: &Told<'_>, other: &Told<'_>, skew: Duration) -> bool {
     ended.is_some_and(|ended| write.call.begin.time > ended.saturating_add(skew))
 }
 
-/// A stamp as it is printed, `milliseconds.count-node`, so that it can be compared.
+/// Parses a timestamp of the form `milliseconds.count-node` into a comparable tuple.
 fn stamp<'a>(call: &Call<'a>) -> Option<(u64, u64, &'a str)> {
     let (time, node) = call.end?.ts.as_deref()?.split_once('-')?;
     let (millis, count) = time.split_once('.')?;
     Some((millis.parse().ok()?, count.parse().ok()?, node))
 }
 
-/// Final reads of one key see one content. It may change to that of a write whose outcome is not
-/// known, which a read may complete; how often is returned.
+/// Checks that the final reads of one key agree. The value may change to that of an indeterminate
+/// write, because a read can complete such a write. Returns the number of these changes.
 fn check_same<'a>(past: &Past<'a>, finals: &[Told<'a>], verdict: &mut Verdict) -> usize {
     let mut completed = 0;
     for pair in finals.windows(2).filter(|pair| pair[0].content != pair[1].content) {
@@ -105,7 +107,7 @@ fn check_same<'a>(past: &Past<'a>, finals: &[Told<'a>], verdict: &mut Verdict) -
             continue;
         }
         let what = format!(
-            "in the end one read saw {} and another {}",
+            "the final reads disagree: one returned {} and another returned {}",
             describe(before.content),
             describe(after.content)
         );

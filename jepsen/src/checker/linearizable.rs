@@ -1,6 +1,6 @@
-//! Linearizability, key by key (Herlihy and Wing, 1990): there is an order of all calls in which
-//! each saw what the one before left behind, and in which a call that ended before another began
-//! comes first. What `strong` promises; `strict` does not.
+//! The per-key linearizability checker (Herlihy and Wing, 1990). It searches for a total order of
+//! the calls that respects real-time order and in which each call observes the result of the
+//! previous calls. The level `strong` guarantees linearizability, but `strict` does not.
 
 use super::call::{Call, by_key};
 use super::register::{self, Action, describe};
@@ -9,16 +9,16 @@ use super::witness::shorten;
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// States that the search of one key may enter; each takes some 30 bytes.
+/// Maximum number of search states per key. Each state uses about 30 bytes.
 const STATES_MAX: usize = 4_000_000;
 
-/// States that each search for a shorter witness may enter.
+/// Maximum number of states for each search that minimizes a witness.
 const WITNESS_STATES_MAX: usize = 100_000;
 
-/// Whether each key is a linearizable register.
+/// Checks that each key is a linearizable register.
 ///
 /// # Errors
-/// If the history cannot be read as one of registers.
+/// Returns an error if the history is not a valid register history.
 pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("linearizable register");
     let calls = super::call::calls(entries)?;
@@ -33,7 +33,10 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
         match searched.found {
             Found::Order => {}
             Found::Unknown => {
-                verdict.doubt(format!("{key}: {} calls are too many to order", steps.len()));
+                verdict.doubt(format!(
+                    "{key}: the search reached its state limit with {} calls",
+                    steps.len()
+                ));
             }
             Found::None => {
                 let line = first_without(&steps, STATES_MAX);
@@ -45,25 +48,25 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
         }
     }
     if operations == 0 {
-        verdict.doubt("there is no call of a register");
+        verdict.doubt("the history has no register operations");
     }
     verdict.figure("keys", keys.len());
     verdict.figure("calls", operations);
-    verdict.figure("of unknown outcome", uncertain);
+    verdict.figure("indeterminate", uncertain);
     verdict.figure("states", states);
     Ok(verdict)
 }
 
-/// The calls that say something, and what they say.
+/// Returns the calls that constrain the register, together with their search operations.
 ///
 /// # Errors
-/// If a value is no register's.
+/// Returns an error if a value is not a valid register value.
 pub fn operations_of<'a>(calls: &[Call<'a>]) -> anyhow::Result<(Vec<Call<'a>>, Vec<Operation>)> {
     let mut kept = Vec::new();
     let mut operations = Vec::new();
     for call in calls {
         if let Some(action) = register::action(call)? {
-            // A missed condition was looked at when the answer came, like a read.
+            // A failed precondition is an observation made before the response, like a read.
             kept.push(*call);
             operations.push(Operation { begins: call.begins(), ends: call.ends(), action });
         }
@@ -75,15 +78,17 @@ fn explain(shown: &[Call<'_>], line: u64) -> String {
     let last = shown.iter().find(|call| call.ends() == line);
     let saw = last.and_then(|call| register::action(call).ok().flatten());
     let answer = match saw {
-        Some(Action::Read(seen)) => format!("a read that saw {}", describe(seen)),
+        Some(Action::Read(seen)) => format!("a read that returned {}", describe(seen)),
         Some(Action::Swap(old, _)) => format!("a cas that replaced {}", describe(old)),
         Some(Action::Unlike(old)) => format!("a cas that did not find {}", describe(old)),
-        Some(Action::Remove(old)) => format!("a deletion of {} or of nothing", describe(old)),
+        Some(Action::Remove(old)) => {
+            format!("a conditional delete of {} or of an absent key", describe(old))
+        }
         Some(Action::Write(new)) => format!("the write of {}", describe(new)),
-        None => "an answer".to_owned(),
+        None => "a completion".to_owned(),
     };
     format!(
-        "no order of these {} calls explains them all; up to line {line}, {answer}, there was one",
+        "the history stops being linearizable at line {line}, {answer} (calls in the witness: {})",
         shown.len()
     )
 }

@@ -1,4 +1,5 @@
-//! Lists show what was acknowledged before they began, once, in order, and nothing else.
+//! The listing checker. A listing must contain each key that was acknowledged before the listing
+//! began, exactly once and in sorted order, and no key that cannot exist.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +12,14 @@ use crate::history::Entry;
 
 const WRITES: [&str; 5] = ["write", "cas", "mpu-complete", "add", "delete"];
 
-/// Whether every `list` (key: the prefix, value: the keys that were shown) is right.
+/// Checks every `list` operation. The key of the operation is the prefix, and its value is the
+/// array of returned keys.
 ///
-/// `stale` says whether a list may lag behind, as at sloppy levels: what was never written must
-/// not show, nor a key twice, at any level.
+/// `stale` specifies whether a listing may be stale, as at sloppy levels. Duplicate keys and keys
+/// that were never written are violations at every level.
 ///
 /// # Errors
-/// If a list's value is no array of keys.
+/// Returns an error if the value of a listing is not an array of keys.
 pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("list after put");
     let calls = calls(entries)?;
@@ -46,18 +48,18 @@ pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
         }
     }
     if lists == 0 {
-        verdict.doubt("nothing was listed");
+        verdict.doubt("the history has no successful listing");
     }
     verdict.figure("lists", lists);
-    verdict.figure("keys shown", shown_keys);
-    verdict.figure("late", late);
+    verdict.figure("keys listed", shown_keys);
+    verdict.figure("stale", late);
     Ok(verdict)
 }
 
-/// What a list shows or leaves out wrongly.
+/// A key that a listing wrongly includes or omits.
 struct Wrong {
     violation: Violation,
-    /// Whether a list that merely lags behind could be so.
+    /// Whether staleness alone can explain the anomaly.
     is_late: bool,
 }
 
@@ -70,7 +72,9 @@ fn tell(wrong: Option<Wrong>, stale: Stale, verdict: &mut Verdict, late: &mut us
 }
 
 fn names<'a>(list: &Call<'a>) -> anyhow::Result<Vec<&'a str>> {
-    let wrong = || anyhow::anyhow!("line {}: a list's value is no array of keys", list.begins());
+    let wrong = || {
+        anyhow::anyhow!("line {}: the value of a listing is not an array of keys", list.begins())
+    };
     let shown = list.value().as_array().ok_or_else(wrong)?;
     shown.iter().map(|name| name.as_str().ok_or_else(wrong)).collect()
 }
@@ -79,30 +83,30 @@ fn check_order(list: &Call<'_>, shown: &[&str], verdict: &mut Verdict) {
     let prefix = list.key().unwrap_or_default();
     for pair in shown.windows(2).filter(|pair| pair[0] >= pair[1]) {
         let what = if pair[0] == pair[1] {
-            format!("a list shows {} twice", pair[0])
+            format!("a listing contains {} twice", pair[0])
         } else {
-            format!("a list shows {} before {}", pair[0], pair[1])
+            format!("a listing is unsorted: {} comes before {}", pair[0], pair[1])
         };
         verdict.violate(Violation::of(Some(pair[1]), what, [list]));
     }
     for name in shown.iter().filter(|name| !name.starts_with(prefix)) {
-        let what = format!("a list of {prefix} shows {name}");
+        let what = format!("a listing of prefix {prefix} contains {name}");
         verdict.violate(Violation::of(Some(name), what, [list]));
     }
 }
 
 fn invented(name: &str, list: &Call<'_>, calls: &[Call<'_>]) -> Wrong {
-    let what = format!("a list shows {name}, which nobody can have written by then");
+    let what = format!("a listing contains {name}, which cannot have been written by then");
     let violation = Violation::of(Some(name), what, calls.iter().chain([list]));
     Wrong { violation, is_late: false }
 }
 
-/// Whether a call leaves nothing behind.
+/// Returns whether a call deletes its key.
 fn deletes(call: &Call<'_>) -> bool {
     call.f() == "delete" || call.f() == "cas" && call.begin.value.get(1).is_some_and(Value::is_null)
 }
 
-/// What happened to one key.
+/// The writes and deletes of one key.
 struct Key<'a> {
     name: &'a str,
     puts: Vec<Call<'a>>,
@@ -117,7 +121,7 @@ impl<'a> Key<'a> {
         Self { name, puts, deletes, denied }
     }
 
-    /// Why `list` had to show this key, if it had to.
+    /// Returns an anomaly if `list`, which omits this key, was required to contain it.
     fn must_show(&self, list: &Call<'a>) -> Option<Wrong> {
         let acknowledged = self.puts.iter().filter(|put| put.is_ok() && put.precedes(list));
         let put = acknowledged.max_by_key(|put| put.begins())?;
@@ -127,13 +131,13 @@ impl<'a> Key<'a> {
         }
         let name = self.name;
         let what = format!(
-            "a list leaves {name} out, which was put and acknowledged before the list began, and \
-             not deleted since"
+            "a listing omits {name}, which was acknowledged before the listing began and was not \
+             deleted since"
         );
         Some(Wrong { violation: Violation::of(Some(name), what, [put, list]), is_late: true })
     }
 
-    /// Why `list` must not show this key, if it must not.
+    /// Returns an anomaly if `list`, which contains this key, was required to omit it.
     fn must_not_show(&self, list: &Call<'a>) -> Option<Wrong> {
         let by_then = || self.puts.iter().filter(|put| put.begins() < list.ends());
         if by_then().next().is_none() {
@@ -148,8 +152,8 @@ impl<'a> Key<'a> {
         }
         let name = self.name;
         let what = format!(
-            "a list shows {name}, whose delete was acknowledged before the list began, and which \
-             was not put since"
+            "a listing contains {name}, although its delete was acknowledged before the listing \
+             began and it was not written again"
         );
         let violation = Violation::of(Some(name), what, [last, delete, list]);
         Some(Wrong { violation, is_late: true })

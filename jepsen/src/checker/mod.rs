@@ -1,10 +1,11 @@
-//! Whether a history keeps what the store promises: pure functions over its lines.
+//! Checkers: pure functions that verify a history against the store's guarantees.
 //!
 //! # Invariants
-//! 1. What is reported violates the promise under *every* reading of the unknown outcomes.
-//! 2. Order is that of the history's lines, never of a node's clock: a call comes before another
-//!    only if its answer stands above the other's beginning.
-//! 3. A check that could not be made is [`Finding::Unknown`], never [`Finding::Holds`].
+//! 1. A reported violation is a violation under *every* possible outcome of the indeterminate
+//!    operations.
+//! 2. The order of history entries defines real-time order; node clocks are never used. One call
+//!    precedes another only if its completion comes before the other's invocation.
+//! 3. A check that could not be performed yields [`Finding::Unknown`], never [`Finding::Holds`].
 
 pub mod call;
 pub mod content;
@@ -26,51 +27,51 @@ use serde::Serialize;
 
 use crate::history::Entry;
 
-/// Violations that a verdict shows; it counts all of them.
+/// Maximum number of violations that a verdict stores. All violations are counted.
 const SHOWN_MAX: usize = 50;
 
-/// What a checker found.
+/// The result of a checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Finding {
-    /// The promise was kept, and the history could have shown otherwise.
+    /// The guarantee holds, and the history had enough data to reveal a violation.
     Holds,
-    /// It was broken.
+    /// The guarantee was violated.
     Violated,
-    /// The history does not tell.
+    /// The history is inconclusive.
     Unknown,
 }
 
-/// One breach of a promise.
+/// One violation of a guarantee.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Violation {
-    /// Of which key.
+    /// The affected key.
     pub key: Option<String>,
-    /// What happened, for people.
+    /// A human-readable description.
     pub what: String,
-    /// The lines that prove it, as few as were found, in their order.
+    /// The smallest set of entries found that demonstrates the violation, in history order.
     pub witness: Vec<Entry>,
 }
 
-/// What one checker says of one history.
+/// The verdict of one checker on one history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Verdict {
-    /// Which promise.
+    /// The name of the checker.
     pub checker: &'static str,
-    /// Whether it was kept.
+    /// The overall result.
     pub finding: Finding,
-    /// The first breaches.
+    /// The first violations found.
     pub violations: Vec<Violation>,
-    /// How many there were.
+    /// The total number of violations.
     pub violated: usize,
-    /// Why it is unknown, in whole or in part.
+    /// The reasons why the result is fully or partly inconclusive.
     pub doubts: Vec<String>,
-    /// What else was counted, in reading order.
+    /// Statistics as (name, value) pairs, in display order.
     pub figures: Vec<(String, String)>,
 }
 
 impl Verdict {
-    /// A verdict that nothing speaks against yet.
+    /// Creates a verdict with no violations.
     #[must_use]
     pub const fn new(checker: &'static str) -> Self {
         Self {
@@ -83,7 +84,7 @@ impl Verdict {
         }
     }
 
-    /// Notes a breach.
+    /// Records a violation.
     pub fn violate(&mut self, violation: Violation) {
         self.finding = Finding::Violated;
         self.violated += 1;
@@ -92,7 +93,7 @@ impl Verdict {
         }
     }
 
-    /// Notes that something could not be told. What is violated stays so.
+    /// Records a reason why the check is inconclusive. An existing violation takes precedence.
     pub fn doubt(&mut self, why: impl Into<String>) {
         if self.finding == Finding::Holds {
             self.finding = Finding::Unknown;
@@ -100,14 +101,14 @@ impl Verdict {
         self.doubts.push(why.into());
     }
 
-    /// Notes a figure.
+    /// Records a statistic.
     pub fn figure(&mut self, name: &str, value: impl ToString) {
         self.figures.push((name.to_owned(), value.to_string()));
     }
 }
 
 impl Violation {
-    /// A breach that these calls prove.
+    /// Creates a violation with `calls` as its witness.
     #[must_use]
     pub fn of<'a>(
         key: Option<&str>,

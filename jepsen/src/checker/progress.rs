@@ -1,4 +1,5 @@
-//! Availability: once faults are over every request succeeds, within a time that is stated.
+//! The availability checker. Every request must succeed once a given time has passed since the last
+//! fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,25 +8,25 @@ use super::call::calls;
 use super::{Verdict, Violation};
 use crate::history::{Entry, FINAL_READS, NEMESIS};
 
-/// A fault, from where it begins to where it ends.
+/// The interval of one fault in a history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// What it is called.
+    /// The name of the fault.
     pub name: String,
-    /// The node that it strikes, if it is one.
+    /// The affected node, if the fault targets a single node.
     pub node: Option<usize>,
-    /// When it begins, in nanoseconds.
+    /// The start time in nanoseconds.
     pub begins: u64,
-    /// When it ends; nothing if that is not told.
+    /// The end time in nanoseconds, or `None` if the history does not record it.
     pub ends: Option<u64>,
-    /// What else the nemesis said of it as it began.
+    /// The details that the nemesis recorded at the start.
     pub about: serde_json::Value,
-    /// What it said as the fault ended; null if nothing.
+    /// The details that the nemesis recorded at the end, or null.
     pub came: serde_json::Value,
 }
 
-/// The faults of a history, in the order of their beginnings. What the nemesis tells without a
-/// phase happened at one moment.
+/// Returns the faults of a history, ordered by start time. A nemesis entry without a phase is an
+/// instantaneous fault.
 #[must_use]
 pub fn faults(entries: &[Entry]) -> Vec<Fault> {
     let mut found: Vec<Fault> = Vec::new();
@@ -61,27 +62,31 @@ pub fn faults(entries: &[Entry]) -> Vec<Fault> {
     found
 }
 
-/// What owners say who vote in a later electorate than they were asked in. A node whose folder was lost
-/// begins one when it is to vote again, some time after it is back; a write that is under way in that
-/// moment may have come to this node alone, and nobody can say what becomes of it.
+/// Error texts of a replica that votes in a newer voter configuration than the request, from
+/// current and from older binaries.
+///
+/// A node that lost its data directory creates a new voter configuration to regain its vote, some
+/// time after it restarts. A write in flight at that moment may have reached only this node, so its
+/// outcome is indeterminate.
 const RE_ENTRY: &str = "votes in a later electorate";
 
-/// The members at the end, if the history tells them: others need not serve.
+/// Returns the final members if the history records them. Other nodes do not have to serve
+/// requests.
 fn members(entries: &[Entry]) -> Option<BTreeSet<usize>> {
     let told = entries.iter().rfind(|entry| entry.process == NEMESIS && entry.f == FINAL_READS)?;
     let members = told.value.get("members")?.as_array()?.iter();
     Some(members.filter_map(|node| usize::try_from(node.as_u64()?).ok()).collect())
 }
 
-/// Whether every request that began later than `within` after the last fault was served.
+/// Checks that the store served every request invoked more than `within` after the last fault.
 ///
 /// # Errors
-/// If the history is none.
+/// Returns an error if the history is malformed.
 pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("progress");
     let faults = faults(entries);
     for fault in faults.iter().filter(|fault| fault.ends.is_none()) {
-        verdict.doubt(format!("the fault {} does not end", fault.name));
+        verdict.doubt(format!("fault {} has no recorded end", fault.name));
     }
     let over = faults.iter().map(|fault| fault.ends.unwrap_or(u64::MAX)).max();
     let within = u64::try_from(within.as_nanos()).unwrap_or(u64::MAX);
@@ -96,13 +101,13 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
         if call.was_served() {
             *served.entry(call.begin.node.unwrap_or(0)).or_default() += 1;
         } else {
-            let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no answer");
+            let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no response");
             if error.contains(RE_ENTRY) {
                 overtaken += 1;
                 continue;
             }
             let after = (call.begin.time - over.unwrap_or(0)) / 1_000_000;
-            let what = format!("{after} ms after the last fault a request failed: {error}");
+            let what = format!("a request failed {after} ms after the last fault: {error}");
             verdict.violate(Violation::of(call.key(), what, [call]));
         }
     }
@@ -110,14 +115,14 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
         nodes.iter().filter(|node| !served.contains_key(node)).map(usize::to_string).collect();
     if asked == 0 || !silent.is_empty() {
         verdict.doubt(format!(
-            "{asked} requests began later than that; none was served by nodes [{}]",
+            "nodes [{}] served no request after the recovery period (total requests: {asked})",
             silent.join(", ")
         ));
     }
     verdict.figure("requests after the faults", asked);
-    verdict.figure("of these served", served.values().sum::<usize>());
+    verdict.figure("served", served.values().sum::<usize>());
     if overtaken > 0 {
-        verdict.figure("in doubt as a node got its vote back", overtaken);
+        verdict.figure("indeterminate while a node regained its vote", overtaken);
     }
     Ok(verdict)
 }

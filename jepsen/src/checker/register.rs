@@ -1,4 +1,4 @@
-//! A key as a register: what its calls wrote and saw.
+//! The register model. It interprets the calls on one key as reads and writes of a register.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +9,31 @@ use super::Violation;
 use super::call::Call;
 use crate::history::Kind;
 
-/// What a key holds: a write's number, or nothing.
+/// The value of a register: a write number, or `None` if the key is absent.
 pub type Content = Option<u64>;
 
-/// What calls of a register are called.
+/// The function names of register operations.
 pub const FUNCTIONS: [&str; 5] = ["read", "write", "cas", "delete", "mpu-complete"];
 
-/// What a call did to its register, or saw of it.
+/// The effect or observation of a call on its register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// It saw this.
+    /// The call read this value.
     Read(Content),
-    /// It put this.
+    /// The call wrote this value.
     Write(Content),
-    /// It saw the one and put the other.
+    /// A successful compare-and-swap from the first value to the second.
     Swap(Content, Content),
-    /// It saw something else than this.
+    /// A failed compare-and-swap, which observed any value other than this one.
     Unlike(Content),
-    /// It saw this or nothing, and left nothing: S3 answers a deletion with a condition alike, whether it
-    /// deleted something or there was nothing to delete.
+    /// A conditional delete that found either this value or no value, and left the key absent. S3
+    /// returns the same response in both cases.
     Remove(Content),
 }
 
 impl Action {
-    /// What the register holds afterwards, if it held `before` and this can be done then.
+    /// Returns the new value of a register that held `before`, or `None` if the action is
+    /// impossible in that state.
     #[must_use]
     pub fn apply(self, before: Content) -> Option<Content> {
         match self {
@@ -44,7 +45,7 @@ impl Action {
         }
     }
 
-    /// What it leaves behind.
+    /// Returns the value that the action writes, if any.
     #[must_use]
     pub const fn written(self) -> Option<Content> {
         match self {
@@ -54,7 +55,7 @@ impl Action {
         }
     }
 
-    /// The content whose being there, or not, it tells of.
+    /// Returns the value that the action compares the register with, if any.
     #[must_use]
     pub const fn asks_for(self) -> Option<Content> {
         match self {
@@ -66,7 +67,7 @@ impl Action {
         }
     }
 
-    /// What it saw, if that is certain.
+    /// Returns the value that the action definitely observed, if any.
     #[must_use]
     pub const fn seen(self) -> Option<Content> {
         match self {
@@ -76,10 +77,11 @@ impl Action {
     }
 }
 
-/// What a call did, or may have done; nothing if it certainly did nothing and says nothing.
+/// Returns the action that a call performed or may have performed. Returns `None` if the call had
+/// no effect and observed nothing.
 ///
 /// # Errors
-/// If its value is not that of a register.
+/// Returns an error if the call's value is not a valid register value.
 pub fn action(call: &Call<'_>) -> anyhow::Result<Option<Action>> {
     let action = match (call.f(), call.outcome()) {
         ("read", Kind::Ok) if call.end.is_some_and(|end| end.error.is_some()) => return Ok(None),
@@ -91,7 +93,7 @@ pub fn action(call: &Call<'_>) -> anyhow::Result<Option<Action>> {
         ("delete", _) => Action::Write(None),
         ("cas", _) => {
             let (old, new) = swap(call, &call.begin.value)?;
-            // The key-value API takes a context, and answers success only if it deleted that very value.
+            // A key-value delete with a context succeeds only if it deleted exactly that value.
             let is_exact = new.is_some() || call.begin.context.is_some();
             if is_exact { Action::Swap(old, new) } else { Action::Remove(old) }
         }
@@ -105,7 +107,7 @@ fn content(call: &Call<'_>, value: &Value) -> anyhow::Result<Content> {
         Value::Null => Ok(None),
         value => match value.as_u64() {
             Some(number) => Ok(Some(number)),
-            None => bail!("line {}: {value} is no register's content", call.begins()),
+            None => bail!("line {}: {value} is not a valid register value", call.begins()),
         },
     }
 }
@@ -113,39 +115,40 @@ fn content(call: &Call<'_>, value: &Value) -> anyhow::Result<Content> {
 fn swap(call: &Call<'_>, value: &Value) -> anyhow::Result<(Content, Content)> {
     match value.as_array().map(Vec::as_slice) {
         Some([old, new]) => Ok((content(call, old)?, content(call, new)?)),
-        _ => bail!("line {}: {value} is not what a cas expects and puts", call.begins()),
+        _ => bail!("line {}: {value} is not a valid [old, new] pair for a cas", call.begins()),
     }
 }
 
-/// A call and the content that it wrote or saw.
+/// A call and the value that it wrote or read.
 #[derive(Clone, Copy, Debug)]
 pub struct Told<'a> {
     /// The call.
     pub call: Call<'a>,
-    /// The content.
+    /// The value written or read.
     pub content: Content,
 }
 
-/// All that was done to one key, for checkers that ask which write a read saw.
+/// The history of one key, indexed so that checkers can find the write that a read observed.
 #[derive(Debug)]
 pub struct Past<'a> {
     /// The key.
     pub key: &'a str,
-    /// What may have been written, in the order of the beginnings.
+    /// Successful and indeterminate writes, in invocation order.
     pub writes: Vec<Told<'a>>,
-    /// What was read, likewise.
+    /// Successful reads, in invocation order.
     pub reads: Vec<Told<'a>>,
-    /// Writes that were answered as certainly not done.
+    /// Writes that definitely failed.
     pub denied: Vec<Told<'a>>,
-    /// For each content the beginnings of its writes, and which of those until there ended last.
+    /// The writes of each value, in invocation order. Each element holds the invocation index and
+    /// the position of the write that completed last among the writes so far.
     sources: BTreeMap<Content, Vec<(u64, usize)>>,
 }
 
 impl<'a> Past<'a> {
-    /// What these calls did to `key`.
+    /// Builds the history of `key` from its calls.
     ///
     /// # Errors
-    /// If a value is no register's.
+    /// Returns an error if a value is not a valid register value.
     pub fn of(key: &'a str, calls: &[Call<'a>]) -> anyhow::Result<Self> {
         let (mut writes, mut reads, mut denied) = (Vec::new(), Vec::new(), Vec::new());
         for &call in calls {
@@ -171,9 +174,10 @@ impl<'a> Past<'a> {
         Ok(Self { key, writes, reads, denied, sources })
     }
 
-    /// The write that `read` saw: of several that it may be, the one that ended last. Nothing if
-    /// nobody can have written that by then; for an absent content this means that the key was
-    /// as it began.
+    /// Returns the write that `read` observed. Among several candidates, returns the write that
+    /// completed last. Returns `None` if no write of that value was invoked before the read
+    /// completed. For a read of an absent key, `None` means that the read observed the initial
+    /// state.
     #[must_use]
     pub fn source(&self, read: &Told<'_>) -> Option<&Told<'a>> {
         let same = self.sources.get(&read.content)?;
@@ -182,7 +186,7 @@ impl<'a> Past<'a> {
         self.writes.get(*last)
     }
 
-    /// Why nobody can have written what `read` saw, if so.
+    /// Returns a violation if no write can explain the value of `read`.
     #[must_use]
     pub fn invented(&self, read: &Told<'a>) -> Option<Violation> {
         read.content?;
@@ -192,11 +196,11 @@ impl<'a> Past<'a> {
         let same = |write: &&Told<'_>| write.content == read.content;
         let saw = describe(read.content);
         let (what, other) = if let Some(denied) = self.denied.iter().find(same) {
-            (format!("a read saw {saw}, which was answered as certainly not done"), Some(denied))
+            (format!("a read returned {saw}, which the store had reported as failed"), Some(denied))
         } else if let Some(later) = self.writes.iter().find(same) {
-            (format!("a read saw {saw} before it was begun"), Some(later))
+            (format!("a read returned {saw} before that write was invoked"), Some(later))
         } else {
-            (format!("a read saw {saw}, which was never written to this key"), None)
+            (format!("a read returned {saw}, which was never written to this key"), None)
         };
         let calls: Vec<Call<'_>> =
             other.map(|other| other.call).into_iter().chain([read.call]).collect();
@@ -204,7 +208,7 @@ impl<'a> Past<'a> {
     }
 }
 
-/// A content in words.
+/// Formats a register value for messages.
 #[must_use]
 pub fn describe(content: Content) -> String {
     content.map_or_else(|| "nothing".to_owned(), |number| format!("write {number}"))

@@ -1,40 +1,43 @@
-//! What `strict` and `all` promise today: reads see acknowledged writes.
+//! The regular register checker. It verifies the guarantee of `strict` and `all`: reads observe
+//! acknowledged writes.
 //!
-//! Lamport's *regular* register ("On Interprocess Communication", 1986) for several writers: a
-//! read returns a write that no acknowledged write certainly came after and ended before the
-//! read began, or one that was under way, or one of unknown outcome. It is less than
-//! linearizable: while a write is under way one read may see it and a later one not yet, because
-//! a read answers before it has brought what it found to a majority. Such inversions are counted,
-//! and no violation.
+//! The model is Lamport's *regular* register ("On Interprocess Communication", 1986) with multiple
+//! writers. A read may return a concurrent write, an indeterminate write, or any write that was not
+//! definitely overwritten by an acknowledged write before the read began.
+//!
+//! This model is weaker than linearizability. While a write is in flight, one read may observe it
+//! and a later read may not, because a read responds before it has repaired a majority. The checker
+//! counts these inversions but does not report them as violations.
 
 use super::call::by_key;
 use super::register::{FUNCTIONS, Past, Told, describe};
 use super::{Verdict, Violation};
 use crate::history::Entry;
 
-/// What stale reads are held to be.
+/// The policy for stale reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stale {
-    /// A breach, and so is what was seen and then not, as at `strong`.
+    /// Stale reads and read inversions are violations, as at `strong`.
     Inversion,
-    /// A breach, as at `strict` and `all`.
+    /// Stale reads are violations, as at `strict` and `all`.
     Violation,
-    /// A figure, as at sloppy levels. Content that nobody wrote is a breach at every level.
+    /// Stale reads are only counted, as at sloppy levels. A value that was never written is a
+    /// violation at every level.
     Counted,
 }
 
 impl Stale {
-    /// Whether a stale read is a breach.
+    /// Returns whether a stale read is a violation.
     #[must_use]
     pub const fn is_breach(self) -> bool {
         matches!(self, Self::Inversion | Self::Violation)
     }
 }
 
-/// Whether reads see acknowledged writes, and nothing that was not written.
+/// Checks that reads observe acknowledged writes and never return a value that was not written.
 ///
 /// # Errors
-/// If the history cannot be read as one of registers.
+/// Returns an error if the history is not a valid register history.
 pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("regular register");
     let calls = super::call::calls(entries)?;
@@ -44,13 +47,13 @@ pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
         Key(Past::of(key, calls)?).check(stale, &mut verdict, &mut counts);
     }
     if counts.reads == 0 {
-        verdict.doubt("no read was answered");
+        verdict.doubt("the history has no successful read");
     }
     verdict.figure("keys", keys.len());
     verdict.figure("reads", counts.reads);
     verdict.figure("stale reads", counts.stale);
-    verdict.figure("inversions of reads", counts.inversions);
-    verdict.figure("acknowledged writes that no later read would have missed", counts.unread);
+    verdict.figure("read inversions", counts.inversions);
+    verdict.figure("acknowledged writes without a later read", counts.unread);
     Ok(verdict)
 }
 
@@ -96,7 +99,7 @@ impl<'a> Key<'a> {
 
     fn stale(&self, read: &Told<'a>, source: Option<&Told<'a>>, newer: &Told<'a>) -> Violation {
         let what = format!(
-            "a read saw {}, though {} was written after that and acknowledged before the read began",
+            "a read returned {}, although the later {} was acknowledged before the read began",
             describe(read.content),
             describe(newer.content),
         );
@@ -105,9 +108,10 @@ impl<'a> Key<'a> {
     }
 }
 
-/// Writes that were known of at some line: which of them began last?
+/// An index that finds the most recently invoked write among the writes known at a given line.
 struct Ended<'w, 'a> {
-    /// (known from, the greatest beginning of those known by then, whose), in that order.
+    /// Sorted tuples of (line from which a write is known, latest invocation among the writes known
+    /// by then, the write with that invocation).
     known: Vec<(u64, u64, &'w Told<'a>)>,
 }
 
@@ -128,7 +132,8 @@ impl<'w, 'a> Ended<'w, 'a> {
         Self { known }
     }
 
-    /// A write known before line `line` that began after line `ends`, or at all.
+    /// Returns a write that was known before `line` and invoked after line `ends`. If `ends` is
+    /// `None`, any invocation qualifies.
     fn begun_after(&self, ends: Option<u64>, line: u64) -> Option<&'w Told<'a>> {
         let before = self.known.partition_point(|(known, _, _)| *known < line);
         let (_, begins, write) = self.known.get(before.checked_sub(1)?)?;

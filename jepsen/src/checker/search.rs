@@ -1,46 +1,49 @@
-//! The search for an order of one register's operations that explains what they saw (Wing and
-//! Gong, "Testing and verifying concurrent objects", 1993, with the memory of Lowe, "Testing for
+//! The linearization search for one register. It implements the algorithm of Wing and Gong
+//! ("Testing and verifying concurrent objects", 1993) with the memoization of Lowe ("Testing for
 //! linearizability", 2017).
 //!
-//! An operation is chosen among those that begin before the first answer that is still to come;
-//! if an answer is reached whose operation was not chosen, the last choice was wrong. What was
-//! chosen already, and the content it led to, is remembered, so that no such state is entered
-//! twice. A state is remembered as 128 bits that every operation in it has a share in: that
-//! two states share them is less likely than that the machine errs.
+//! Each step chooses one of the operations that were invoked before the earliest pending
+//! completion. If the search reaches the completion of an operation that it has not chosen, it
+//! backtracks. A state consists of the set of chosen operations and the register value, and the
+//! search visits each state only once. States are stored as 128-bit hashes, so a collision is less
+//! likely than a hardware error.
 //!
-//! Five things are without loss, and keep the search short:
-//! 1. What only sees is chosen as soon as it can be, and never taken back for something else.
-//! 2. So is a write of what nobody sees, where nobody who is left sees what it replaces.
-//! 3. A content is not replaced while somebody must still see it and nobody can put it again.
-//! 4. An uncertain change is chosen only right before what sees it, or sees something else than
-//!    what was there.
-//! 5. Of uncertain changes that do the same, the one that began first is chosen first. All contents
-//!    that nobody asks for are the same.
+//! Five pruning rules shorten the search without losing any solution:
+//! 1. A read-only operation is chosen as soon as possible, and no alternative is tried.
+//! 2. The same applies to a write of an unobserved value if no remaining operation observes the
+//!    current value.
+//! 3. A value is not overwritten while a remaining operation must observe it and no remaining
+//!    operation can write it again.
+//! 4. An indeterminate write is chosen only directly before an operation that observes it, or that
+//!    observes a change from the previous value.
+//! 5. Equivalent indeterminate writes are chosen in invocation order. All values that no operation
+//!    refers to are equivalent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Action, Content};
 use crate::content::mix;
 
-/// An operation of one register.
+/// An operation on one register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// The line that begins it.
+    /// The index of the invocation.
     pub begins: u64,
-    /// The line that ends it; `u64::MAX` if it may take effect at any later time, or never.
+    /// The index of the completion, or `u64::MAX` if the operation is indeterminate.
     pub ends: u64,
-    /// What it does.
+    /// The effect or observation of the operation.
     pub action: Action,
 }
 
 impl Operation {
-    /// Whether it certainly took effect.
+    /// Returns whether the operation definitely took effect.
     #[must_use]
     pub const fn is_certain(&self) -> bool {
         self.ends != u64::MAX
     }
 
-    /// What was known of it at `line`; nothing if that says nothing.
+    /// Returns the operation as it appears in the history truncated at `line`, or `None` if it
+    /// imposes no constraint there.
     #[must_use]
     pub fn known_at(&self, line: u64) -> Option<Self> {
         if self.ends <= line {
@@ -51,27 +54,27 @@ impl Operation {
     }
 }
 
-/// What a search found.
+/// The outcome of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// There is such an order.
+    /// A linearization exists.
     Order,
-    /// There is none.
+    /// No linearization exists.
     None,
-    /// It would have taken longer than was allowed.
+    /// The search reached its state limit.
     Unknown,
 }
 
-/// A search that is over.
+/// The result of a finished search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Searched {
-    /// What was found.
+    /// The outcome.
     pub found: Found,
-    /// How many states were entered.
+    /// The number of states visited.
     pub states: usize,
 }
 
-/// Searches for an order of `operations`, which enters at most `states_max` states.
+/// Searches for a linearization of `operations`, visiting at most `states_max` states.
 #[must_use]
 pub fn search(operations: &[Operation], states_max: usize) -> Searched {
     let operations = alike(relevant(operations));
@@ -90,7 +93,8 @@ pub fn search(operations: &[Operation], states_max: usize) -> Searched {
     Searched { found, states: search.entered.len() }
 }
 
-/// The first answer up to which there is no order of `operations`, which have none.
+/// Returns the index of the first completion at which the history stops being linearizable.
+/// `operations` must not be linearizable.
 #[must_use]
 pub fn first_without(operations: &[Operation], states_max: usize) -> u64 {
     let mut answers: Vec<u64> =
@@ -105,8 +109,9 @@ pub fn first_without(operations: &[Operation], states_max: usize) -> u64 {
     answers.get(first).or(answers.last()).copied().unwrap_or(0)
 }
 
-/// Without what is certain to make no difference: uncertain writes of what was never seen. One
-/// may still have been what a condition was not met by, so where there is such a one all stay.
+/// Removes indeterminate writes of values that were never observed. If there is a failed
+/// compare-and-swap or a conditional delete, all writes are retained, because an unobserved write
+/// may explain its result.
 fn relevant(operations: &[Operation]) -> Vec<Operation> {
     let mut kept = operations.to_vec();
     if kept.iter().any(|one| matches!(one.action, Action::Unlike(_) | Action::Remove(_))) {
@@ -124,10 +129,10 @@ fn relevant(operations: &[Operation]) -> Vec<Operation> {
     }
 }
 
-/// A content that no operation asks for.
+/// The placeholder for all values that no operation refers to.
 const NOBODYS: Content = Some(u64::MAX);
 
-/// The same operations, with one content in place of all that nobody asks for.
+/// Replaces every value that no operation refers to with one placeholder.
 fn alike(mut operations: Vec<Operation>) -> Vec<Operation> {
     let mut asked: BTreeSet<Content> =
         operations.iter().filter_map(|one| one.action.asks_for()).collect();
@@ -143,7 +148,7 @@ fn alike(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations
 }
 
-/// A place in the list of lines.
+/// A node in the linked list of invocations and completions.
 #[derive(Clone, Copy)]
 struct Line {
     operation: usize,
@@ -152,11 +157,12 @@ struct Line {
     previous: usize,
 }
 
-/// Whether something else may be chosen instead.
+/// Whether the search tries alternatives to a choice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Manner {
     Free,
-    /// Any order that there is can be changed into one with this choice.
+    /// No alternative is needed, because any linearization can be rearranged to include this
+    /// choice.
     Forced,
 }
 
@@ -167,39 +173,42 @@ struct Choice {
     demand_before: Demand,
 }
 
-/// What the last choice asks of the next.
+/// The constraint that the last choice places on the next choice.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Demand {
     Nothing,
-    /// To see what was put: it is there for that alone.
+    /// The next operation must observe the value, because the write was chosen only for that
+    /// purpose.
     Sight,
 }
 
-/// Operations that were not chosen, as to one content.
+/// Counts of the unchosen operations that refer to one value.
 #[derive(Clone, Copy, Default)]
 struct Left {
-    /// Must see it.
+    /// Operations that must observe the value.
     see: usize,
-    /// May see it.
+    /// Operations that may observe the value.
     may_see: usize,
-    /// Put it, or may.
+    /// Operations that write or may write the value.
     put: usize,
 }
 
 struct Search<'a> {
     operations: &'a [Operation],
-    /// Place 0 is before the first line; the list ends where it returns to it.
+    /// A circular linked list whose sentinel is at index 0.
     lines: Vec<Line>,
-    /// Where each operation begins and ends in `lines`; an uncertain one has no end, 0.
+    /// The positions of each operation's invocation and completion in `lines`. The completion of an
+    /// indeterminate operation is 0.
     places: Vec<(usize, usize)>,
-    /// Of each uncertain operation the one that must be chosen before it.
+    /// For each indeterminate operation, the equivalent operation that must be chosen first.
     earlier: Vec<Option<usize>>,
     is_chosen: Vec<bool>,
     left: BTreeMap<Content, Left>,
-    /// Certain operations that were not chosen; of these, those that see something else.
+    /// `open` counts the unchosen definite operations. `unlike` counts the unchosen failed
+    /// compare-and-swaps and conditional deletes.
     open: usize,
     unlike: usize,
-    /// Where to look on, and for what manner of choice.
+    /// The next list position to examine, and the kind of choice to look for.
     cursor: usize,
     looking: Manner,
     content: Content,
@@ -235,8 +244,8 @@ impl<'a> Search<'a> {
         search
     }
 
-    /// Looks at one line: chooses its operation, passes it, or takes the last choice back; false
-    /// if there is none to take back.
+    /// Examines one list node and either chooses its operation, skips it, or backtracks. Returns
+    /// `false` if the search is exhausted.
     fn advance(&mut self) -> bool {
         let line = self.lines[self.cursor];
         if self.cursor == 0 || line.is_answer {
@@ -254,7 +263,8 @@ impl<'a> Search<'a> {
         true
     }
 
-    /// The content after `operation`, if it may be chosen in the manner that is looked for.
+    /// Returns the register value after `operation`, or `None` if the operation cannot be chosen in
+    /// the current pass.
     fn after(&mut self, operation: usize) -> Option<Content> {
         let action = self.operations[operation].action;
         if self.is_forced(operation) != (self.looking == Manner::Forced) {
@@ -274,7 +284,7 @@ impl<'a> Search<'a> {
         self.entered.insert(state).then_some(after)
     }
 
-    /// Whether nothing is lost if this is chosen now, if it can be.
+    /// Returns whether choosing this operation as soon as it is legal loses no solution.
     fn is_forced(&self, operation: usize) -> bool {
         match self.operations[operation].action {
             Action::Read(_) | Action::Unlike(_) => true,
@@ -289,8 +299,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the content that `operation` would replace must be seen by another, and cannot be
-    /// put again.
+    /// Returns whether `operation` would overwrite a value that another operation must observe and
+    /// that cannot be written again.
     fn is_needed(&self, operation: usize, after: Content) -> bool {
         let here = self.left.get(&self.content).copied().unwrap_or_default();
         let sees_it = self.operations[operation].is_certain()
@@ -393,7 +403,8 @@ enum Counted {
     Chosen,
 }
 
-/// The lines in their order, linked to a ring, and where each operation's are.
+/// Builds the circular list of invocations and completions, and returns it with the positions of
+/// each operation.
 fn list(operations: &[Operation]) -> (Vec<Line>, Vec<(usize, usize)>) {
     let mut told: Vec<(u64, usize, bool)> = Vec::new();
     for (number, operation) in operations.iter().enumerate() {
@@ -416,7 +427,8 @@ fn list(operations: &[Operation]) -> (Vec<Line>, Vec<(usize, usize)>) {
     (lines, places)
 }
 
-/// Of each uncertain operation the last one that began before it and does the same.
+/// Returns, for each indeterminate operation, the most recent earlier indeterminate operation with
+/// the same action.
 fn earlier(operations: &[Operation]) -> Vec<Option<usize>> {
     let mut order: Vec<usize> =
         (0..operations.len()).filter(|place| !operations[*place].is_certain()).collect();

@@ -1,10 +1,13 @@
-//! Sets that are added to: whether what was added is read, and how soon (as Jepsen's `set-full`).
+//! The set checker, modelled on Jepsen's `set-full`. It verifies that added elements appear in
+//! reads, and measures how soon they appear.
 //!
-//! An element is *known* from the moment its `add` is acknowledged or a read first shows it. It is
-//! *lost* if the last read that began after then, and could tell, does not show it; *stale* if an
-//! earlier one that began after it was acknowledged did not (before, that is an *inversion*, which
-//! `strict` allows and `strong` does not); *recovered* if nobody had been told that it was added, and it
-//! is there.
+//! An element is *known* once its `add` is acknowledged or a read first returns it. The checker
+//! classifies elements as follows:
+//! - *Lost*: the last read that began after the element became known does not contain it.
+//! - *Stale*: an earlier read that began after the acknowledgement does not contain it.
+//! - *Inversion*: a read omits a known element before the acknowledgement. `strict` allows this,
+//!   but `strong` does not.
+//! - *Recovered*: the `add` was never acknowledged, but the element is present.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +16,10 @@ use super::regular::Stale;
 use super::{Verdict, Violation};
 use crate::history::{Entry, Kind};
 
-/// Whether no element of a set is lost: `add` of a number, `read` of all numbers.
+/// Checks that no set element is lost. An `add` has one number, and a `read` returns all numbers.
 ///
 /// # Errors
-/// If a value is no number, or a read no array.
+/// Returns an error if a value is not a number or an array of numbers.
 pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("set");
     let calls = calls(entries)?;
@@ -28,7 +31,7 @@ pub fn check(entries: &[Entry], stale: Stale) -> anyhow::Result<Verdict> {
         verdict.doubt("no element was acknowledged");
     }
     if counts.never_read > 0 {
-        verdict.doubt(format!("{} acknowledged elements were not read after", counts.never_read));
+        verdict.doubt(format!("acknowledged elements without a later read: {}", counts.never_read));
     }
     counts.tell(&mut verdict);
     Ok(verdict)
@@ -44,9 +47,9 @@ struct Counts {
     recovered: usize,
     never_read: usize,
     unexpected: usize,
-    /// Nanoseconds from known to shown by every later read.
+    /// Nanoseconds from when an element became known until every later read contained it.
     stable_after: Vec<u64>,
-    /// Nanoseconds from known to the last read that showed it.
+    /// Nanoseconds from when a lost element became known until the last read that contained it.
     lost_after: Vec<u64>,
 }
 
@@ -65,8 +68,8 @@ impl Counts {
             verdict.figure(name, count);
         }
         for (name, times) in [
-            ("stable after, ms (median, 99 %, most)", &mut self.stable_after),
-            ("lost after, ms (median, 99 %, most)", &mut self.lost_after),
+            ("ms until stable (p50, p99, max)", &mut self.stable_after),
+            ("ms until lost (p50, p99, max)", &mut self.lost_after),
         ] {
             times.sort_unstable();
             let at = |share: usize| times.get((times.len() * share / 100).min(times.len() - 1));
@@ -80,7 +83,7 @@ impl Counts {
 
 struct Read<'a> {
     call: Call<'a>,
-    /// How often it shows each element.
+    /// Number of occurrences of each element in the response.
     shown: BTreeMap<u64, usize>,
 }
 
@@ -130,15 +133,15 @@ impl<'a> Set<'a> {
         let add = self.adds.get(&element);
         let what = match add {
             Some(add) if !add.may_be() => {
-                format!("a read shows {element}, which certainly was not added")
+                format!("a read contains {element}, although its add definitely failed")
             }
             Some(add) if add.begins() < read.call.ends() => {
                 if times == 1 {
                     return None;
                 }
-                format!("a read shows {element} {times} times")
+                format!("a read contains {element} {times} times")
             }
-            _ => format!("a read shows {element}, which nobody can have added by then"),
+            _ => format!("a read contains {element}, which cannot have been added by then"),
         };
         Some(Violation::of(Some(self.name), what, add.into_iter().chain([&read.call])))
     }
@@ -173,21 +176,26 @@ impl<'a> Set<'a> {
         if is_lost {
             counts.lost += 1;
             counts.lost_after.push(present.map_or(0, after));
-            let what = format!("{element} is lost: it was known to be in the set, and is not read");
+            let what = format!(
+                "element {element} is lost: it was known to be in the set, but the last read \
+                 omits it"
+            );
             return Some(Violation::of(Some(self.name), what, [add, &known, &absent.call]));
         }
         counts.stable += 1;
         counts.stable_after.push(after(absent));
         if !acknowledged.is_some_and(|add| add.precedes(&absent.call)) {
-            // Two reads while it was being added: a regular set may show it, and then not yet.
+            // Both reads overlap the add. A regular set may return the element in the first read
+            // and omit it in the second.
             counts.inversions += 1;
-            let what = format!("{element} was read while it was added, and not by a later read");
+            let what =
+                format!("element {element} was read during its add, but a later read omits it");
             return (stale == Stale::Inversion)
                 .then(|| Violation::of(Some(self.name), what, [add, &known, &absent.call]));
         }
         counts.stale += 1;
         let what =
-            format!("{element} was known to be in the set, and a later read did not show it");
+            format!("element {element} was known to be in the set, but a later read omits it");
         stale.is_breach().then(|| Violation::of(Some(self.name), what, [add, &known, &absent.call]))
     }
 }

@@ -1,10 +1,11 @@
-//! What the key-value API promises at every level: no acknowledged value is dropped but by a
-//! write whose context covered it, and none that was replaced comes back.
+//! The siblings checker. It verifies two guarantees of the key-value API that apply at every level:
+//! an acknowledged value is removed only by a write whose context covers it, and a replaced value
+//! never reappears.
 //!
-//! A context covers the values of the read that returned it, and the value of the write that
-//! did. A delete without a context may cover whatever was begun before it ended, for it reads
-//! first; it covers nothing for certain. A write in doubt replaced what its context covers only if its
-//! value shows, or was replaced in its turn.
+//! A context covers the values of the read that returned it, or the value of the write that
+//! returned it. A delete without a context reads first, so it may cover any write invoked before
+//! the delete completed, but it is not guaranteed to cover any. An indeterminate write counts as
+//! having replaced the values in its context only if its own value appears or was itself replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,12 +13,13 @@ use super::call::{Call, by_key, calls, final_reads_begin, numbers};
 use super::{Verdict, Violation};
 use crate::history::{Entry, Kind};
 
-/// Whether values are kept and replaced as contexts say; a read may show up to `shown_max`.
+/// Checks that values are retained and replaced according to their contexts. A read may return at
+/// most `shown_max` siblings.
 ///
-/// Reads and writes at `strict` and `all` are also held to see one another at once.
+/// A read at `strict` or `all` must also reflect all earlier writes at those levels.
 ///
 /// # Errors
-/// If a value is no write's number or array of such.
+/// Returns an error if a value is not a write number or an array of write numbers.
 pub fn check(entries: &[Entry], shown_max: usize) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("siblings");
     let calls = calls(entries)?;
@@ -38,11 +40,11 @@ pub fn check(entries: &[Entry], shown_max: usize) -> anyhow::Result<Verdict> {
     }
     if counts.unread > 0 {
         let unread = counts.unread;
-        verdict.doubt(format!("{unread} keys were written and not read at the end"));
+        verdict.doubt(format!("written keys without a final read: {unread}"));
     }
     verdict.figure("acknowledged values", counts.values);
-    verdict.figure("most siblings in a read", counts.widest);
-    verdict.figure("siblings in the end", counts.standing);
+    verdict.figure("maximum siblings per read", counts.widest);
+    verdict.figure("final siblings", counts.standing);
     Ok(verdict)
 }
 
@@ -54,14 +56,14 @@ struct Counts {
     unread: usize,
 }
 
-/// Which acknowledged writes a read must know of.
+/// The acknowledged writes that a read must reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Demand {
-    /// All: it is a final one.
+    /// All writes, because the read is a final read.
     All,
-    /// Those that were strict, as it is itself.
+    /// The writes at `strict` or `all`, because the read also used one of these levels.
     Strict,
-    /// None in particular.
+    /// No particular write.
     None,
 }
 
@@ -89,7 +91,7 @@ fn is_strict(call: &Call<'_>) -> bool {
     matches!(call.level(), Some("strict" | "all"))
 }
 
-/// What each context that was handed out certainly covers.
+/// Returns the values that each returned context definitely covers.
 fn contexts<'a>(calls: &[Call<'a>]) -> anyhow::Result<BTreeMap<&'a str, BTreeSet<u64>>> {
     let mut contexts: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.is_ok()) {
@@ -101,18 +103,18 @@ fn contexts<'a>(calls: &[Call<'a>]) -> anyhow::Result<BTreeMap<&'a str, BTreeSet
     Ok(contexts)
 }
 
-/// A write or delete that may have happened.
+/// A write or delete that may have taken effect.
 struct Change<'a> {
     call: Call<'a>,
-    /// The value; nothing for a delete.
+    /// The written value, or `None` for a delete.
     value: Option<u64>,
     covers: Covers,
 }
 
 enum Covers {
-    /// These values.
+    /// The values that the context covers.
     Values(BTreeSet<u64>),
-    /// Whatever it found.
+    /// Any values that a delete without a context found.
     WhatItFound,
 }
 
@@ -125,9 +127,9 @@ struct Key<'a> {
     name: &'a str,
     changes: Vec<Change<'a>>,
     reads: Vec<Read<'a>>,
-    /// Where each value's write stands in `changes`.
+    /// The index in `changes` of the write of each value.
     written: BTreeMap<u64, usize>,
-    /// The writes, by place, whose contexts certainly cover a value.
+    /// For each value, the indexes in `changes` of the writes whose contexts definitely cover it.
     covered: BTreeMap<u64, Vec<usize>>,
     denied: BTreeMap<u64, Call<'a>>,
 }
@@ -179,7 +181,7 @@ impl<'a> Key<'a> {
         self.changes.push(Change { call, value, covers });
     }
 
-    /// The last line of all changes.
+    /// Returns the index of the last completion among all changes.
     fn settled(&self) -> u64 {
         let line = |change: &Change<'_>| change.call.end.map_or(u64::MAX, |end| end.index);
         self.changes.iter().map(line).max().unwrap_or(0)
@@ -187,7 +189,7 @@ impl<'a> Key<'a> {
 
     fn check_read(&self, read: &Read<'a>, demand: Demand, shown_max: usize, verdict: &mut Verdict) {
         if read.values.len() > shown_max {
-            let what = format!("a read shows {} values side by side", read.values.len());
+            let what = format!("a read returned too many siblings: {}", read.values.len());
             verdict.violate(Violation::of(Some(self.name), what, [&read.call]));
         }
         for &value in &read.values {
@@ -211,25 +213,30 @@ impl<'a> Key<'a> {
         }
         let denied = self.denied.get(&value);
         let what = match denied {
-            Some(_) => format!("a read shows value {value}, which certainly was not written"),
-            None => format!("a read shows value {value}, which nobody can have written by then"),
+            Some(_) => {
+                format!("a read returned value {value}, although its write definitely failed")
+            }
+            None => {
+                format!("a read returned value {value}, which cannot have been written by then")
+            }
         };
         Some(Violation::of(Some(self.name), what, denied.into_iter().chain([&read.call])))
     }
 
-    /// A value and the write that replaced it never stand side by side, at any level.
+    /// Checks that a value is not a sibling of the write that replaced it. This rule applies at
+    /// every level.
     fn beside_successor(&self, read: &Read<'a>, value: u64) -> Option<Violation> {
         let successor = self.successors(value).find(|successor| {
             successor.value.is_some_and(|successor| read.values.contains(&successor))
         })?;
         let what = format!(
-            "a read shows value {value} beside value {}, whose context covered it",
+            "a read returned value {value} together with value {}, whose context covered it",
             successor.value.unwrap_or_default()
         );
         Some(self.violation(what, value, [&successor.call, &read.call]))
     }
 
-    /// A value that a write which the read must know of had replaced before.
+    /// Checks that a value was not already replaced by a write that the read must reflect.
     fn returned(&self, read: &Read<'a>, value: u64, demand: Demand) -> Option<Violation> {
         let replaced = |successor: &&Change<'_>| {
             let call = &successor.call;
@@ -237,12 +244,13 @@ impl<'a> Key<'a> {
         };
         let successor = self.successors(value).find(replaced)?;
         let what = format!(
-            "a read shows value {value}, which a write whose context covered it had replaced before"
+            "a read returned value {value}, which an earlier write with a covering context had \
+             replaced"
         );
         Some(self.violation(what, value, [&successor.call, &read.call]))
     }
 
-    /// Acknowledged values that the read should show and does not.
+    /// Returns a violation for each acknowledged value that the read wrongly omits.
     fn missing(&self, read: &Read<'a>, demand: Demand) -> Vec<Violation> {
         if demand == Demand::None {
             return Vec::new();
@@ -257,21 +265,23 @@ impl<'a> Key<'a> {
                 return None;
             }
             let what = format!(
-                "value {value} is gone, which was acknowledged and which no write's context covered"
+                "value {value} is lost: it was acknowledged, and no write's context covered it"
             );
             Some(self.violation(what, value, [&read.call]))
         })
         .collect()
     }
 
-    /// The values that a read need not show. A write in doubt that shows nowhere has replaced nothing.
+    /// Returns the values that a read may omit. An indeterminate write whose value never appears
+    /// has replaced nothing.
     fn rightly_gone(&self, read: &Read<'_>) -> BTreeSet<u64> {
         let by_then = |change: &&Change<'_>| change.call.begins() < read.call.ends();
         let blind = |change: &&Change<'_>| matches!(change.covers, Covers::WhatItFound);
         let blind = self.changes.iter().filter(by_then).filter(blind);
         let taken_until = blind.map(|change| change.call.ends()).max();
         let mut gone: BTreeSet<u64> = BTreeSet::new();
-        // Who replaces a value begins after it: when its turn comes, all that may have are done.
+        // A write is invoked after the values that it replaces. In reverse order, every possible
+        // successor of a change is therefore processed before the change itself.
         for change in self.changes.iter().rev().filter(by_then) {
             if taken_until.is_some_and(|ends| ends > change.call.begins()) {
                 gone.extend(change.value);
@@ -300,7 +310,8 @@ impl<'a> Key<'a> {
         Violation::of(Some(self.name), what, write.into_iter().chain(calls))
     }
 
-    /// In the end all reads are alike, but for what unknown outcomes explain.
+    /// Checks that all final reads agree, except for differences that indeterminate operations
+    /// explain.
     fn check_end(&self, from: u64, verdict: &mut Verdict, counts: &mut Counts) {
         let acknowledged = self.changes.iter().filter(|change| change.call.is_ok());
         let acknowledged = acknowledged.filter(|change| change.value.is_some()).count();
@@ -320,7 +331,7 @@ impl<'a> Key<'a> {
                 && went.clone().all(|value| self.may_go_late(*value));
             if !explained {
                 let values: Vec<u64> = came.chain(went).copied().collect();
-                let what = format!("in the end two reads differ in the values {values:?}");
+                let what = format!("two final reads differ in the values {values:?}");
                 verdict.violate(Violation::of(Some(self.name), what, [&before.call, &after.call]));
             }
         }

@@ -1,4 +1,4 @@
-//! Which checkers belong to a workload, and what a level promises.
+//! Checker selection. It maps a workload and a consistency level to the checkers that apply.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,23 +11,23 @@ use super::{
 };
 use crate::history::Entry;
 
-/// What clients did, as far as checkers differ.
+/// The classes of workloads that need different checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {
-    /// Objects that are written, read, deleted and listed, each with a content of its own.
+    /// Objects with unique bodies that are written, read, deleted and listed.
     Register,
-    /// Keys of the key-value API, with contexts.
+    /// Keys of the key-value API with causal contexts.
     Siblings,
-    /// Sets: `add` of one number, `read` of all.
+    /// Sets, with an `add` of one number and a `read` of all numbers.
     Set,
-    /// Counters: `add` of an amount, `read` of the sum.
+    /// Counters, with an `add` of an amount and a `read` of the sum.
     Counter,
-    /// Objects whose versions are kept.
+    /// Objects in a versioned bucket.
     Versions,
 }
 
 impl Workload {
-    /// What a history is of, as its calls look.
+    /// Infers the workload from the operations in a history.
     #[must_use]
     pub fn of_history(entries: &[Entry]) -> Self {
         let mut reads = entries.iter().filter(|entry| entry.f == "read");
@@ -37,7 +37,7 @@ impl Workload {
         let does = |f: &str| entries.iter().any(|entry| entry.f == f);
         match (adds, shows_several) {
             (false, _) if does("versions") => Self::Versions,
-            // Keys that have one value each have contexts, too; values side by side are not swapped.
+            // Single-value keys also have contexts, but the siblings workload never uses cas.
             (false, _) if does("cas") => Self::Register,
             (true, true) => Self::Set,
             (true, false) => Self::Counter,
@@ -47,19 +47,19 @@ impl Workload {
     }
 }
 
-/// What the level of a history promises to readers of registers, sets and lists.
+/// The guarantee that a consistency level gives for registers, sets and listings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
-    /// `strong`: an order of all calls of a key explains what each saw.
+    /// `strong`: the calls on each key are linearizable.
     Linearizable,
-    /// `strict` and `all`: reads see acknowledged writes.
+    /// `strict` and `all`: reads observe acknowledged writes.
     Regular,
     /// Sloppy levels: replicas converge to the last write.
     Converging,
 }
 
 impl Promise {
-    /// What `level` promises.
+    /// Returns the guarantee of `level`.
     #[must_use]
     pub fn of_level(level: &str) -> Self {
         match level {
@@ -69,7 +69,8 @@ impl Promise {
         }
     }
 
-    /// The least that the levels of a history's lines promise; `strict`'s if they name none.
+    /// Returns the weakest guarantee among the levels in a history, or the guarantee of `strict` if
+    /// the history has no levels.
     #[must_use]
     pub fn of_history(entries: &[Entry]) -> Self {
         let levels = entries.iter().filter_map(|entry| entry.mode.as_deref());
@@ -85,24 +86,24 @@ impl Promise {
     }
 }
 
-/// What a history is checked for.
+/// The requirements that a history is checked against.
 #[derive(Clone, Copy, Debug)]
 pub struct Demands {
-    /// What clients did.
+    /// The workload that the clients ran.
     pub workload: Workload,
-    /// What they were promised.
+    /// The consistency guarantee.
     pub promise: Promise,
-    /// How much the clocks of nodes may differ.
+    /// The maximum clock skew between nodes.
     pub skew: Duration,
-    /// How soon after the last fault every request must be served.
+    /// The time after the last fault from which every request must be served.
     pub progress_within: Duration,
-    /// How many values a read of one key may show.
+    /// The maximum number of siblings in one read.
     pub siblings_max: usize,
 }
 
 impl Demands {
-    /// What is usual for `workload` under `promise`, on one machine whose clock is not tampered
-    /// with: two stamps of one millisecond may be in either order.
+    /// Returns the default requirements for a run on one machine without clock faults. The skew is
+    /// not zero, because two timestamps from the same millisecond may be in either order.
     #[must_use]
     pub const fn usual(workload: Workload, promise: Promise) -> Self {
         Self {
@@ -110,12 +111,12 @@ impl Demands {
             promise,
             skew: Duration::from_millis(20),
             progress_within: Duration::from_secs(30),
-            // 16 on each of two sides of a split.
+            // Each side of a network partition can accumulate 16 siblings.
             siblings_max: 32,
         }
     }
 
-    /// For people.
+    /// Formats the requirements for reports.
     #[must_use]
     pub fn told(&self) -> String {
         let promise = match self.promise {
@@ -125,17 +126,17 @@ impl Demands {
         };
         let workload = format!("{:?}", self.workload).to_lowercase();
         format!(
-            "{workload}, {promise}; clocks within {} ms, all served {:.1} s after the last fault",
+            "{workload}, {promise}; clock skew up to {} ms, available {:.1} s after the last fault",
             self.skew.as_millis(),
             self.progress_within.as_secs_f64()
         )
     }
 }
 
-/// The verdicts of all checkers that belong to `demands`.
+/// Runs all checkers that apply to `demands` and returns their verdicts.
 ///
 /// # Errors
-/// If the history cannot be read as one of that workload.
+/// Returns an error if the history is not valid for the workload.
 pub fn check(entries: &[Entry], demands: &Demands) -> anyhow::Result<Vec<Verdict>> {
     let stale = demands.promise.stale();
     let lists = entries.iter().any(|entry| entry.f == "list");
@@ -162,7 +163,7 @@ pub fn check(entries: &[Entry], demands: &Demands) -> anyhow::Result<Vec<Verdict
     Ok(verdicts)
 }
 
-/// The worst of several findings.
+/// Returns the worst finding among `verdicts`.
 #[must_use]
 pub fn worst(verdicts: &[Verdict]) -> Finding {
     let has = |finding| verdicts.iter().any(|verdict| verdict.finding == finding);
@@ -175,13 +176,13 @@ pub fn worst(verdicts: &[Verdict]) -> Finding {
     }
 }
 
-/// Text that names no workload or promise.
+/// The error for an unknown workload or guarantee name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownName(String);
 
 impl fmt::Display for UnknownName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "'{}' is none of those that there are", self.0)
+        write!(f, "unknown name '{}'; see --help for the valid values", self.0)
     }
 }
 

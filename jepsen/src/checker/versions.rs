@@ -1,10 +1,10 @@
-//! Versions of objects: what was written stays until it is deleted by its id, newest first, and the
-//! newest is what a read returns.
+//! The object versioning checker. A version must exist until it is deleted by its ID, listings must
+//! be ordered newest first, and a read must return the newest version.
 //!
-//! Final lists are judged (`versions`, of one key), with the reads between them; and every read, whenever it
-//! was, by what was acknowledged before it began. A `write`, and a `delete` that leaves a marker, tell the id
-//! of the version that they made; those in doubt tell none, so each of them explains one version that nobody
-//! knows.
+//! The checker verifies the final `versions` listings of each key and the reads between them. It
+//! also verifies every read against the operations that were acknowledged before the read began. A
+//! `write`, or a `delete` that creates a marker, returns the ID of the new version. An
+//! indeterminate operation returns no ID, so each one can explain one unknown version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +16,10 @@ use crate::history::{Entry, Kind, ListedVersion};
 
 const FUNCTIONS: [&str; 5] = ["write", "delete", "delete-version", "read", "versions"];
 
-/// Whether every version is there that should be, and no other.
+/// Checks that exactly the expected versions exist.
 ///
 /// # Errors
-/// If a list's value is no array of versions.
+/// Returns an error if the value of a listing is not an array of versions.
 pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
     let mut verdict = Verdict::new("versions");
     let calls = calls(entries)?;
@@ -39,30 +39,30 @@ pub fn check(entries: &[Entry]) -> anyhow::Result<Verdict> {
         verdict.doubt("no version was acknowledged");
     }
     if unread > 0 {
-        verdict.doubt(format!("{unread} keys were written and not listed at the end"));
+        verdict.doubt(format!("written keys without a final listing: {unread}"));
     }
-    verdict.figure("versions that were acknowledged", made);
-    verdict.figure("versions that were listed", shown);
-    verdict.figure("reads that were compared with lists", reads);
+    verdict.figure("versions acknowledged", made);
+    verdict.figure("versions listed", shown);
+    verdict.figure("reads compared with listings", reads);
     Ok(verdict)
 }
 
 struct List<'a> {
     call: Call<'a>,
-    /// Newest first.
+    /// The listed versions, newest first.
     shown: Vec<ListedVersion>,
 }
 
-/// What happened to one key.
+/// The operations on one key.
 struct Key<'a> {
     name: &'a str,
-    /// Who made each version, as far as that was told.
+    /// The call that created each known version.
     made: BTreeMap<&'a str, Call<'a>>,
-    /// Who acknowledged a write and named no version.
+    /// Acknowledged writes that returned no version ID.
     nameless: Vec<Call<'a>>,
-    /// Who may have made a version that nobody was told of.
+    /// Indeterminate calls, each of which may have created an unknown version.
     doubtful: Vec<Call<'a>>,
-    /// Who may have deleted each version.
+    /// The calls that may have deleted each version.
     deleted: BTreeMap<&'a str, Vec<Call<'a>>>,
     lists: Vec<List<'a>>,
     reads: Vec<Call<'a>>,
@@ -98,7 +98,7 @@ impl<'a> Key<'a> {
                     key.made.insert(version, call);
                 }
                 ("write", None) => key.nameless.push(call),
-                // There was nothing to hide.
+                // The delete found no object, so it created no marker.
                 (_, None) => {}
             }
         }
@@ -116,12 +116,12 @@ impl<'a> Key<'a> {
             let before = |one: &&Call<'_>| one.is_ok() && one.precedes(&list.call);
             let may_be = deletions.iter().any(|one| one.begins() < list.call.ends());
             if !shown.contains(version) && maker.precedes(&list.call) && !may_be {
-                violate(format!("version {version} is gone, and nobody deleted it"), &[*maker]);
+                violate(format!("version {version} is missing but was never deleted"), &[*maker]);
             }
             if let Some(deletion) =
                 deletions.iter().find(before).filter(|_| shown.contains(version))
             {
-                let what = format!("version {version} is listed, which was deleted before");
+                let what = format!("version {version} is listed after it was deleted");
                 violate(what, &[*maker, *deletion]);
             }
         }
@@ -130,17 +130,17 @@ impl<'a> Key<'a> {
         let by_then = |call: &&Call<'_>| call.begins() < list.call.ends();
         let most = self.doubtful.iter().filter(by_then).count();
         if strangers.len() > most {
-            let what = format!("{strangers:?} are listed, and {most} calls can have made them");
+            let what = format!(
+                "unknown versions {strangers:?} are listed, but indeterminate calls explain at \
+                 most {most}"
+            );
             violate(what, &self.doubtful);
         }
         if shown.len() < list.shown.len() {
             violate("a version is listed twice".to_owned(), &[]);
         }
         if list.shown.iter().enumerate().any(|(place, one)| one.latest != (place == 0)) {
-            violate(
-                "another version than the newest is said to be the current one".to_owned(),
-                &[],
-            );
+            violate("the newest version is not the only version marked as current".to_owned(), &[]);
         }
         if let Some((newer, older)) = self.out_of_order(list) {
             let what = "a version is listed as newer than one that was written later".to_owned();
@@ -148,7 +148,8 @@ impl<'a> Key<'a> {
         }
     }
 
-    /// A version that is listed before one whose write began after its own had ended.
+    /// Finds a version that is listed as newer than a version whose write began after its own write
+    /// completed. Returns both writes.
     fn out_of_order(&self, list: &List<'a>) -> Option<(Call<'a>, Call<'a>)> {
         let mut first: Option<Call<'a>> = None;
         for one in &list.shown {
@@ -161,17 +162,18 @@ impl<'a> Key<'a> {
         None
     }
 
-    /// What is wrong about a read by itself: it saw what was deleted, or missed what was there.
+    /// Checks one read in isolation. Returns a violation if the read returned a deleted version or
+    /// missed an existing version.
     fn misread(&self, read: &Call<'a>) -> Option<Violation> {
         let end = read.end.filter(|end| end.error.is_none())?;
         let source = match end.version.as_deref() {
             Some(version) => {
                 let mut deletions = self.deletions(version).iter();
                 if let Some(deletion) = deletions.find(|one| one.is_ok() && one.precedes(read)) {
-                    let what = format!("a read saw version {version}, which was deleted before");
+                    let what = format!("a read returned version {version} after it was deleted");
                     return Some(Violation::of(Some(self.name), what, [deletion, read]));
                 }
-                // What nobody knows the write of may be of any time.
+                // A version from an unknown write cannot be ordered, so skip the check.
                 Some(self.made.get(version)?)
             }
             None if end.value.is_null() => None,
@@ -187,7 +189,7 @@ impl<'a> Key<'a> {
             maker.precedes(read) && !may_be_gone() && is_newer()
         };
         let (version, maker) = self.made.iter().find(|(version, maker)| missed(version, maker))?;
-        let what = format!("a read missed version {version}, which was there before it began");
+        let what = format!("a read missed version {version}, which existed before the read began");
         Some(Violation::of(Some(self.name), what, [maker, read]))
     }
 
@@ -195,17 +197,18 @@ impl<'a> Key<'a> {
         self.deleted.get(version).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Whether `read` may have found a delete marker on top of what `maker` wrote.
+    /// Returns whether `read` may have found a delete marker that is newer than the version written
+    /// by `maker`.
     fn may_be_hidden(&self, maker: &Call<'a>, read: &Call<'a>) -> bool {
         let mut others = self.made.values().chain(&self.doubtful);
         others.any(|one| one.f() == "delete" && one.begins() < read.ends() && !one.precedes(maker))
     }
 
-    /// Judges all reads, and compares them with the lists before and after them, where these are alike; how
-    /// many.
+    /// Checks all reads. A read between two identical listings is also compared with them. Returns
+    /// the number of reads compared.
     fn check_reads(&self, verdict: &mut Verdict) -> usize {
         for write in &self.nameless {
-            let what = "a write was acknowledged without the id of its version";
+            let what = "a write was acknowledged without a version ID";
             verdict.violate(Violation::of(Some(self.name), what, [write]));
         }
         let mut compared = 0;
@@ -225,12 +228,15 @@ impl<'a> Key<'a> {
             let version = read.end.and_then(|end| end.version.as_deref());
             let maker = version.and_then(|version| self.made.get(version));
             if version != current {
-                let what =
-                    format!("a read returned version {version:?}, and {current:?} is current");
+                let what = format!(
+                    "a read returned version {version:?}, but the current version is \
+                         {current:?}"
+                );
                 let calls = [&before.call, read, &after.call];
                 verdict.violate(Violation::of(Some(self.name), what, calls));
             } else if let Some(maker) = maker.filter(|maker| maker.begin.value != *read.value()) {
-                let what = "a read returned another body than the one that made its version";
+                let what =
+                    "a read returned a body that differs from the body written for its version";
                 verdict.violate(Violation::of(Some(self.name), what, [maker, read]));
             }
         }

@@ -1,22 +1,25 @@
-//! Fewer operations that no order explains either, so that people can see why.
+//! Witness minimization. It reduces a non-linearizable history to a small counterexample that a
+//! person can read.
 //!
-//! Each step leaves a weaker history: any order of the whole would be one of what is left. So
-//! what is left proves that the whole has none.
+//! Each step only weakens the history: a linearization of the full history would also linearize the
+//! reduced history. A non-linearizable reduced history therefore proves that the full history is
+//! not linearizable.
 
 use std::collections::BTreeSet;
 
 use super::register::{Action, Content};
 use super::search::{Found, Operation, search};
 
-/// How many operations all searches for a witness may look at together.
+/// Work limit for all searches of one minimization, in operations examined.
 const LOOKED_AT_MAX: usize = 20_000_000;
 
-/// Operations by their places in the history that they were taken from.
+/// Operations paired with their indexes in the original history.
 pub type Kept = Vec<(usize, Operation)>;
 type Fails<'f> = dyn FnMut(&[(usize, Operation)]) -> bool + 'f;
 
-/// A part of `operations`, which no order explains up to `line`, that no order explains: as they
-/// were known at that line, and a `Swap` as a `Write` if only that was needed of it.
+/// Returns a non-linearizable subset of `operations`, which must not be linearizable up to `line`.
+/// Operations appear as they were known at that line. A `Swap` becomes a `Write` if its comparison
+/// is not needed.
 #[must_use]
 pub fn shorten(operations: &[Operation], line: u64, states_max: usize) -> Kept {
     let mut kept: Kept = operations
@@ -44,7 +47,7 @@ pub fn shorten(operations: &[Operation], line: u64, states_max: usize) -> Kept {
     }
 }
 
-/// Leaves out as much as can be, in ever smaller pieces.
+/// Removes as many operations as possible, in chunks of decreasing size.
 fn drop_parts(kept: &mut Kept, fails: &mut Fails<'_>) {
     let mut size = kept.len().div_ceil(2).max(1);
     loop {
@@ -65,8 +68,9 @@ fn drop_parts(kept: &mut Kept, fails: &mut Fails<'_>) {
     }
 }
 
-/// What is left without the operations of `range` that may be left out: observations always; a
-/// write if nobody who stays saw it, and no condition was missed, which it may have been for.
+/// Returns `kept` without the removable operations in `range`. An observation is always removable.
+/// A write is removable if no remaining operation observed it and no remaining precondition result
+/// could depend on it.
 fn without(kept: &Kept, range: std::ops::Range<usize>) -> Kept {
     let observes = |operation: &Operation| operation.action.written().is_none();
     let stays =
@@ -90,7 +94,8 @@ fn without(kept: &Kept, range: std::ops::Range<usize>) -> Kept {
         .collect()
 }
 
-/// Takes swaps for plain writes where that suffices, so that fewer writes are needed.
+/// Replaces swaps with plain writes where the violation persists, so that the witness needs fewer
+/// writes.
 fn relax_swaps(kept: &mut Kept, fails: &mut Fails<'_>) {
     for place in 0..kept.len() {
         let Action::Swap(_, new) = kept[place].1.action else {

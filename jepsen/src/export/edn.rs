@@ -1,10 +1,10 @@
-//! Jepsen's operation maps, as Knossos reads them: one map in EDN a line.
+//! Export to Jepsen operation maps for Knossos, with one EDN map per line.
 //!
-//! Registers become what Knossos' models know. A deletion is a write of `:absent`, a completed
-//! upload a write; each keeps its own name as `:was`. That nothing was there is `:absent` and not
-//! `nil`, for a read of `nil` fits every register there: check with
-//! `(knossos.model/cas-register :absent)`. Values are `[key value]`, the tuples of
-//! `jepsen.independent`.
+//! Register operations are mapped to the operations of the Knossos models. A delete becomes a write
+//! of `:absent`, and a completed upload becomes a write. The original function name is stored in
+//! `:was`. An absent key is `:absent` rather than `nil`, because a read of `nil` matches any
+//! register value in Knossos. Check the export with `(knossos.model/cas-register :absent)`. Values
+//! are `[key value]` tuples, as in `jepsen.independent`.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use super::Processes;
 use crate::checker::register::FUNCTIONS;
 use crate::history::{Entry, Kind};
 
-/// The history in EDN.
+/// Formats the history as EDN.
 #[must_use]
 pub fn edn(entries: &[Entry]) -> String {
     let mut processes = Processes::of(entries);
@@ -71,7 +71,7 @@ fn told(entry: &Entry) -> String {
     }
 }
 
-/// A value in EDN.
+/// Formats a JSON value as EDN.
 fn form(value: &Value) -> String {
     match value {
         Value::Null => "nil".to_owned(),
@@ -88,7 +88,7 @@ fn form(value: &Value) -> String {
     }
 }
 
-/// A keyword, if the text can be one.
+/// Formats `text` as a keyword if possible, and otherwise as a string.
 fn name(text: &str) -> String {
     let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
     let begins = text.starts_with(|letter: char| letter.is_ascii_alphabetic());

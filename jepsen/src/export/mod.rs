@@ -1,9 +1,9 @@
-//! Histories for judges of other makers (pure).
+//! History export for third-party checkers. This module performs no I/O.
 //!
 //! # Invariants
-//! 1. Nothing is claimed that the history does not: what is in doubt stays so.
-//! 2. A process whose call is in doubt never calls again; other judges would take that for an
-//!    answer, or refuse it.
+//! 1. An export adds no information. Indeterminate operations stay indeterminate.
+//! 2. A process never invokes another operation after an indeterminate one. Other checkers would
+//!    misread that invocation as a completion or reject the history.
 
 pub mod edn;
 pub mod porcupine;
@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use crate::history::{Entry, Kind, NEMESIS};
 
-/// Numbers for processes: another one after each call in doubt, and for those that are called by
-/// names.
+/// The allocator of process numbers. It assigns a new number to each named process and after each
+/// indeterminate operation.
 #[derive(Debug)]
 struct Processes {
     current: BTreeMap<String, u64>,
@@ -26,7 +26,7 @@ impl Processes {
         Self { current: BTreeMap::new(), next: numbers.max().map_or(0, |most| most + 1) }
     }
 
-    /// The number under which a line is told; nothing for the nemesis.
+    /// Returns the process number to export for an entry, or `None` for the nemesis.
     fn number(&mut self, entry: &Entry) -> Option<u64> {
         if entry.process == NEMESIS {
             return None;
@@ -40,7 +40,7 @@ impl Processes {
         Some(current)
     }
 
-    /// A number that nobody else has.
+    /// Returns an unused process number.
     const fn fresh(&mut self) -> u64 {
         self.next += 1;
         self.next - 1

@@ -1,10 +1,10 @@
-//! The log of Jepsen's `etcd` test, which Porcupine's own tests read: one register, so one file
-//! for each key.
+//! Export to the log format of Jepsen's `etcd` test, which Porcupine's own tests read. The format
+//! describes one register, so each key has its own file.
 //!
-//! The form knows numbers alone, and no deletion: that nothing is there is 0, which the first two
-//! lines write. A deletion writes 0 too. Left out is what says nothing: reads without an answer,
-//! and changes that certainly did not happen, but for a `cas` whose condition was not met. A
-//! change in doubt has no second line; the reader takes it for one that may end at any time.
+//! The format supports only numbers and has no delete. The value 0 represents an absent key: the
+//! first two lines write 0, and so does a delete. Failed reads and definitely failed writes are
+//! omitted, except for a `cas` whose precondition was not met. An indeterminate write has no
+//! completion line, so Porcupine lets it complete at any time.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use crate::checker::linearizable::operations_of;
 use crate::checker::register::{Action, Content, FUNCTIONS};
 use crate::history::Entry;
 
-/// The log of each key.
+/// Returns the log of each key.
 ///
 /// # Errors
-/// If the history is none of registers, or a write has the number 0.
+/// Returns an error if the history is not a valid register history or a write has the number 0.
 pub fn logs(entries: &[Entry]) -> anyhow::Result<BTreeMap<String, String>> {
     let calls = calls(entries)?;
     let mut logs = BTreeMap::new();
@@ -40,7 +40,7 @@ fn log(entries: &[Entry], calls: &[Call<'_>]) -> anyhow::Result<String> {
         let words = match (operation.is_certain(), missed) {
             (true, true) => format!(":fail\t{did}"),
             (true, false) => format!(":ok\t{did}"),
-            // It says nothing, but that the process does not go on.
+            // No line is written, but the entry still retires the process number.
             (false, _) => String::new(),
         };
         lines.extend(call.end.map(|end| (end, words)));
@@ -61,13 +61,15 @@ fn log(entries: &[Entry], calls: &[Call<'_>]) -> anyhow::Result<String> {
     Ok(out)
 }
 
-/// What a call did, or would have if its condition had been met.
+/// Formats the action that a call performed, or would have performed if its precondition had been
+/// met.
 fn did(call: &Call<'_>, action: Action) -> anyhow::Result<String> {
     Ok(match action {
         Action::Read(seen) => format!(":read\t{}", number(seen)?),
         Action::Write(new) => format!(":write\t{}", number(new)?),
         Action::Swap(old, new) => format!(":cas\t[{} {}]", number(old)?, number(new)?),
-        // Its model has no call that does one of two things: this one says less.
+        // The model has no operation with two possible effects, so export a weaker unconditional
+        // write.
         Action::Remove(_) => format!(":write\t{}", number(None)?),
         Action::Unlike(old) => {
             let new = call.begin.value.get(1).and_then(serde_json::Value::as_u64);
@@ -78,7 +80,7 @@ fn did(call: &Call<'_>, action: Action) -> anyhow::Result<String> {
 
 fn number(content: Content) -> anyhow::Result<u64> {
     match content {
-        Some(0) => bail!("a write has the number 0, which stands for nothing"),
+        Some(0) => bail!("cannot export write number 0, which represents an absent key"),
         Some(number) => Ok(number),
         None => Ok(0),
     }

@@ -1,4 +1,4 @@
-//! Charts as SVG: who was served, and how fast, over time, with faults behind.
+//! SVG charts of availability and latency over time, with the faults shaded in the background.
 
 use super::markup::Escaped;
 use super::quantiles::{Quantiles, told};
@@ -6,36 +6,36 @@ use super::series::{Counts, name, ratio};
 use super::strike::Strike;
 use super::{Report, seconds};
 
-/// The width of a chart; all lengths are in its units.
+/// The width of a chart in SVG units. All other lengths use the same units.
 pub const WIDTH: f64 = 640.0;
 
 const LEFT: f64 = 76.0;
 const RIGHT: f64 = WIDTH - 12.0;
 
-/// A row of faults above a chart.
+/// The height of one fault lane above a chart.
 const LANE: f64 = 20.0;
-/// Rows of faults that are told apart.
+/// The maximum number of fault lanes.
 const LANES_MAX: usize = 4;
 
-/// A node's row.
+/// The height of a node's row.
 const ROW: f64 = 46.0;
 const ROW_GAP: f64 = 8.0;
 
-/// The height of the plot of latencies.
+/// The height of the latency plot.
 const PLOT: f64 = 220.0;
 
-/// Room for the labels of the axis of time.
+/// The height reserved for the labels of the time axis.
 const FOOT: f64 = 30.0;
 
-/// The narrowest that a fault is drawn.
+/// The minimum width of a fault bar.
 const NARROWEST: f64 = 2.0;
 
-/// Where times lie.
+/// The mapping from times to chart coordinates.
 struct Frame<'a> {
     report: &'a Report,
-    /// The row of each fault.
+    /// The lane of each fault.
     lanes: Vec<usize>,
-    /// Seconds from left to right.
+    /// The duration of the time axis in seconds.
     span: f64,
 }
 
@@ -61,7 +61,7 @@ impl<'a> Frame<'a> {
         (from, (self.x(until) - from).max(NARROWEST))
     }
 
-    /// The names of faults above, and their shadows from `top` to `bottom`.
+    /// Draws the numbered fault bars above the chart.
     fn faults(&self) -> String {
         let mut out = String::new();
         for (strike, lane) in self.report.strikes.iter().zip(&self.lanes) {
@@ -115,7 +115,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// The share of calls that was served, a row for each node.
+/// Draws the fraction of calls served over time, with one row per node.
 #[must_use]
 pub fn availability(report: &Report) -> String {
     let frame = Frame::of(report);
@@ -140,8 +140,8 @@ pub fn availability(report: &Report) -> String {
     out += &frame.axis(y);
     let nodes = report.series.nodes.len();
     let description = format!(
-        "{} of {} calls were served, {} refused, {} are of unknown outcome; {nodes} nodes, {} \
-         faults. The numbers follow as a table.",
+        "Served: {} of {}. Failed: {}. Indeterminate: {}. Nodes: {nodes}. Faults: {}. A table \
+         with the values follows.",
         report.total.served,
         report.total.asked(),
         report.total.refused,
@@ -151,7 +151,8 @@ pub fn availability(report: &Report) -> String {
     svg("availability", ["Share of calls served over time, by node", &description], &out, y + FOOT)
 }
 
-/// Calls of one step: from below served, unknown, refused.
+/// Draws the stacked bar of one time step. The order from the bottom is served, indeterminate,
+/// failed.
 fn bar(frame: &Frame<'_>, place: usize, counts: Counts, y: f64) -> String {
     if counts.asked() == 0 {
         return String::new();
@@ -160,7 +161,7 @@ fn bar(frame: &Frame<'_>, place: usize, counts: Counts, y: f64) -> String {
     let (from, until) = (seconds(series.begin_of(place)), seconds(series.begin_of(place + 1)));
     let (x, width) = (frame.x(from), (frame.x(until) - frame.x(from) - 0.4).max(0.4));
     let mut out = format!(
-        "<g><title>{} from {from:.0} s: {} served, {} unknown, {} refused</title>",
+        "<g><title>{} from {from:.0} s: {} served, {} indeterminate, {} failed</title>",
         if series.nodes.len() > 1 { "calls" } else { "all calls" },
         counts.served,
         counts.unknown,
@@ -184,11 +185,11 @@ fn bar(frame: &Frame<'_>, place: usize, counts: Counts, y: f64) -> String {
 
 type Pick = fn(&Quantiles) -> u64;
 
-/// The lines of the chart of latencies, and their classes.
+/// The CSS class and the percentile of each line in the latency chart.
 const LINES: [(&str, Pick); 3] =
     [("half", |times| times.half), ("p95", |times| times.p95), ("p99", |times| times.p99)];
 
-/// How long calls took that were served, on a logarithmic scale.
+/// Draws the latency of served calls on a logarithmic scale.
 #[must_use]
 pub fn latency(report: &Report) -> String {
     let frame = Frame::of(report);
@@ -217,7 +218,7 @@ pub fn latency(report: &Report) -> String {
     let worst = report.functions.values().filter_map(|(_, times)| *times);
     let most = worst.map(|times| times.most).max().map_or_else(|| "none".to_owned(), told);
     let description =
-        format!("The slowest call that was served took: {most}. The numbers follow as a table.");
+        format!("Maximum latency of served calls: {most}. A table with the values follows.");
     let title = "Latency of calls that were served, over time, on a logarithmic scale";
     svg("latency", [title, &description], &out, bottom + FOOT)
 }
@@ -233,7 +234,7 @@ fn line(frame: &Frame<'_>, class: &str, height: &dyn Fn(&Quantiles) -> f64) -> S
             continue;
         };
         let (x, y) = (frame.x(seconds(series.begin_of(place)) + half), height(times));
-        // A short stroke of its own shows a step with none beside it.
+        // The short initial stroke makes an isolated data point visible.
         let stroke =
             if is_open { format!("L{x:.1} {y:.1}") } else { format!("M{x:.1} {y:.1}h0.1") };
         path += &stroke;
@@ -242,7 +243,7 @@ fn line(frame: &Frame<'_>, class: &str, height: &dyn Fn(&Quantiles) -> f64) -> S
     if path.is_empty() { path } else { format!("<path class=\"line {class}\" d=\"{path}\"/>\n") }
 }
 
-/// Powers of ten, in seconds, between which all lines lie.
+/// Returns the range of the latency axis as powers of ten, in seconds.
 fn decades(report: &Report) -> (i32, i32) {
     let times = || report.series.times.iter().flatten();
     let decade = |nanos: u64| -> i32 {
@@ -263,7 +264,7 @@ fn decade_told(decade: i32) -> String {
     }
 }
 
-/// A row for each fault, so that faults of one row do not overlap, if rows suffice.
+/// Assigns each fault to a lane. Faults in one lane overlap only if all lanes are in use.
 fn lanes(strikes: &[Strike]) -> Vec<usize> {
     let mut ends: Vec<u64> = Vec::new();
     strikes
@@ -281,7 +282,7 @@ fn lanes(strikes: &[Strike]) -> Vec<usize> {
         .collect()
 }
 
-/// A fault in one line.
+/// Describes a fault in one line.
 fn words(report: &Report, strike: &Strike) -> String {
     let ends = strike
         .ends
@@ -291,13 +292,13 @@ fn words(report: &Report, strike: &Strike) -> String {
     format!("{number}: {name} {struck} from {begins:.1} s to {ends}, {}", strike.took_told())
 }
 
-/// Seconds between the labels of an axis.
+/// Returns the interval between axis labels in seconds.
 fn tick(span: f64) -> f64 {
     let steps = [1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1_200.0, 3_600.0];
     steps.into_iter().find(|step| span / step <= 6.0).unwrap_or(span / 6.0)
 }
 
-/// A drawing with its title and what it shows, for those who do not see it.
+/// Wraps `content` in an SVG element with a title and a description for screen readers.
 #[must_use]
 pub fn svg(id: &str, [title, description]: [&str; 2], content: &str, height: f64) -> String {
     format!(

@@ -1,41 +1,41 @@
-//! What went wrong, by kind.
+//! Grouping of unsuccessful calls by error message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-/// Kinds that are told apart; the rest is told as one.
+/// Maximum number of groups. The least frequent errors are merged into one group.
 const KINDS_MAX: usize = 16;
 
-/// Characters of a kind.
+/// Maximum length of a group's message in characters.
 const LENGTH_MAX: usize = 100;
 
-/// Longer runs of digits are ports, times and the like: they tell no kinds apart.
+/// Longer digit sequences, such as ports and times, are masked before grouping.
 const DIGITS_MAX: usize = 3;
 
-/// Calls that went wrong in the same way.
+/// A group of calls with the same error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mishap {
-    /// In which.
+    /// The normalized error message.
     pub what: String,
-    /// Whether they failed or are in doubt.
+    /// Whether the calls failed or are indeterminate.
     pub outcome: Kind,
-    /// How many.
+    /// The number of calls.
     pub count: usize,
-    /// Which functions.
+    /// The functions of the calls.
     pub functions: BTreeSet<String>,
-    /// Through which nodes.
+    /// The nodes that received the calls.
     pub nodes: BTreeSet<usize>,
 }
 
-/// All calls that were not served, by kind, the most frequent first.
+/// Groups all unserved calls by error, most frequent first.
 #[must_use]
 pub fn mishaps(calls: &[Call<'_>]) -> Vec<Mishap> {
     let mut kinds: BTreeMap<(String, bool), Mishap> = BTreeMap::new();
     for call in calls.iter().filter(|call| !call.was_served()) {
         let error = call.end.and_then(|end| end.error.as_deref());
-        let none = if call.end.is_some() { "no reason given" } else { "no answer" };
+        let none = if call.end.is_some() { "no reason given" } else { "no response" };
         let what = kind(error.unwrap_or(none));
         let outcome = call.outcome();
         let kind = kinds.entry((what.clone(), outcome == Kind::Fail)).or_insert_with(|| {

@@ -1,8 +1,8 @@
-//! Text from outside, so that it stays text: in pages and on terminals.
+//! Escaping of untrusted text for HTML and for terminals.
 
 use std::fmt;
 
-/// Text as it stands in HTML and SVG, in elements and in quoted attributes.
+/// Text that is escaped for HTML and SVG elements and for quoted attributes.
 #[derive(Clone, Copy, Debug)]
 pub struct Escaped<'a>(pub &'a str);
 
@@ -22,13 +22,13 @@ impl fmt::Display for Escaped<'_> {
     }
 }
 
-/// Text of one line without anything that a terminal obeys.
+/// Returns `text` as a single line without control characters.
 #[must_use]
 pub fn plain(text: &str) -> String {
     text.chars().map(visible).collect()
 }
 
-/// The first letters of a text, if it is longer.
+/// Truncates `text` to `letters_max` characters, including an ellipsis.
 #[must_use]
 pub fn shortened(text: &str, letters_max: usize) -> String {
     if text.chars().count() <= letters_max {
@@ -38,7 +38,7 @@ pub fn shortened(text: &str, letters_max: usize) -> String {
     format!("{}\u{2026}", kept.trim_end())
 }
 
-// Letters that turn the direction of writing could make a text look like another.
+// Bidirectional control characters are replaced because they can disguise text.
 fn visible(letter: char) -> char {
     match letter {
         '\n' | '\t' => ' ',

@@ -1,12 +1,10 @@
-//! What a history shows beside whether promises were kept: who was served when, how fast, and
-//! under which faults; as text and as a page (pure).
+//! Text and HTML reports on a history. They show the verdicts, availability, latency and faults.
 //!
 //! # Invariants
-//! 1. What came from outside the program is escaped wherever it is shown (test
-//!    `report/page.rs`).
-//! 2. A page needs nothing but itself: no scripts, fonts, images or addresses.
-//! 3. What a chart shows is also there as words or numbers.
-//! 4. A report of the terminal is shorter than [`text::LINES_MAX`] lines.
+//! 1. All external text is escaped wherever it is displayed (tested in `report/page.rs`).
+//! 2. An HTML report is self-contained: it uses no scripts, fonts, images or external URLs.
+//! 3. The information in each chart is also available as text or numbers.
+//! 4. A text report has fewer than [`text::LINES_MAX`] lines.
 
 pub mod chart;
 pub mod errors;
@@ -36,38 +34,38 @@ use quantiles::Quantiles;
 use series::{Counts, Series};
 use strike::Strike;
 
-/// Everything that a report shows.
+/// The data of a report.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What this is a report of.
+    /// The title.
     pub title: String,
-    /// What the clients were promised, for people.
+    /// A description of the guarantees that were checked.
     pub promised: String,
-    /// The moment of the first line, in nanoseconds.
+    /// The time of the first entry, in nanoseconds.
     pub begins: u64,
-    /// The moment of the last.
+    /// The time of the last entry, in nanoseconds.
     pub ends: u64,
-    /// How many processes called.
+    /// The number of client processes.
     pub processes: usize,
-    /// How all calls ended.
+    /// The outcome counts of all calls.
     pub total: Counts,
-    /// What the checkers say.
+    /// The verdicts of the checkers.
     pub verdicts: Vec<Verdict>,
-    /// The faults, in the order of their beginnings.
+    /// The faults, ordered by start time.
     pub strikes: Vec<Strike>,
-    /// Calls over time.
+    /// The time series of the calls.
     pub series: Series,
-    /// How each function fared: its counts, and how long those took that were served.
+    /// The outcome counts and the latency of served calls, by function.
     pub functions: BTreeMap<String, (Counts, Option<Quantiles>)>,
-    /// What went wrong, the most frequent first.
+    /// The error groups, most frequent first.
     pub mishaps: Vec<Mishap>,
 }
 
 impl Report {
-    /// The report of a history, of which checkers say `verdicts`.
+    /// Builds the report of a history with the given `verdicts`.
     ///
     /// # Errors
-    /// If this is no history: a line ends what did not begin.
+    /// Returns an error if the history is malformed.
     pub fn of(title: &str, entries: &[Entry], verdicts: Vec<Verdict>) -> anyhow::Result<Self> {
         let calls = calls(entries)?;
         let begins = entries.first().map_or(0, |first| first.time);
@@ -96,26 +94,26 @@ impl Report {
         })
     }
 
-    /// What all checkers found together.
+    /// Returns the worst finding of all checkers.
     #[must_use]
     pub fn finding(&self) -> Finding {
         worst(&self.verdicts)
     }
 
-    /// Seconds from the first line to `time`.
+    /// Returns the seconds from the first entry to `time`.
     #[must_use]
     pub fn seconds(&self, time: u64) -> f64 {
         seconds(time.saturating_sub(self.begins))
     }
 }
 
-/// Nanoseconds in seconds.
+/// Converts nanoseconds to seconds.
 #[must_use]
 pub fn seconds(nanos: u64) -> f64 {
     std::time::Duration::from_nanos(nanos).as_secs_f64()
 }
 
-/// A finding in one word.
+/// Returns the one-word label of a finding.
 #[must_use]
 pub const fn word(finding: Finding) -> &'static str {
     match finding {
@@ -127,10 +125,10 @@ pub const fn word(finding: Finding) -> &'static str {
 
 /// Writes a file.
 pub(crate) fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// A finding in a word and a sign: colour alone tells nothing.
+/// Returns the label of a finding with a symbol, so that the report does not rely on color alone.
 #[must_use]
 pub const fn mark(finding: Finding) -> &'static str {
     match finding {
@@ -140,7 +138,7 @@ pub const fn mark(finding: Finding) -> &'static str {
     }
 }
 
-/// A count with its thousands apart.
+/// Formats a count with thousands separators.
 #[must_use]
 pub fn count(number: usize) -> String {
     let digits = number.to_string();

@@ -1,4 +1,4 @@
-//! A report as one page that needs nothing else: no scripts, nothing from elsewhere.
+//! The HTML report: a self-contained page without scripts or external resources.
 
 use super::chart;
 use super::markup::{Escaped, shortened};
@@ -12,13 +12,13 @@ use crate::history::{Entry, Kind};
 
 const STYLE: &str = include_str!("page.css");
 
-/// Breaches of one promise that a page tells in full.
+/// Maximum number of violations displayed per checker.
 const VIOLATIONS_MAX: usize = 20;
 
-/// Letters of a value.
+/// Maximum displayed length of a value in characters.
 const VALUE_MAX: usize = 120;
 
-/// The page.
+/// Renders the report as HTML.
 #[must_use]
 pub fn page(report: &Report) -> String {
     let (title, finding) = (Escaped(&report.title), report.finding());
@@ -40,7 +40,7 @@ pub fn page(report: &Report) -> String {
     .concat()
 }
 
-/// How a page begins, up to its first heading.
+/// Renders the start of a page, up to its first heading.
 pub(super) fn opening(title: &str) -> String {
     format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<meta \
@@ -64,11 +64,11 @@ fn head(report: &Report) -> String {
     let promised = if promised.is_empty() {
         String::new()
     } else {
-        format!("<p>Held to: {}.</p>\n", Escaped(promised))
+        format!("<p>Checked against: {}.</p>\n", Escaped(promised))
     };
     format!(
-        "{promised}<p>{:.1} s, {} calls of {} processes through {} nodes: {} served, {} refused, \
-         {} of unknown outcome; {} faults.</p>\n",
+        "{promised}<p>Duration: {:.1} s. Calls: {}. Processes: {}. Nodes: {}. Served: {}. \
+         Failed: {}. Indeterminate: {}. Faults: {}.</p>\n",
         report.seconds(report.ends),
         count(total.asked()),
         count(*processes),
@@ -81,7 +81,7 @@ fn head(report: &Report) -> String {
 }
 
 fn verdicts(report: &Report) -> String {
-    let mut out = "<section>\n<h2>Promises</h2>\n".to_owned();
+    let mut out = "<section>\n<h2>Checkers</h2>\n".to_owned();
     if report.verdicts.is_empty() {
         out += "<p>Nothing was checked.</p>\n";
     }
@@ -107,12 +107,15 @@ fn one_verdict(report: &Report, number: usize, verdict: &Verdict) -> String {
     if !verdict.doubts.is_empty() {
         let doubts = verdict.doubts.iter().take(VIOLATIONS_MAX);
         let doubts: String = doubts.map(|doubt| format!("<li>{}</li>", Escaped(doubt))).collect();
-        out += &format!("<p>Doubts: {}</p>\n<ul>{doubts}</ul>\n", verdict.doubts.len());
+        out += &format!(
+            "<p>Reasons for an inconclusive result: {}</p>\n<ul>{doubts}</ul>\n",
+            verdict.doubts.len()
+        );
     }
     if verdict.violated > 0 {
         let shown = verdict.violations.len().min(VIOLATIONS_MAX);
         let all = count(verdict.violated);
-        out += &format!("<p>Violated {all} times; {shown} are shown.</p>\n");
+        out += &format!("<p>Violations: {all} ({shown} shown).</p>\n");
     }
     for (place, violation) in verdict.violations.iter().take(VIOLATIONS_MAX).enumerate() {
         out += &one_violation(report, &format!("proof-{number}-{place}"), violation);
@@ -134,10 +137,10 @@ fn one_violation(report: &Report, id: &str, violation: &Violation) -> String {
 
 fn witness_row(report: &Report, entry: &Entry) -> Vec<Cell> {
     let kind = match entry.kind {
-        Kind::Invoke => "begins",
+        Kind::Invoke => "invoke",
         Kind::Ok => "ok",
-        Kind::Fail => "fails",
-        Kind::Info => "unknown",
+        Kind::Fail => "fail",
+        Kind::Info => "info",
     };
     vec![
         Cell::Number(entry.index.to_string()),
@@ -155,7 +158,7 @@ fn witness_row(report: &Report, entry: &Entry) -> Vec<Cell> {
 fn availability(report: &Report) -> String {
     let step = seconds(report.series.step);
     let nodes: Vec<String> = report.series.nodes.keys().map(|node| name(*node)).collect();
-    let mut titles = vec!["from, s"];
+    let mut titles = vec!["start (s)"];
     titles.extend(nodes.iter().map(String::as_str));
     let rows = (0..report.series.steps()).map(|place| {
         let begin = Cell::Number(format!("{:.0}", seconds(report.series.begin_of(place))));
@@ -166,12 +169,12 @@ fn availability(report: &Report) -> String {
         std::iter::once(begin).chain(counts).collect()
     });
     format!(
-        "<section>\n<h2>Who was served</h2>\n<figure>{}<figcaption>Calls by the moment they began, \
-         {step:.0} s a bar: <span class=\"key served\"></span>served <span class=\"key \
-         unknown\"></span>of unknown outcome <span class=\"key refused\"></span>refused. <span \
-         class=\"key shadow\"></span>Faults, by their numbers in the table below. A gap: nobody \
-         asked.</figcaption></figure>\n<details><summary>In numbers: served of asked</summary>\n{}\
-         </details>\n</section>\n",
+        "<section>\n<h2>Availability</h2>\n<figure>{}<figcaption>Calls by invocation time, \
+         {step:.0} s per bar: <span class=\"key served\"></span>served <span class=\"key \
+         unknown\"></span>indeterminate <span class=\"key refused\"></span>failed. <span \
+         class=\"key shadow\"></span>Faults are numbered as in the table below. A gap means that \
+         no requests were sent.</figcaption></figure>\n<details><summary>Table of served / total \
+         calls</summary>\n{}</details>\n</section>\n",
         chart::availability(report),
         table(&titles, rows.collect()),
     )
@@ -200,26 +203,36 @@ fn latency(report: &Report) -> String {
         row
     });
     format!(
-        "<section>\n<h2>How fast</h2>\n<figure>{}<figcaption>Of calls that were served: <span \
-         class=\"stroke half\"></span>half <span class=\"stroke p95\"></span>95 % <span \
-         class=\"stroke p99\"></span>99 % took no longer.</figcaption></figure>\n{}\
-         <details><summary>Over time</summary>\n{}</details>\n</section>\n",
+        "<section>\n<h2>Latency</h2>\n<figure>{}<figcaption>Latency of served calls: <span \
+         class=\"stroke half\"></span>p50 <span class=\"stroke p95\"></span>p95 <span \
+         class=\"stroke p99\"></span>p99.</figcaption></figure>\n{}<details><summary>Over \
+         time</summary>\n{}</details>\n</section>\n",
         chart::latency(report),
         table(
-            &["call", "served", "refused", "unknown", "half", "95 %", "99 %", "most"],
+            &["call", "served", "failed", "indeterminate", "p50", "p95", "p99", "max"],
             functions.collect()
         ),
-        table(&["from, s", "half", "95 %", "99 %", "most"], steps.collect()),
+        table(&["start (s)", "p50", "p95", "p99", "max"], steps.collect()),
     )
 }
 
 fn faults(report: &Report) -> String {
     if report.strikes.is_empty() {
-        return "<section>\n<h2>Faults</h2>\n<p>There were none.</p>\n</section>\n".to_owned();
+        return "<section>\n<h2>Faults</h2>\n<p>No faults were injected.</p>\n</section>\n"
+            .to_owned();
     }
     let rows = report.strikes.iter().map(|strike| fault_row(report, strike)).collect();
-    let titles =
-        ["", "fault", "from, s", "to, s", "nodes", "about", "", "what it did", "sides meanwhile"];
+    let titles = [
+        "",
+        "fault",
+        "start (s)",
+        "end (s)",
+        "nodes",
+        "details",
+        "",
+        "effect",
+        "availability by side",
+    ];
     format!("<section>\n<h2>Faults</h2>\n{}</section>\n", table(&titles, rows))
 }
 
@@ -243,10 +256,10 @@ fn fault_row(report: &Report, strike: &Strike) -> Vec<Cell> {
 
 fn mishaps(report: &Report) -> String {
     if report.mishaps.is_empty() {
-        return "<section>\n<h2>Errors</h2>\n<p>There were none.</p>\n</section>\n".to_owned();
+        return "<section>\n<h2>Errors</h2>\n<p>No errors occurred.</p>\n</section>\n".to_owned();
     }
     let rows = report.mishaps.iter().map(|mishap| {
-        let outcome = if mishap.outcome == Kind::Fail { "refused" } else { "unknown" };
+        let outcome = if mishap.outcome == Kind::Fail { "failed" } else { "indeterminate" };
         let nodes: Vec<usize> = mishap.nodes.iter().copied().collect();
         let functions: Vec<&str> = mishap.functions.iter().map(String::as_str).collect();
         vec![
@@ -261,7 +274,7 @@ fn mishaps(report: &Report) -> String {
     format!("<section>\n<h2>Errors</h2>\n{}</section>\n", table(&titles, rows.collect()))
 }
 
-/// What stands in a table; it is escaped there.
+/// A table cell. Its text is escaped when the table is rendered.
 enum Cell {
     Text(String),
     Long(String),

@@ -1,21 +1,20 @@
-//! How long most took, and the slowest.
+//! Latency percentiles.
 
-/// Times below which a share of all lie, in nanoseconds.
+/// Latency percentiles in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quantiles {
-    /// Half of all.
+    /// The median (p50).
     pub half: u64,
-    /// 95 of 100.
+    /// The 95th percentile.
     pub p95: u64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: u64,
-    /// All.
+    /// The maximum.
     pub most: u64,
 }
 
 impl Quantiles {
-    /// Those of `times`, which are sorted by it; nothing of nothing. Each is one of the times: the
-    /// least that so many are not above.
+    /// Sorts `times` and computes its nearest-rank percentiles. Returns `None` if `times` is empty.
     #[must_use]
     pub fn of(times: &mut [u64]) -> Option<Self> {
         times.sort_unstable();
@@ -28,7 +27,7 @@ impl Quantiles {
     }
 }
 
-/// A time, as short as it can be told.
+/// Formats a duration compactly in seconds or milliseconds.
 #[must_use]
 pub fn told(nanos: u64) -> String {
     let seconds = super::seconds(nanos);

@@ -1,4 +1,4 @@
-//! Calls over time, node by node.
+//! Time series of call outcomes per node, and of latency.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,20 @@ use super::quantiles::Quantiles;
 use crate::checker::call::Call;
 use crate::history::Kind;
 
-/// Steps that a series has at most; a longer history has longer ones.
+/// Maximum number of time steps. A longer history uses longer steps.
 const STEPS_MAX: u64 = 180;
 
-/// Nanoseconds of a step, but for long histories.
+/// Minimum length of a time step in nanoseconds.
 const STEP: u64 = 1_000_000_000;
 
-/// How calls ended.
+/// Call counts by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// With the answer that was due, be it that a condition was not met.
+    /// Calls with a valid response, including a failed precondition.
     pub served: usize,
-    /// With a failure: they certainly did nothing.
+    /// Calls that definitely failed.
     pub refused: usize,
-    /// In doubt.
+    /// Indeterminate calls.
     pub unknown: usize,
 }
 
@@ -35,27 +35,27 @@ impl Counts {
         }
     }
 
-    /// All of them.
+    /// Returns the total number of calls.
     #[must_use]
     pub const fn asked(&self) -> usize {
         self.served + self.refused + self.unknown
     }
 
-    /// How many of a hundred were served; nothing if nobody asked.
+    /// Returns the percentage of calls served, or `None` if there were no calls.
     #[must_use]
     pub fn percent(&self) -> Option<f64> {
         let asked = self.asked();
         (asked > 0).then(|| 100.0 * ratio(self.served, asked))
     }
 
-    /// The same in words; rounded down, so that 100 % means all.
+    /// Formats the percentage served. The value is rounded down, so 100 % means all calls.
     #[must_use]
     pub fn percent_told(&self) -> String {
         let floor = |percent: f64| (percent * 10.0).floor() / 10.0;
         self.percent().map_or_else(|| "none".to_owned(), |of| format!("{:.1} %", floor(of)))
     }
 
-    /// Together with others.
+    /// Returns the sum of both sets of counts.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self {
@@ -66,33 +66,33 @@ impl Counts {
     }
 }
 
-/// The one as a part of the other.
+/// Returns `part` as a fraction of `whole`.
 #[must_use]
 pub fn ratio(part: usize, whole: usize) -> f64 {
     let number = |count: usize| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
     number(part) / number(whole.max(1))
 }
 
-/// How long a call took that was served, in nanoseconds.
+/// Returns the latency of a served call in nanoseconds.
 #[must_use]
 pub fn served_after(call: &Call<'_>) -> Option<u64> {
     let end = call.end.filter(|_| call.was_served())?;
     Some(end.time.saturating_sub(call.begin.time))
 }
 
-/// Calls over time. A call belongs to the step in which it began.
+/// A time series of calls. Each call belongs to the step in which it was invoked.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// Nanoseconds of a step.
+    /// The length of a step in nanoseconds.
     pub step: u64,
-    /// How calls through each node ended, step by step. Node 0: no particular one.
+    /// The outcome counts per node and step. Node 0 holds the calls that name no node.
     pub nodes: BTreeMap<usize, Vec<Counts>>,
-    /// How long calls took that were served, step by step.
+    /// The latency of served calls per step.
     pub times: Vec<Option<Quantiles>>,
 }
 
 impl Series {
-    /// The series of all calls of a history.
+    /// Builds the time series of all calls of a history.
     #[must_use]
     pub fn of(calls: &[Call<'_>], begins: u64, ends: u64) -> Self {
         let span = ends.saturating_sub(begins);
@@ -118,20 +118,20 @@ impl Series {
         Self { step, nodes, times }
     }
 
-    /// How many steps there are.
+    /// Returns the number of steps.
     #[must_use]
     pub const fn steps(&self) -> usize {
         self.times.len()
     }
 
-    /// When a step begins, in nanoseconds from the first line.
+    /// Returns the start of a step in nanoseconds since the first entry.
     #[must_use]
     pub const fn begin_of(&self, step: usize) -> u64 {
         self.step.saturating_mul(step as u64)
     }
 }
 
-/// What a node is called.
+/// Returns the display name of a node.
 #[must_use]
 pub fn name(node: usize) -> String {
     if node == 0 { "any".to_owned() } else { format!("n{node}") }

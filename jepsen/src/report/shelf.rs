@@ -1,5 +1,4 @@
-//! A folder where runs leave what they did: of each its history and its page, and a page that
-//! lists them.
+//! The report directory. It holds the history and the HTML report of each run, and an index page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,46 +11,46 @@ use super::{Report, mark, write};
 use crate::checker::{Finding, Verdict};
 use crate::history::Entry;
 
-/// A folder of reports.
+/// A directory of reports.
 #[derive(Clone, Debug)]
 pub struct Shelf {
     folder: PathBuf,
 }
 
-/// One line of the list.
+/// One row of the index page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
-    /// What was run.
+    /// The name of the run.
     pub name: String,
-    /// What came of it, in a few words.
+    /// A short description of the outcome.
     pub outcome: String,
-    /// What that means.
+    /// The finding that corresponds to the outcome.
     pub finding: Finding,
-    /// The stem of its files, if there are any.
+    /// The file name stem of the run, or `None` if the run has no files.
     pub stem: Option<String>,
 }
 
 impl Shelf {
-    /// The shelf in `folder`, which is made if it is not there.
+    /// Opens the report directory, and creates it if necessary.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// Returns an error if the directory cannot be created.
     pub fn open(folder: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(folder)
-            .with_context(|| format!("the folder {} cannot be made", folder.display()))?;
+            .with_context(|| format!("cannot create directory {}", folder.display()))?;
         Ok(Self { folder: folder.to_owned() })
     }
 
-    /// Where the history of `stem` goes.
+    /// Returns the path of the history file for `stem`.
     #[must_use]
     pub fn history(&self, stem: &str) -> PathBuf {
         self.folder.join(format!("{stem}.jsonl"))
     }
 
-    /// Writes the page of a run beside its history; where it is.
+    /// Writes the HTML report of a run next to its history and returns its path.
     ///
     /// # Errors
-    /// If it is no history, or the page cannot be written.
+    /// Returns an error if the history is malformed or the report cannot be written.
     pub fn keep(
         &self,
         stem: &str,
@@ -66,10 +65,10 @@ impl Shelf {
         Ok(path)
     }
 
-    /// Writes the list; where it is.
+    /// Writes the index page and returns its path.
     ///
     /// # Errors
-    /// If it cannot be written.
+    /// Returns an error if the page cannot be written.
     pub fn list(&self, title: &str, items: &[Item]) -> anyhow::Result<PathBuf> {
         let path = self.folder.join("index.html");
         write(&path, &index(title, items))?;
@@ -91,7 +90,7 @@ fn index(title: &str, items: &[Item]) -> String {
             Some(stem) => {
                 let stem = Escaped(stem);
                 let page = format!("<a href=\"{stem}.html\">{name}</a>");
-                (page, format!("<a href=\"{stem}.jsonl\">lines</a>"))
+                (page, format!("<a href=\"{stem}.jsonl\">JSON lines</a>"))
             }
         };
         let (class, mark) = (class(*finding), mark(*finding));
@@ -115,7 +114,7 @@ mod tests {
         let shelf = Shelf::open(&folder.path().join("new")).unwrap();
         let item = |name: &str, stem: Option<&str>, finding| Item {
             name: name.to_owned(),
-            outcome: "as it was".to_owned(),
+            outcome: "test outcome".to_owned(),
             finding,
             stem: stem.map(str::to_owned),
         };

@@ -1,5 +1,5 @@
-//! A fault as a report shows it: whom it struck, whether it took effect, and who was served
-//! meanwhile.
+//! Fault summaries for reports: the affected nodes, the measured effect, and the availability
+//! during the fault.
 
 use std::collections::BTreeSet;
 
@@ -9,51 +9,51 @@ use super::series::Counts;
 use crate::checker::call::Call;
 use crate::checker::progress::Fault;
 
-/// Whether a fault did anything.
+/// Whether a fault had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Took {
-    /// It was seen to.
+    /// An effect was observed.
     Effect,
-    /// It was seen not to: who survived it is no wiser.
+    /// No effect was observed, so the fault tested nothing.
     Nothing,
-    /// The history does not tell.
+    /// The history does not record the effect.
     NotTold,
 }
 
-/// Nodes that heard one another while a fault lasted, and how calls through them fared.
+/// One side of a network partition and its availability during the fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Side {
-    /// The nodes.
+    /// The nodes that could reach each other.
     pub nodes: Vec<usize>,
-    /// The calls that began meanwhile.
+    /// The outcomes of the calls to these nodes that were invoked during the fault.
     pub counts: Counts,
 }
 
-/// A fault.
+/// The summary of one fault.
 #[derive(Clone, Debug)]
 pub struct Strike {
-    /// Its number in the report, from 1.
+    /// The 1-based number of the fault in the report.
     pub number: usize,
-    /// Its name.
+    /// The name of the fault.
     pub name: String,
-    /// Whom it strikes; all if none are named.
+    /// The affected nodes. An empty list means all nodes.
     pub nodes: Vec<usize>,
-    /// When it begins, on the history's clock.
+    /// The start time in nanoseconds on the history's clock.
     pub begins: u64,
-    /// When it ends; nothing if that is not told.
+    /// The end time, or `None` if the history does not record it.
     pub ends: Option<u64>,
-    /// What else was said of it.
+    /// The fault's parameters as text.
     pub about: String,
-    /// Whether it did anything.
+    /// Whether the fault had an effect.
     pub took: Took,
-    /// What it did.
+    /// The measured effect as text.
     pub effect: String,
-    /// Who could hear whom, if not all could hear all.
+    /// The sides of the network partition. The list is empty if all nodes were connected.
     pub sides: Vec<Side>,
 }
 
 impl Strike {
-    /// A fault among these calls.
+    /// Summarizes `fault` and the calls that were invoked during it.
     #[must_use]
     pub fn of(number: usize, fault: &Fault, calls: &[Call<'_>]) -> Self {
         let named = nodes_in(fault.about.get("nodes"));
@@ -89,42 +89,42 @@ impl Strike {
         }
     }
 
-    /// Whether it strikes this node.
+    /// Returns whether the fault affects `node`.
     #[must_use]
     pub fn strikes(&self, node: usize) -> bool {
         self.nodes.is_empty() || self.nodes.contains(&node)
     }
 
-    /// Whether it took effect, in words.
+    /// Returns a label that states whether the fault had an effect.
     #[must_use]
     pub const fn took_told(&self) -> &'static str {
         match self.took {
             Took::Effect => "took effect",
-            Took::Nothing => "did NOTHING",
-            Took::NotTold => "not told",
+            Took::Nothing => "NO EFFECT",
+            Took::NotTold => "effect not recorded",
         }
     }
 
-    /// What it struck, in words.
+    /// Formats the affected nodes.
     #[must_use]
     pub fn struck(&self) -> String {
         if self.nodes.is_empty() { "all".to_owned() } else { listed(&self.nodes) }
     }
 }
 
-/// Nodes in words.
+/// Formats a list of node names.
 #[must_use]
 pub fn listed(nodes: &[usize]) -> String {
     let names: Vec<String> = nodes.iter().map(|node| super::series::name(*node)).collect();
     names.join(" ")
 }
 
-/// What a nemesis said, without what is told elsewhere.
+/// Formats the details of a nemesis entry, omitting the fields that are displayed elsewhere.
 fn described(about: &Value) -> String {
     let Value::Object(fields) = about else { return String::new() };
     let shown = fields.iter().filter_map(|(name, value)| match (name.as_str(), value) {
         ("phase" | "nodes" | "sides" | "took_effect" | "effect", _) | (_, Value::Null) => None,
-        ("links", Value::Array(links)) => Some(format!("{} links", links.len())),
+        ("links", Value::Array(links)) => Some(format!("links {}", links.len())),
         (name, Value::String(text)) => Some(format!("{name} {text}")),
         (name, value) => Some(format!("{name} {value}")),
     });
@@ -140,14 +140,14 @@ fn nodes_in(value: Option<&Value>) -> Vec<usize> {
     values.into_iter().flatten().filter_map(node_in).collect()
 }
 
-/// The sides of a split: as they were named, or else as the links that were cut leave them. Two
-/// nodes are on one side if each can reach the other, be it through others. Nothing if all are
-/// on one.
+/// Returns the sides of a network partition, either as recorded or as derived from the cut links.
+/// Two nodes are on the same side if they can reach each other, directly or indirectly. Returns an
+/// empty list if there is only one side.
 fn sides(about: &Value, known: &BTreeSet<usize>) -> Vec<Vec<usize>> {
     if let Some(sides) = about.get("sides").and_then(Value::as_array) {
         return sides.iter().map(|side| nodes_in(Some(side))).collect();
     }
-    // Bad links carry something, other than cut ones.
+    // Degraded links still deliver packets, so they do not partition the network.
     let is_cut = about.get("loss_thousandths").is_none();
     let Some(links) = about.get("links").and_then(Value::as_array).filter(|_| is_cut) else {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! A report for the terminal, shorter than a screen.
+//! The text report, which fits on one terminal screen.
 
 use super::markup::{plain, shortened};
 use super::quantiles::{Quantiles, told};
@@ -7,16 +7,16 @@ use super::strike::{Side, Strike, listed};
 use super::{Report, count, word};
 use crate::checker::{Finding, Verdict};
 
-/// Lines that a report stays below.
+/// Exclusive upper limit on the number of lines in a report.
 pub const LINES_MAX: usize = 60;
 
-/// Letters of a line.
+/// Maximum line width in characters.
 const WIDTH: usize = 100;
 
-/// Columns of what is shown over time.
+/// Maximum number of columns in a timeline.
 const COLUMNS: usize = 72;
 
-/// Lines of each part; more is told as a count.
+/// Maximum number of entries in each section.
 const VERDICTS_MAX: usize = 6;
 const STRIKES_MAX: usize = 10;
 const NODES_MAX: usize = 7;
@@ -25,7 +25,7 @@ const MISHAPS_MAX: usize = 5;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The report as text.
+/// Renders the report as text.
 #[must_use]
 pub fn text(report: &Report) -> String {
     let parts = [
@@ -44,10 +44,10 @@ fn head(report: &Report) -> Vec<String> {
     let Report { title, promised, total, processes, .. } = report;
     let mut lines = vec![format!("{}: {title}", word(report.finding()))];
     if !promised.is_empty() {
-        lines.push(format!("held to: {promised}"));
+        lines.push(format!("checked against: {promised}"));
     }
     lines.push(format!(
-        "{:.1} s, {} calls of {} processes through {} nodes: {} served, {} refused, {} unknown",
+        "{:.1} s; calls: {}, processes: {}, nodes: {}; {} served, {} failed, {} indeterminate",
         report.seconds(report.ends),
         count(total.asked()),
         count(*processes),
@@ -59,7 +59,8 @@ fn head(report: &Report) -> Vec<String> {
     lines
 }
 
-/// The first `most` lines, and how many were left out.
+/// Builds a section of at most `most` lines plus a title. If lines are omitted, the last line gives
+/// their number.
 fn some(title: &str, mut lines: Vec<String>, most: usize) -> Vec<String> {
     if lines.len() > most {
         let left = lines.len() + 1 - most;
@@ -73,7 +74,7 @@ fn some(title: &str, mut lines: Vec<String>, most: usize) -> Vec<String> {
 }
 
 fn verdicts(report: &Report) -> Vec<String> {
-    let mut lines = vec!["PROMISES".to_owned()];
+    let mut lines = vec!["CHECKERS".to_owned()];
     if report.verdicts.is_empty() {
         lines.push("  unknown   nothing was checked".to_owned());
     }
@@ -90,12 +91,15 @@ fn verdict_lines(verdict: &Verdict) -> Vec<String> {
     let mut lines = vec![format!("  {finding:<9} {}: {figures}", verdict.checker)];
     if let Some(first) = verdict.violations.first() {
         let key = first.key.as_deref().unwrap_or_default();
-        lines.push(format!("            {} times, as on {key}: {}", verdict.violated, first.what));
+        lines.push(format!(
+            "            violations: {}; first on {key}: {}",
+            verdict.violated, first.what
+        ));
     }
     if let Some(doubt) = verdict.doubts.first().filter(|_| verdict.finding != Finding::Holds) {
         let more = verdict.doubts.len() - 1;
-        let more = if more > 0 { format!(" (and {more} more doubts)") } else { String::new() };
-        lines.push(format!("            doubt: {doubt}{more}"));
+        let more = if more > 0 { format!(" (and {more} more)") } else { String::new() };
+        lines.push(format!("            inconclusive: {doubt}{more}"));
     }
     lines
 }
@@ -114,11 +118,11 @@ fn strikes(report: &Report) -> Vec<String> {
         format!("  {number:>2} {begins:>6.1} - {ends:>5} s {name} {struck}: {rest}")
     };
     let idle = report.strikes.iter().filter(|one| one.took == super::strike::Took::Nothing).count();
-    let title = format!("FAULTS: {}, of which {idle} did nothing", report.strikes.len());
+    let title = format!("FAULTS: {} ({idle} without effect)", report.strikes.len());
     some(&title, report.strikes.iter().map(line).collect(), STRIKES_MAX)
 }
 
-/// How many steps share a column.
+/// Returns the number of time steps per column.
 fn per_column(report: &Report) -> usize {
     report.series.steps().div_ceil(COLUMNS).max(1)
 }
@@ -126,7 +130,7 @@ fn per_column(report: &Report) -> usize {
 fn availability(report: &Report) -> Vec<String> {
     let per_column = per_column(report);
     let column = super::seconds(report.series.step.saturating_mul(per_column as u64));
-    let mut lines = vec![format!("SERVED, a column for {column:.0} s; '.' if nobody asked")];
+    let mut lines = vec![format!("AVAILABILITY, {column:.0} s per column; '.' means no requests")];
     if !report.strikes.is_empty() {
         lines.push(format!("  {:<12}|{}|", "faults", fault_line(report, per_column)));
     }
@@ -144,7 +148,7 @@ fn availability(report: &Report) -> Vec<String> {
     rows.truncate(NODES_MAX);
     lines.extend(rows);
     if left > 0 {
-        lines.push(format!("  and {left} more nodes"));
+        lines.push(format!("  nodes not shown: {left}"));
     }
     lines
 }
@@ -167,7 +171,7 @@ fn fault_line(report: &Report, per_column: usize) -> String {
         .collect()
 }
 
-/// A bar for a share of 1: the whole one for all, and none but that.
+/// Returns the bar character for a fraction from 0 to 1. Only the value 1 yields a full bar.
 fn bar(share: f64) -> char {
     let place = BARS.iter().zip(1_u32..).find(|(_, eighth)| share < f64::from(*eighth) / 7.0);
     place.map_or('█', |(bar, _)| *bar)
@@ -182,7 +186,7 @@ fn latency(report: &Report) -> Vec<String> {
     };
     let title = format!(
         "{:<16}{:>9} {:>8} {:>8} {:>8} {:>8}",
-        "LATENCY", "served", "half", "95 %", "99 %", "most"
+        "LATENCY", "served", "p50", "p95", "p99", "max"
     );
     let mut lines = some(&title, report.functions.iter().map(line).collect(), FUNCTIONS_MAX);
     let slowest: Vec<u64> = report
@@ -198,7 +202,7 @@ fn latency(report: &Report) -> Vec<String> {
             .iter()
             .map(|nanos| if *nanos == 0 { '.' } else { bar(share(*nanos) * 0.999) })
             .collect();
-        lines.push(format!("  99 %{:>7} |{bars}|", told(most)));
+        lines.push(format!("  p99 {:>7} |{bars}|", told(most)));
     }
     lines
 }

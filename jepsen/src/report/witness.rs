@@ -1,4 +1,4 @@
-//! The lines that prove a breach, drawn: who asked when, in the order of the lines.
+//! SVG timelines of the calls that demonstrate a violation.
 
 use super::chart::{WIDTH, svg};
 use super::markup::{Escaped, shortened};
@@ -6,17 +6,18 @@ use crate::checker::Violation;
 use crate::checker::call::{Call, calls};
 use crate::history::Kind;
 
-/// Calls that are drawn.
+/// Maximum number of calls in a timeline.
 const CALLS_MAX: usize = 16;
 
-/// Letters of a call.
+/// Maximum length of a call's label in characters.
 const LETTERS_MAX: usize = 42;
 
 const ROW: f64 = 44.0;
 const LEFT: f64 = 6.0;
 
-/// A bar for each call of a breach, from the line that begins it to the one that ends it; of
-/// unknown outcome it goes on. Nothing if its lines are no calls.
+/// Draws one bar per call of a violation, from invocation to completion. The bar of an
+/// indeterminate call extends to the right edge. Returns an empty string if the witness has no
+/// valid calls.
 #[must_use]
 pub fn drawing(id: &str, violation: &Violation) -> String {
     let Ok(calls) = calls(&violation.witness) else { return String::new() };
@@ -37,7 +38,7 @@ pub fn drawing(id: &str, violation: &Violation) -> String {
         let width = (x(call.ends()) - from).max(2.0);
         let words = words(call);
         let class = if call.ends() == u64::MAX { "unknown" } else { "served" };
-        // Words that begin in the right half end where their bar does not.
+        // Right-align labels that would start in the right half, so that they fit.
         let (anchor, at) = if from > WIDTH / 2.0 { (" end", WIDTH - LEFT) } else { ("", from) };
         out += &format!(
             "<text class=\"label{anchor}\" x=\"{at:.1}\" y=\"{:.1}\">{}</text><rect \
@@ -50,7 +51,7 @@ pub fn drawing(id: &str, violation: &Violation) -> String {
         y += ROW;
     }
     let description = calls.iter().map(words).collect::<Vec<_>>().join("; ");
-    svg(id, ["The calls that prove it, in the order of the history's lines", &description], &out, y)
+    svg(id, ["The calls that demonstrate the violation, in history order", &description], &out, y)
 }
 
 fn words(call: &Call<'_>) -> String {
@@ -58,7 +59,7 @@ fn words(call: &Call<'_>) -> String {
     let verb = match call.outcome() {
         Kind::Ok => "",
         Kind::Fail => " failed",
-        Kind::Info | Kind::Invoke => " unknown",
+        Kind::Info | Kind::Invoke => " indeterminate",
     };
     format!("{} {}{verb} {value}", call.begin.process, call.f())
 }

@@ -1,10 +1,11 @@
-//! The other judge of linearizability: tries every order of a few operations, without any of the
-//! checker's cleverness.
+//! A brute-force linearizability checker that serves as a test oracle. It tries every order of a
+//! few operations, without pruning.
 
 use quorate_jepsen::checker::register::Content;
 use quorate_jepsen::checker::search::Operation;
 
-/// Whether some order of all certain and some uncertain operations explains what they saw.
+/// Returns whether the definite operations and some subset of the indeterminate operations have a
+/// valid order.
 pub(crate) fn is_linearizable(operations: &[Operation]) -> bool {
     let uncertain: Vec<usize> =
         (0..operations.len()).filter(|place| !operations[*place].is_certain()).collect();
@@ -19,7 +20,7 @@ pub(crate) fn is_linearizable(operations: &[Operation]) -> bool {
     })
 }
 
-/// All permutations by swapping; one is judged when it is complete.
+/// Generates all permutations by swapping and tests each complete permutation.
 fn some_order_explains(order: &mut [usize], settled: usize, operations: &[Operation]) -> bool {
     if settled == order.len() {
         return respects_time(order, operations) && explains(order, operations);

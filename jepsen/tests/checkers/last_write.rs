@@ -88,7 +88,7 @@ fn histories_of_single_replicas_converge() {
     }
 }
 
-/// The places of all final reads of one key, and what they saw.
+/// Picks a key and returns it with the lines of its final reads and the value that they returned.
 fn finals(entries: &[Entry], draws: &mut Draws) -> Option<(Option<String>, Vec<u64>, Value)> {
     let mark = entries.iter().find(|entry| entry.f == FINAL_READS)?.index;
     let calls = calls(entries).unwrap();
@@ -100,7 +100,7 @@ fn finals(entries: &[Entry], draws: &mut Draws) -> Option<(Option<String>, Vec<u
     Some((key.map(str::to_owned), places, same[0].value().clone()))
 }
 
-/// All final reads of a key see a write that another followed by far.
+/// Makes all final reads of a key return a write that was overwritten by a much later write.
 fn beaten(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let (key, places, _) = finals(entries, draws)?;
     let calls = calls(entries).unwrap();
@@ -119,7 +119,7 @@ fn beaten(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     Some(places.iter().fold(entries.to_vec(), changed))
 }
 
-/// One node returns another acknowledged write than the others.
+/// Makes one node return a different acknowledged write from the other nodes.
 fn diverged(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let (key, places, seen) = finals(entries, draws)?;
     let calls = calls(entries).unwrap();
@@ -140,7 +140,7 @@ fn invented(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
 #[test]
 fn every_beaten_diverged_and_invented_end_is_found() {
     for (name, mutate) in [
-        ("a beaten write stands", beaten as mutation::Mutation),
+        ("an overwritten write wins", beaten as mutation::Mutation),
         ("replicas diverged", diverged),
         ("invented content", invented),
     ] {

@@ -77,7 +77,11 @@ fn a_deletion_with_a_condition_finds_what_it_names_or_nothing() {
     let newer = "1 write k 1\n1 ok\n1 write k 2\n1 ok\n2 cas k [1,null]\n2 ok";
     assert_eq!(finding(newer), Finding::Violated);
     let with_contexts = text.replace("null]", "null] context=a");
-    assert_eq!(finding(&with_contexts), Finding::Violated, "one of them found nothing");
+    assert_eq!(
+        finding(&with_contexts),
+        Finding::Violated,
+        "only one of the two deletes can have matched"
+    );
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn a_stale_read_among_many_calls_is_shown_by_three() {
         witness.iter().map(|entry| (entry.process.as_str(), entry.f.as_str())).collect();
     assert_eq!(told.len(), 6, "{witness:?}");
     assert_eq!(told[4..], [("3", "read"), ("3", "read")]);
-    assert!(verdict.violations[0].what.contains("a read that saw write 7"), "{verdict:?}");
+    assert!(verdict.violations[0].what.contains("a read that returned write 7"), "{verdict:?}");
 }
 
 #[test]
@@ -121,12 +125,13 @@ fn what_is_no_history_is_refused() {
         picked.iter().map(|place| entries[*place].clone()).collect()
     };
 
-    assert!(check(&lines(&[1])).unwrap_err().to_string().contains("has not begun"));
-    assert!(check(&lines(&[0, 0])).unwrap_err().to_string().contains("begins again"));
+    assert!(check(&lines(&[1])).unwrap_err().to_string().contains("without an invocation"));
+    assert!(check(&lines(&[0, 0])).unwrap_err().to_string().contains("still pending"));
     assert!(check(&history("1 read k\n1 ok [1]")).is_err());
 }
 
-/// A few operations at random: of few contents, so that many are explained and many are not.
+/// Generates a few random operations. The small value range yields both linearizable and
+/// non-linearizable histories.
 fn few(draws: &mut Draws) -> Vec<Operation> {
     let count = 2 + draws.below(6);
     let mut lines: Vec<u64> = (0..2 * count as u64).collect();
@@ -151,13 +156,13 @@ fn few(draws: &mut Draws) -> Vec<Operation> {
             Operation { begins: pair[0].min(pair[1]), ends, action }
         })
         .collect();
-    // Short operations give more order than such of random length.
+    // Short operations constrain the order more than operations of random length.
     if draws.chance(50) {
         let mut line = 0;
         for operation in &mut operations {
             operation.begins = line;
             line += 2 + 2 * draws.below(6) as u64;
-            // Ends are odd and beginnings even: no line is both.
+            // Completions are odd and invocations are even, so they never share a line.
             let ends = operation.begins + 1 + 2 * draws.below(12) as u64;
             operation.ends = if operation.is_certain() { ends } else { u64::MAX };
         }
@@ -223,7 +228,7 @@ fn a_witness_has_no_order_either_and_nothing_that_could_be_left_out() {
         }
         lengths += operations.len() - kept.len();
     }
-    assert!(lengths > 1_000, "little was left out: {lengths}");
+    assert!(lengths > 1_000, "too few operations were removed: {lengths}");
 }
 
 #[test]
@@ -245,8 +250,8 @@ fn every_stale_lost_and_invented_read_is_found() {
         ("stale read", mutation::stale_read as mutation::Mutation),
         ("lost write", mutation::lost_write),
         ("invented content", mutation::invented_content),
-        ("a failed write that shows", mutation::denied_write_shows),
-        ("new and then old", mutation::inversion),
+        ("visible failed write", mutation::denied_write_shows),
+        ("read inversion", mutation::inversion),
         ("impossible cas", mutation::impossible_cas),
     ] {
         let load = if name == "impossible cas" { Load::Cas } else { Load::Register };

@@ -74,7 +74,7 @@ fn at_sloppy_levels_a_list_may_lag() {
     let verdict = check(&history(text), Stale::Counted).unwrap();
 
     assert_eq!(verdict.finding, Finding::Holds);
-    assert!(verdict.figures.contains(&("late".to_owned(), "1".to_owned())));
+    assert!(verdict.figures.contains(&("stale".to_owned(), "1".to_owned())));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn invented(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     changed_list(entries, draws, |names| names.push("kz".to_owned()))
 }
 
-/// A list lacks a key that no delete was near of.
+/// Removes a key from a listing although no delete can explain its absence.
 fn hidden(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut places = Vec::new();
@@ -143,7 +143,7 @@ fn hidden(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     Some(mutation::answered(entries, *line, json!(rest)))
 }
 
-/// A list shows a key that was certainly deleted.
+/// Adds a definitely deleted key to a listing.
 fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut places = Vec::new();

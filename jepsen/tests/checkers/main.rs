@@ -1,7 +1,7 @@
-//! The checkers find what is wrong with a history, and nothing wrong with one that a correct
-//! store may leave: hand-written cases with known verdicts, histories of a small model of a store
-//! from seeds, the same with one thing changed in them, and for linearizability another judge.
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+//! Tests that the checkers detect violations and accept correct histories. They use scripted
+//! histories with known verdicts, seeded histories from a model store, mutations of those
+//! histories, and a brute-force linearizability oracle.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod brute;
 mod last_write;

@@ -1,5 +1,5 @@
-//! A store small enough to be right: rows on replicas, messages that take their time, outcomes
-//! that get lost. What it tells is a history that a correct store may leave.
+//! A minimal model of a correct replicated store, with message delays and lost responses. It
+//! generates valid histories for the checker tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use quorate_jepsen::content::mix;
 use quorate_jepsen::history::{CONDITION, Entry, FINAL_READS, Kind, NEMESIS, Operation};
 use serde_json::{Value, json};
 
-/// Choices that follow from a seed.
+/// A seeded random number generator.
 pub(crate) struct Draws(u64);
 
 impl Draws {
@@ -30,18 +30,18 @@ impl Draws {
     }
 }
 
-/// What clients do.
+/// The workload of the model's clients.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Load {
     /// Writes, reads and deletes.
     Register,
-    /// The same with cas.
+    /// Writes, reads, deletes and compare-and-swaps.
     Cas,
     /// Values with contexts.
     Siblings,
-    /// Elements that are added.
+    /// Additions to a set.
     Set,
-    /// Amounts that are added.
+    /// Additions to a counter.
     Counter,
     /// Keys that are put, deleted and listed.
     List,
@@ -51,19 +51,20 @@ pub(crate) enum Load {
 pub(crate) struct Shape {
     pub(crate) load: Load,
     pub(crate) replicas: usize,
-    /// Replicas that a read or write waits for.
+    /// Number of replicas that a read or write waits for.
     pub(crate) quorum: usize,
     pub(crate) clients: usize,
     pub(crate) keys: usize,
     pub(crate) calls: usize,
-    /// Of a hundred changes, how many have an unknown outcome, and how many certainly fail.
+    /// The percentages of writes that are indeterminate (`unknown`) and that definitely fail
+    /// (`failing`).
     pub(crate) unknown: usize,
     pub(crate) failing: usize,
     pub(crate) level: &'static str,
 }
 
 impl Shape {
-    /// One copy: everything is linearizable.
+    /// Configures one replica, which makes every history linearizable.
     pub(crate) fn atomic(load: Load) -> Self {
         Self {
             load,
@@ -78,12 +79,12 @@ impl Shape {
         }
     }
 
-    /// Three copies, two of which are asked.
+    /// Configures three replicas with a quorum of two.
     pub(crate) fn majorities(load: Load) -> Self {
         Self { replicas: 3, quorum: 2, level: "strict", ..Self::atomic(load) }
     }
 
-    /// Three copies, one of which is asked; messages to the others take long.
+    /// Configures three replicas with a quorum of one, so the other replicas may lag.
     pub(crate) fn sloppy(load: Load) -> Self {
         Self { quorum: 1, level: "eventual", ..Self::majorities(load) }
     }
@@ -91,7 +92,7 @@ impl Shape {
 
 type Stamp = (u64, usize);
 
-/// What a replica holds of a key: of each load its own part.
+/// A replica's state for one key. Each workload uses different fields.
 #[derive(Clone, Default)]
 struct Row {
     last: Option<(Stamp, Option<u64>)>,
@@ -112,7 +113,7 @@ impl Row {
         self.values = values;
         self.seen.extend(&other.seen);
         self.elements.extend(&other.elements);
-        // There is one copy of a counter.
+        // A counter has only one replica.
         self.sum = other.sum;
     }
 
@@ -125,11 +126,11 @@ enum Event {
     Begin {
         client: usize,
     },
-    /// A change reaches the node that was asked.
+    /// A write reaches its coordinator, which assigns a version.
     Mint {
         call: usize,
     },
-    /// A row reaches a replica; the call hears of it.
+    /// A row reaches a replica, which acknowledges it.
     Merge {
         call: usize,
         key: String,
@@ -162,7 +163,7 @@ enum Fate {
     Told,
     Unknown,
     Denied,
-    /// Its condition is not met.
+    /// The precondition is not met.
     Missed,
 }
 
@@ -183,7 +184,8 @@ struct World {
     held: BTreeMap<(usize, String), String>,
 }
 
-/// A history of `shape` that follows from `seed`; at its end every key is read through every node.
+/// Generates a history from `shape` and `seed`. The history ends with a read of every key through
+/// every node.
 pub(crate) fn history(shape: &Shape, seed: u64) -> Vec<Entry> {
     let mut world = World {
         shape: shape.clone(),
@@ -209,7 +211,7 @@ pub(crate) fn history(shape: &Shape, seed: u64) -> Vec<Entry> {
 }
 
 impl World {
-    /// Lets `event` happen within the next `most` units.
+    /// Schedules `event` within the next `most` time units.
     fn schedule(&mut self, most: usize, event: Event) {
         let after = 1 + self.draws.below(most) as u64;
         self.queued += 1;
@@ -234,7 +236,7 @@ impl World {
 
     fn tell(&mut self, operation: &Operation, kind: Kind, error: Option<&str>) {
         let index = self.entries.len() as u64;
-        // A unit of the model is a millisecond; no two lines share a time.
+        // One time unit is a millisecond. Adding the index makes every time unique.
         let time = self.now * 1_000_000 + index;
         self.entries.push(operation.entry(index, time, kind, error.map(str::to_owned)));
     }
@@ -366,7 +368,7 @@ impl World {
             self.hold(call, &row);
         }
         self.hear(call);
-        // Some writes are under way for long.
+        // Some writes replicate slowly.
         let slow = if self.draws.chance(20) { 150 } else { 15 };
         for replica in (0..self.shape.replicas).filter(|replica| *replica != node) {
             let lost = self.calls[call].fate == Fate::Unknown && self.draws.chance(50);
@@ -377,7 +379,7 @@ impl World {
         }
     }
 
-    /// A write whose value stands alone returns a context.
+    /// Returns a context to a write whose value has no siblings.
     fn hold(&mut self, call: usize, row: &Row) {
         let running = &mut self.calls[call];
         if running.fate == Fate::Told && row.values.len() == 1 && running.operation.f == "write" {

@@ -1,5 +1,5 @@
-//! One thing wrong in a history that was right. Each mutation makes a violation that follows
-//! from the history alone, or says that the history has no place for it.
+//! Mutations that inject one anomaly into a valid history. Each mutation produces a provable
+//! violation, or returns `None` if it does not apply to the history.
 
 use quorate_jepsen::checker::Finding;
 use quorate_jepsen::checker::call::{Call, calls};
@@ -10,7 +10,7 @@ use super::model::{self, Draws, Shape};
 
 pub(crate) type Mutation = fn(&[Entry], &mut Draws) -> Option<Vec<Entry>>;
 
-/// Asserts that `finding` says so of every history of `shape` that `mutate` made wrong.
+/// Asserts that `finding` reports a violation for every model history that `mutate` changes.
 pub(crate) fn assert_found(
     name: &str,
     shape: &Shape,
@@ -25,10 +25,10 @@ pub(crate) fn assert_found(
         assert_ne!(mutated, entries, "{name}, seed {seed}: nothing was changed");
         assert_eq!(finding(&mutated), Finding::Violated, "{name}, seed {seed} was not found");
     }
-    assert!(made >= 50, "{name}: only {made} of 200 histories had a place for it");
+    assert!(made >= 50, "{name}: the mutation applied to only {made} of 200 histories");
 }
 
-/// The history with another answer in one line.
+/// Returns the history with the value of one line replaced.
 pub(crate) fn answered(entries: &[Entry], line: u64, value: Value) -> Vec<Entry> {
     let mut changed = entries.to_vec();
     let entry = changed.iter_mut().find(|entry| entry.index == line).unwrap();
@@ -49,7 +49,7 @@ fn writes<'a>(calls: &[Call<'a>], key: Option<&str>) -> Vec<Call<'a>> {
     calls.iter().filter(fits).copied().collect()
 }
 
-/// A read sees a write that another had followed and ended before it began.
+/// Makes a read return a write that was overwritten before the read began.
 pub(crate) fn stale_read(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut places = Vec::new();
@@ -65,7 +65,7 @@ pub(crate) fn stale_read(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Ent
     Some(answered(entries, line, value))
 }
 
-/// All reads of an acknowledged write see what was there before it.
+/// Makes all reads of an acknowledged write return the previous value.
 pub(crate) fn lost_write(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let reads = reads(&calls);
@@ -107,7 +107,7 @@ pub(crate) fn denied_write_shows(entries: &[Entry], draws: &mut Draws) -> Option
     Some(answered(entries, line, value))
 }
 
-/// A read sees an older write than one that ended before it began.
+/// Makes a read return an older write than an earlier read returned.
 pub(crate) fn inversion(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let reads = reads(&calls);
@@ -128,7 +128,7 @@ pub(crate) fn inversion(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entr
     Some(answered(entries, line, value))
 }
 
-/// A cas succeeds though it expects what was replaced long before.
+/// Makes a successful cas expect a value that was already overwritten.
 pub(crate) fn impossible_cas(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let mut places = Vec::new();

@@ -33,7 +33,7 @@ fn new_and_then_old_is_counted_and_allowed_while_the_write_is_under_way() {
     let verdict = check(&history(text), Stale::Violation).unwrap();
 
     assert_eq!(verdict.finding, Finding::Holds);
-    assert!(verdict.figures.contains(&("inversions of reads".to_owned(), "1".to_owned())));
+    assert!(verdict.figures.contains(&("read inversions".to_owned(), "1".to_owned())));
 }
 
 #[test]
@@ -75,7 +75,10 @@ fn a_stale_read_is_shown_by_the_write_it_saw_the_one_it_missed_and_itself() {
 
     let lines: Vec<u64> = verdict.violations[0].witness.iter().map(|entry| entry.index).collect();
     assert_eq!(lines, [0, 1, 4, 5, 6, 7]);
-    assert!(verdict.violations[0].what.contains("saw write 1, though write 3"), "{verdict:?}");
+    assert!(
+        verdict.violations[0].what.contains("returned write 1, although the later write 3"),
+        "{verdict:?}"
+    );
 }
 
 #[test]
@@ -95,7 +98,7 @@ fn every_stale_lost_and_invented_read_is_found() {
         ("stale read", mutation::stale_read as mutation::Mutation),
         ("lost write", mutation::lost_write),
         ("invented content", mutation::invented_content),
-        ("a failed write that shows", mutation::denied_write_shows),
+        ("visible failed write", mutation::denied_write_shows),
     ] {
         mutation::assert_found(name, &Shape::majorities(Load::Register), mutate, |entries| {
             check(entries, Stale::Violation).unwrap().finding

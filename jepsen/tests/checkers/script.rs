@@ -1,7 +1,9 @@
-//! Histories as short text: `PROCESS WORD [KEY] [VALUE] [name=text ...]`, one line each.
+//! A compact text format for test histories. Each line has the form `PROCESS WORD [KEY] [VALUE]
+//! [name=text ...]`.
 //!
-//! A word that is no way to end begins a call. The key of a call need not be repeated where it
-//! ends. A line is a millisecond after the one before, or as much as `+MILLISECONDS` says.
+//! The words `ok`, `fail` and `info` complete a call, and any other word invokes one. A completion
+//! does not need to repeat the key. Each line advances the time by one millisecond, and a
+//! `+MILLISECONDS` prefix adds a further delay.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +59,7 @@ fn entry(words: &[&str], open: &mut BTreeMap<String, Operation>, index: u64, tim
             Some(("sha", text)) => operation.sha = Some(text.into()),
             Some(("bytes", text)) => operation.bytes = Some(text.parse().unwrap()),
             Some(("error", text)) => error = Some(text.into()),
-            Some((name, _)) => panic!("no field {name}"),
+            Some((name, _)) => panic!("unknown field {name}"),
             None => match serde_json::from_str::<Value>(word) {
                 Ok(value) => operation.value = value,
                 Err(_) => operation.key = Some((*word).into()),

@@ -109,7 +109,7 @@ fn histories_of_one_copy_are_never_stale() {
     }
 }
 
-/// (an acknowledged add, the reads that began after)
+/// Picks an acknowledged add and returns its element with the reads that began after it.
 fn later_reads<'a>(entries: &'a [Entry], draws: &mut Draws) -> Option<(u64, Vec<Call<'a>>)> {
     let calls = calls(entries).unwrap();
     let adds: Vec<_> =
@@ -192,7 +192,7 @@ fn a_counter_lies_between_what_was_and_what_may_have_been_added() {
     assert_eq!(counter::check(&history("1 add n 1\n1 ok")).unwrap().finding, Finding::Unknown);
 }
 
-/// A last read lacks what was certainly added and nobody took away.
+/// Makes a read return more than the sum of all possible additions.
 fn miscounted(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let calls = calls(entries).unwrap();
     let reads = mutation::reads(&calls);

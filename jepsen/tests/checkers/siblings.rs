@@ -149,7 +149,8 @@ impl<'a> Places<'a> {
         Self { calls, finals }
     }
 
-    /// (value, the acknowledged write that covered it by a read's context)
+    /// Returns each value with the acknowledged write that covered it through the context of a
+    /// read.
     fn covered(&self) -> Vec<(u64, Call<'a>)> {
         let mut covered = Vec::new();
         for write in self.calls.iter().filter(|call| call.is_ok()) {
@@ -165,7 +166,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// A value of the last reads is in none of them.
+/// Removes one value from all final reads.
 fn lost(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let places = Places::of(entries);
     let acknowledged = |value: &u64| {
@@ -176,7 +177,7 @@ fn lost(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     };
     let uncovered = |value: &u64| {
         let key = places.calls.iter().find(|call| call.begin.value == json!(value)).unwrap().key();
-        // No delete and no unknown outcome that could explain it.
+        // No blind delete or indeterminate operation may explain the loss.
         !places.calls.iter().any(|call| {
             call.key() == key
                 && (call.outcome() == Kind::Info
@@ -203,7 +204,7 @@ fn with_value(entries: &[Entry], read: &Call<'_>, value: u64) -> Vec<Entry> {
     mutation::answered(entries, mutation::end_line(read), json!(values))
 }
 
-/// A replaced value is in a last read.
+/// Adds a replaced value to a final read.
 fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let places = Places::of(entries);
     let covered = places.covered();
@@ -212,7 +213,7 @@ fn resurrected(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     Some(with_value(entries, draws.pick(&finals)?, *value))
 }
 
-/// A read in the middle shows a value beside the one that replaced it.
+/// Makes a read return a value together with the value that replaced it.
 fn beside(entries: &[Entry], draws: &mut Draws) -> Option<Vec<Entry>> {
     let places = Places::of(entries);
     let mut found = Vec::new();
@@ -240,7 +241,7 @@ fn every_lost_resurrected_and_invented_value_is_found() {
     for (name, mutate) in [
         ("lost", lost as Mutation),
         ("resurrected", resurrected),
-        ("beside its successor", beside),
+        ("sibling of its successor", beside),
         ("invented", invented),
     ] {
         mutation::assert_found(name, &shape, mutate, |entries| {

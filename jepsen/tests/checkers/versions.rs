@@ -5,7 +5,7 @@ use super::script::history;
 
 const TWO: &str = "1 write k 1\n1 ok version=a\n1 write k 2\n1 ok version=b\n";
 
-/// A list of these versions, newest first; a name with `-` is a delete marker's.
+/// Builds a listing of these versions, newest first. An ID that starts with `-` is a delete marker.
 fn listed(versions: &str) -> String {
     let one = |(place, id): (usize, &str)| {
         let marker = id.starts_with('-');
@@ -75,7 +75,8 @@ fn a_read_returns_the_newest_version_or_nothing_under_a_delete_marker() {
 
 #[test]
 fn no_read_sees_what_was_deleted_or_misses_what_was_written_before_it() {
-    // Without a final list nothing is proven, but much can be refuted.
+    // Without a final listing, the result is at best inconclusive, but violations are still
+    // detected.
     let finding = |text: &str| check(&history(&format!("{TWO}{text}"))).unwrap().finding;
     let (right, wrong) = (Finding::Unknown, Finding::Violated);
 

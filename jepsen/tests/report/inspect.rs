@@ -11,7 +11,8 @@ struct Line {
     inspect: Inspect,
 }
 
-/// The exit status of a command on the history that `text` tells; `FILE` stands for it.
+/// Runs a command on the history scripted in `text` and returns the exit code. `FILE` is replaced
+/// with the path of the history.
 fn status(text: &str, command: &str) -> u8 {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("history.jsonl");

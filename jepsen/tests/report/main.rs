@@ -1,6 +1,6 @@
-//! Reports show what the history says, of whatever it consists, and exports say it in the exact
-//! form that other judges read.
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+//! Tests that reports represent any history correctly and that exports match the formats of other
+//! checkers.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod export;
 mod inspect;
@@ -13,15 +13,16 @@ use quorate_jepsen::checker::suite::{self, Demands, Promise, Workload};
 use quorate_jepsen::history::Entry;
 use quorate_jepsen::report::Report;
 
-/// The report of a history of registers.
+/// Builds the report of a register history.
 fn report(title: &str, entries: &[Entry]) -> Report {
     let demands = Demands::usual(Workload::Register, Promise::Regular);
     let verdicts = suite::check(entries, &demands).unwrap();
     Report::of(title, entries, verdicts).unwrap()
 }
 
-/// Two sides for a second: one goes on, the other refuses, and one call stays in doubt. Then a
-/// fault that does nothing, and a stale read.
+/// Returns a history with a short network partition, in which one side serves a call, the other
+/// side fails a call, and one call is indeterminate. A fault without effect and a stale read
+/// follow.
 fn split() -> Vec<Entry> {
     let text = r#"
         1 write k 1 node=1
@@ -42,7 +43,7 @@ fn split() -> Vec<Entry> {
     script::history(text)
 }
 
-/// How much time a chart of the report shows.
+/// Returns the duration of the report's time axis in seconds.
 fn series_seconds(report: &Report) -> f64 {
     let nanos = report.series.begin_of(report.series.steps());
     std::time::Duration::from_nanos(nanos).as_secs_f64()

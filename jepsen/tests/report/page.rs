@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{report, script, split};
 
-/// The values of an attribute in all elements whose beginning is `element`.
+/// Returns the values of an attribute in all tags that start with `element`.
 fn attributes<'a>(markup: &'a str, element: &str, attribute: &str) -> Vec<&'a str> {
     let start = format!(" {attribute}=\"");
     markup
@@ -24,7 +24,7 @@ fn numbers(markup: &str, element: &str, attribute: &str) -> Vec<f64> {
     attributes(markup, element, attribute).iter().map(|text| text.parse().unwrap()).collect()
 }
 
-/// Whether every element that is opened is closed, in order.
+/// Returns whether all elements are properly nested and closed.
 fn is_nested(markup: &str) -> bool {
     let mut open: Vec<&str> = Vec::new();
     for tag in markup.split('<').skip(1).map(|rest| &rest[..rest.find('>').unwrap()]) {
@@ -44,7 +44,8 @@ fn bars_are_as_high_as_the_shares_that_they_show() {
 
     let drawn = chart::availability(&report);
 
-    // n1: write 1 and the read served, write 2 refused; n2: write 3; n3: write 4.
+    // Node n1 serves write 1 and the read, and fails write 2. Node n2 gets write 3, and n3 gets
+    // write 4.
     let served = numbers(&drawn, "<rect class=\"served\"", "height");
     let refused = numbers(&drawn, "<rect class=\"refused\"", "height");
     let unknown = numbers(&drawn, "<rect class=\"unknown\"", "height");
@@ -83,10 +84,10 @@ fn faults_lie_behind_the_times_at_which_they_were_and_nodes_that_they_struck() {
     let widths = numbers(&drawn, "<rect class=\"lane\"", "width");
     let span = super::series_seconds(&report);
     let unit = (628.0 - 76.0) / span;
-    // The history begins at 1 ms; the split lasts from 1,003 to 1,716 ms.
+    // The history starts at 1 ms, and the network partition lasts from 1,003 to 1,716 ms.
     assert!((lanes[0] - (76.0 + 1.002 * unit)).abs() < 0.1, "{lanes:?}, {span}");
     assert!((widths[0] - 0.713 * unit).abs() < 0.3, "{widths:?}, {span}");
-    // Three nodes are struck by the first, one by the second.
+    // The first fault affects three nodes, and the second affects one.
     assert_eq!(numbers(&drawn, "<rect class=\"shadow\"", "x").len(), 4);
 }
 
@@ -125,7 +126,7 @@ fn slower_calls_are_drawn_higher() {
         .skip(1)
         .map(|point| point.split([' ', 'h']).nth(1).unwrap().parse().unwrap())
         .collect();
-    // 1 ms, 10 ms, 200 ms; the decade from 1 to 10 ms is a third of the plot of 220.
+    // The latencies are 1 ms, 10 ms and 200 ms. One decade is a third of the plot height of 220.
     assert_eq!(heights.len(), 3, "{path}");
     assert!((heights[0] - heights[1] - 220.0 / 3.0).abs() < 0.2, "{heights:?}");
     assert!((heights[1] - heights[2] - 220.0 / 3.0 * 20_f64.log10()).abs() < 0.2, "{heights:?}");
@@ -140,10 +141,10 @@ fn a_page_tells_what_was_violated_with_its_proof() {
     assert_eq!(report.finding(), Finding::Violated);
     assert!(is_nested(&page));
     assert!(page.contains("<title>VIOLATED: split</title>"));
-    assert!(page.contains("a read saw write 1, though write 3 was written after that"));
-    assert!(page.contains("did NOTHING"));
+    assert!(page.contains("a read returned write 1, although the later write 3 was acknowledged"));
+    assert!(page.contains("NO EFFECT"));
     assert!(page.contains("n1: 0.0 % served; n2 n3: 50.0 % served"));
-    // Each chart has a title and a description, and each is named by its drawing.
+    // Each chart references its own title and description.
     for label in attributes(&page, "<svg", "aria-labelledby") {
         for id in label.split(' ') {
             assert_eq!(page.matches(&format!(" id=\"{id}\"")).count(), 1, "{id}");

@@ -9,25 +9,25 @@ fn a_report_reads_like_this() {
 
     let expected = "\
 VIOLATED: split.jsonl
-2.9 s, 5 calls of 5 processes through 3 nodes: 3 served, 1 refused, 1 unknown
-PROMISES
-  VIOLATED  regular register: keys 1, reads 1, stale reads 1, inversions of reads 0, acknowledged w…
-            1 times, as on k: a read saw write 1, though write 3 was written after that and acknowl…
+2.9 s; calls: 5, processes: 5, nodes: 3; 3 served, 1 failed, 1 indeterminate
+CHECKERS
+  VIOLATED  regular register: keys 1, reads 1, stale reads 1, read inversions 0, acknowledged write…
+            violations: 1; first on k: a read returned write 1, although the later write 3 was ackn…
   holds     content: bodies compared 1
-  unknown   progress: requests after the faults 0, of these served 0
-            doubt: 0 requests began later than that; none was served by nodes [1, 2, 3]
-FAULTS: 2, of which 1 did nothing
+  unknown   progress: requests after the faults 0, served 0
+            inconclusive: nodes [1, 2, 3] served no request after the recovery period (total reques…
+FAULTS: 2 (1 without effect)
    1    1.0 -   1.7 s halves all: took effect; n1 0.0 % served | n2 n3 50.0 % served; packets 7
-   2    2.7 -   2.7 s pause n2: did NOTHING; stopped 0
-SERVED, a column for 1 s; '.' if nobody asked
+   2    2.7 -   2.7 s pause n2: NO EFFECT; stopped 0
+AVAILABILITY, 1 s per column; '.' means no requests
   faults      | --|
   n1   66.6 % |█▁█|
   n2  100.0 % |.█.|
   n3    0.0 % |.▁.|
-LATENCY            served     half     95 %     99 %     most
+LATENCY            served      p50      p95      p99      max
   read                  1   200 ms   200 ms   200 ms   200 ms
   write                 2   1.0 ms    10 ms    10 ms    10 ms
-  99 % 200 ms |▁▁▇|
+  p99  200 ms |▁▁▇|
 ERRORS
         1 fail 503 (n1)
         1 info timeout (n3)
@@ -64,5 +64,5 @@ fn a_report_of_much_is_still_short_and_obeyed_by_no_terminal() {
 fn a_report_of_nothing_says_so() {
     let shown = text(&report("empty", &[]));
 
-    assert!(shown.starts_with("unknown: empty\n0.0 s, 0 calls of 0 processes through 0 nodes"));
+    assert!(shown.starts_with("unknown: empty\n0.0 s; calls: 0, processes: 0, nodes: 0"));
 }
