@@ -1,4 +1,5 @@
-//! Real `quorate server` processes, and what can be done to them.
+//! Process control for a test cluster: starts, kills, pauses and resumes real `quorate server`
+//! processes.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use crate::folder::Folder;
 use crate::place::{Place, REGION, TOKEN, Tuning};
 use quorate::client::Credentials;
 
-/// How long a node may take to start.
+/// Maximum time for a node to start.
 const START_PATIENCE: Duration = Duration::from_secs(60);
 
 struct Node {
@@ -26,19 +27,20 @@ struct Node {
     child: Option<Child>,
 }
 
-/// The machines of a cluster.
+/// The machines of a test cluster.
 #[derive(Clone, Debug)]
 pub struct Machines {
-    /// Where each lives.
+    /// The addresses and directories of each machine.
     pub places: Vec<Place>,
-    /// So many of them, from the first, found the cluster. The others are up, and no members yet.
+    /// Number of machines, counted from the first, that initialize the cluster. The other machines
+    /// run as spares and are not members yet.
     pub founders: usize,
-    /// How all are configured.
+    /// The configuration profile of all nodes.
     pub tuning: Tuning,
 }
 
-/// A running cluster in a temporary folder. Dropping it kills its processes; the folder goes
-/// too, unless [`Cluster::keep_folder`] was called.
+/// A running cluster in a temporary directory. Dropping the cluster kills its processes. The
+/// directory is also removed unless [`Cluster::keep_folder`] was called.
 pub struct Cluster {
     binary: PathBuf,
     clock: Arc<OsClock>,
@@ -55,10 +57,10 @@ struct CreatedKey {
 }
 
 impl Cluster {
-    /// Starts `count` nodes on loopback that are no cluster yet.
+    /// Starts `count` nodes on loopback without initializing a cluster.
     ///
     /// # Errors
-    /// If the folder cannot be written or a process cannot be started.
+    /// Returns an error if the directory cannot be written or a process cannot be started.
     pub fn start(binary: &Path, count: usize, clock: Arc<OsClock>) -> anyhow::Result<Self> {
         let folder = Folder::make()?;
         let places = Place::on_loopback(folder.path(), count)?;
@@ -66,19 +68,20 @@ impl Cluster {
         Self::start_at(binary, folder, machines, clock)
     }
 
-    /// Starts a node on each machine of a founder; they are no cluster yet.
+    /// Starts a node on the machine of each initial member without initializing a cluster.
     ///
     /// # Errors
-    /// If the folder cannot be written or a process cannot be started.
+    /// Returns an error if the directory cannot be written or a process cannot be started.
     pub fn start_at(
         binary: &Path,
         folder: Arc<Folder>,
         Machines { places, founders, tuning }: Machines,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
-        ensure!(binary.is_file(), "there is no binary at {}", binary.display());
-        let binary = binary.canonicalize().context("the binary's path cannot be resolved")?;
-        // Whoever founds a cluster waits for all peers that it is told of.
+        ensure!(binary.is_file(), "server binary not found at {}", binary.display());
+        let binary =
+            binary.canonicalize().context("cannot resolve the path of the server binary")?;
+        // Cluster initialization waits for every configured peer, so list only the initial members.
         for (number, place) in (1..=founders).zip(&places) {
             place.furnish(number, &places[..founders.min(places.len())], tuning)?;
         }
@@ -92,10 +95,11 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Forms the cluster, makes a credential, and starts the machines that are no members yet.
+    /// Initializes the cluster, starts the spare nodes, and creates an access key.
     ///
     /// # Errors
-    /// If a node does not come up, or a command fails; with the command's words.
+    /// Returns an error if a node does not start or a command fails. The error includes the
+    /// command's stderr.
     pub async fn form(&mut self, probe: &Client) -> anyhow::Result<Credentials> {
         let founders = self.members.clone();
         for number in &founders {
@@ -110,14 +114,14 @@ impl Cluster {
         for (number, place) in (1..).zip(&places) {
             place.furnish(number, &places, self.tuning)?;
         }
-        // Before that they would be taken for founders.
+        // Spares start only now, because they would otherwise be counted as initial members.
         for number in founders.len() + 1..=self.nodes.len() {
             self.start_node(number)?;
             self.wait_live(probe, number).await?;
         }
         let created = self.command(&["key", "create", "jepsen", "-o", "json"])?;
         let created: CreatedKey = serde_json::from_str(&created)
-            .with_context(|| format!("key create printed no credential: {created}"))?;
+            .with_context(|| format!("cannot parse the output of key create: {created}"))?;
         Ok(Credentials {
             access_key_id: created.access_key_id,
             secret_access_key: created.secret_access_key,
@@ -125,61 +129,61 @@ impl Cluster {
         })
     }
 
-    /// The members, as far as it is known here.
+    /// Returns the node numbers of the last known members.
     #[must_use]
     pub fn members(&self) -> &[usize] {
         &self.members
     }
 
-    /// Notes who the members are.
+    /// Records the current members.
     pub fn note_members(&mut self, members: Vec<usize>) {
         self.members = members;
     }
 
-    /// Where the members live, in order.
+    /// Returns the locations of the members, in node order.
     #[must_use]
     pub fn members_places(&self) -> Vec<Place> {
         let places = (1..).zip(&self.nodes).filter(|(number, _)| self.members.contains(number));
         places.map(|(_, node)| node.place.clone()).collect()
     }
 
-    /// Runs a command of the binary against the first member and returns what it printed.
+    /// Runs a CLI command against the first member and returns its stdout.
     ///
     /// # Errors
-    /// If it fails, with what it said.
+    /// Returns an error with the command's stderr if the command fails.
     pub fn command(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let places = self.members_places();
-        let first = places.first().context("the cluster has no member")?;
+        let first = places.first().context("the cluster has no members")?;
         let output = Command::new(&self.binary)
             .args(arguments)
             .env("QUORATE_ADMIN_URL", format!("http://{}", first.admin))
             .env("QUORATE_ADMIN_TOKEN", TOKEN)
             .stdin(Stdio::null())
             .output()
-            .with_context(|| format!("{} cannot be run", self.binary.display()))?;
+            .with_context(|| format!("cannot run {}", self.binary.display()))?;
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
             bail!("quorate {} failed ({}): {}", arguments.join(" "), output.status, said.trim());
         }
-        String::from_utf8(output.stdout).context("the command printed no text")
+        String::from_utf8(output.stdout).context("the command's output is not valid UTF-8")
     }
 
-    /// Where nodes serve S3, in order.
+    /// Returns the S3 endpoints of all nodes, in node order.
     #[must_use]
     pub fn endpoints(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.place.s3).collect()
     }
 
-    /// Where nodes live, in order.
+    /// Returns the locations of all nodes, in node order.
     #[must_use]
     pub fn places(&self) -> Vec<Place> {
         self.nodes.iter().map(|node| node.place.clone()).collect()
     }
 
-    /// Starts node `number` (from 1) if it is not running.
+    /// Starts node `number` (1-based) unless it is already running.
     ///
     /// # Errors
-    /// If there is no such node or the process cannot be started.
+    /// Returns an error if the node does not exist or the process cannot be started.
     pub fn start_node(&mut self, number: usize) -> anyhow::Result<()> {
         let binary = self.binary.clone();
         let node = self.node(number)?;
@@ -199,44 +203,45 @@ impl Cluster {
             .args(["server", "--config"])
             .arg(node.place.config())
             .envs(node.place.variables.iter().cloned())
-            // A folder that is empty here was emptied by a fault.
+            // An empty data directory means that a fault wiped it, so allow a rebuild.
             .env("QUORATE_REBUILD", "1")
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .with_context(|| format!("node {number} cannot be started"))?;
+            .with_context(|| format!("cannot start node {number}"))?;
         node.child = Some(child);
         Ok(())
     }
 
-    /// Kills node `number` at once, as by `kill -9`, and waits for its end. Whether that is how
-    /// it ended.
+    /// Sends SIGKILL to node `number` and waits for it to exit. Returns whether the signal ended
+    /// the process.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Returns an error if the node does not exist.
     pub fn kill(&mut self, number: usize) -> anyhow::Result<bool> {
         let node = self.node(number)?;
         let Some(mut child) = node.child.take() else { return Ok(false) };
-        child.kill().with_context(|| format!("node {number} cannot be killed"))?;
+        child.kill().with_context(|| format!("cannot kill node {number}"))?;
         let status = child.wait()?;
         Ok(status.signal() == Some(Signal::KILL.as_raw()))
     }
 
-    /// Kills all nodes, with nothing but the system calls between the first and the last. How
-    /// many ended by it.
+    /// Kills all nodes as close to simultaneously as possible. Returns the number of processes that
+    /// the signal ended.
     ///
     /// # Errors
-    /// If a node cannot be killed.
+    /// Returns an error if a node cannot be killed.
     pub fn kill_all(&mut self) -> anyhow::Result<usize> {
         let all: Vec<usize> = (1..=self.nodes.len()).collect();
         self.kill_several(&all)
     }
 
-    /// Kills those of these nodes that run, likewise.
+    /// Kills the running nodes among `numbers`. Sends all signals before waiting for any process,
+    /// and returns the number of processes that the signal ended.
     ///
     /// # Errors
-    /// If a node cannot be killed.
+    /// Returns an error if a node cannot be killed.
     pub fn kill_several(&mut self, numbers: &[usize]) -> anyhow::Result<usize> {
         for number in numbers {
             if self.node(*number)?.child.is_some() {
@@ -250,26 +255,26 @@ impl Cluster {
         Ok(killed)
     }
 
-    /// Stops node `number` in its tracks until [`Cluster::resume`].
+    /// Suspends node `number` with SIGSTOP until [`Cluster::resume`] is called.
     ///
     /// # Errors
-    /// If it is not running.
+    /// Returns an error if the node is not running.
     pub fn pause(&mut self, number: usize) -> anyhow::Result<()> {
         self.signal(number, Signal::STOP)
     }
 
-    /// Lets a paused node run on.
+    /// Resumes a paused node with SIGCONT.
     ///
     /// # Errors
-    /// If it is not running.
+    /// Returns an error if the node is not running.
     pub fn resume(&mut self, number: usize) -> anyhow::Result<()> {
         self.signal(number, Signal::CONT)
     }
 
-    /// Whether node `number` is stopped, as the kernel tells it.
+    /// Returns whether the kernel reports node `number` as stopped.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Returns an error if the node does not exist.
     pub fn is_stopped(&mut self, number: usize) -> anyhow::Result<bool> {
         let node = self.node(number)?;
         let Some(child) = &node.child else { return Ok(false) };
@@ -279,24 +284,25 @@ impl Cluster {
     fn signal(&mut self, number: usize, signal: Signal) -> anyhow::Result<()> {
         let node = self.node(number)?;
         let child = node.child.as_ref().with_context(|| format!("node {number} is not running"))?;
-        // The child was not waited for, so its id is not another process's yet.
+        // The child has not been reaped, so its process ID cannot have been reused.
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
         let pid = pid.with_context(|| format!("node {number} has no process id"))?;
-        kill_process(pid, signal).with_context(|| format!("node {number} cannot be signalled"))
+        kill_process(pid, signal).with_context(|| format!("cannot send a signal to node {number}"))
     }
 
-    /// Waits until node `number` says that it can serve.
+    /// Waits until node `number` passes its readiness check.
     ///
     /// # Errors
-    /// If it ends or takes longer than a minute; with the end of its log.
+    /// Returns an error with the tail of the node's log if the node exits or is not ready within a
+    /// minute.
     pub async fn wait_ready(&mut self, probe: &Client, number: usize) -> anyhow::Result<()> {
         self.wait_for(probe, number, "/health/ready").await
     }
 
-    /// Waits until node `number` answers, be it a member or not.
+    /// Waits until node `number` passes its liveness check. The node does not have to be a member.
     ///
     /// # Errors
-    /// As [`Cluster::wait_ready`].
+    /// Returns the same errors as [`Cluster::wait_ready`].
     pub async fn wait_live(&mut self, probe: &Client, number: usize) -> anyhow::Result<()> {
         self.wait_for(probe, number, "/health/live").await
     }
@@ -310,36 +316,36 @@ impl Cluster {
                 None => bail!("node {number} was not started"),
             };
             if let Some(status) = ended {
-                bail!("node {number} ended with {status}:\n{}", self.log_end(number)?);
+                bail!("node {number} exited with {status}:\n{}", self.log_end(number)?);
             }
             if self.clock.monotonic().since(began) > START_PATIENCE {
                 let log = self.log_end(number)?;
-                bail!("node {number} did not answer {path} in {START_PATIENCE:?}:\n{log}");
+                bail!("node {number} did not pass {path} within {START_PATIENCE:?}:\n{log}");
             }
             self.clock.sleep(Duration::from_millis(50)).await;
         }
         Ok(())
     }
 
-    /// The nodes that have ended without being asked to, as `node N: how`.
+    /// Returns one message for each node that exited unexpectedly.
     pub fn fallen(&mut self) -> Vec<String> {
         self.take_fallen().into_iter().map(|(_, how)| how).collect()
     }
 
-    /// The nodes that have ended without being asked to since the last call, and how. They can
-    /// be started again.
+    /// Returns the nodes that exited unexpectedly since the last call, each with a message. These
+    /// nodes can then be restarted.
     pub fn take_fallen(&mut self) -> Vec<(usize, String)> {
         let mut fallen = Vec::new();
         for (number, node) in (1..).zip(&mut self.nodes) {
             if let Some(Ok(Some(status))) = node.child.as_mut().map(Child::try_wait) {
-                fallen.push((number, format!("node {number} ended by itself with {status}")));
+                fallen.push((number, format!("node {number} exited unexpectedly with {status}")));
                 node.child = None;
             }
         }
         fallen
     }
 
-    /// Lets the folder stay behind for people to look at; where it is.
+    /// Preserves the run directory for inspection and returns its path.
     pub fn keep_folder(&self) -> PathBuf {
         self.folder.keep();
         self.folder.path().to_owned()
@@ -354,11 +360,11 @@ impl Cluster {
     fn node(&mut self, number: usize) -> anyhow::Result<&mut Node> {
         let place = number.checked_sub(1);
         let node = place.and_then(|place| self.nodes.get_mut(place));
-        node.with_context(|| format!("there is no node {number}"))
+        node.with_context(|| format!("node {number} does not exist"))
     }
 }
 
-/// The state letter of a process, as the kernel tells it; `None` if there is none.
+/// Returns the state letter of a process from `/proc`, or `None` if the process does not exist.
 fn state(id: u32) -> Option<char> {
     let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     text.rsplit_once(") ")?.1.chars().next()
@@ -367,7 +373,7 @@ fn state(id: u32) -> Option<char> {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // A process that has ended already is as good as one that is killed here.
+            // Errors are ignored because the process may have exited already.
             drop(child.kill());
             drop(child.wait());
         }
@@ -386,7 +392,7 @@ mod tests {
 
     use super::{Client, Cluster, state};
 
-    /// A stand-in for the server: it runs this line of shell.
+    /// Creates a fake server binary that runs the shell command `line`.
     fn stand_in(folder: &tempfile::TempDir, line: &str) -> PathBuf {
         let path = folder.path().join("stand-in");
         fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
@@ -411,7 +417,7 @@ mod tests {
         let all = ids(&cluster);
 
         cluster.pause(1).unwrap();
-        // The kernel stops a process soon after the signal, not within the call.
+        // The kernel stops the process asynchronously, shortly after the signal is sent.
         let paused = (0..1_000_000).any(|_| cluster.is_stopped(1).unwrap());
         cluster.resume(1).unwrap();
         let killed = cluster.kill(2).unwrap();

@@ -1,18 +1,19 @@
-//! Bodies that say who wrote them: a pseudo-random stream of the write's number.
+//! Self-identifying object bodies. Each body is a pseudo-random stream derived from the number of
+//! its write.
 
 use bytes::Bytes;
 
-/// A write that was attempted: its number is unique in a run.
+/// An attempted write, which determines a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Written {
-    /// The write's number.
+    /// The write number, which is unique within a run.
     pub number: u64,
-    /// Its length in bytes.
+    /// The body length in bytes.
     pub length: usize,
 }
 
 impl Written {
-    /// The bytes of this write; no two writes share a body, but for very short ones.
+    /// Generates the body of this write. Bodies are unique unless they are very short.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.length + 8);
@@ -26,20 +27,20 @@ impl Written {
     }
 }
 
-/// The length of every part but the last: the least that S3 takes.
+/// Length of every multipart part except the last. This is the minimum that S3 allows.
 pub const PART_BYTES: usize = 5 << 20;
 
-/// How long bodies are. A write's length follows from its number, so that a body that was cut
-/// short is told from a whole one.
+/// A distribution of body lengths. The length is derived from the write number, so a truncated body
+/// can be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sizes {
-    /// Up to 8 KiB: values of keys.
+    /// Up to 8 KiB, for values of the key-value API.
     Small,
-    /// One for each way of storing, and no more: what is written once and kept.
+    /// Exactly one length for each storage path, for objects that are written once and retained.
     Kept,
-    /// One for each way of storing: with the row, attached to it, and as extents.
+    /// Lengths that cover each storage path: inline, attached and extents.
     Mixed,
-    /// Uploads in parts: the largest has two.
+    /// Lengths for multipart uploads. The largest needs two parts.
     Parts,
 }
 
@@ -53,36 +54,40 @@ impl Sizes {
         }
     }
 
-    /// The write of this number.
+    /// Returns the write with this number.
     #[must_use]
     pub fn of(self, number: u64) -> Written {
         let lengths = self.lengths();
-        // Large bodies are rare: they cost most.
+        // Large bodies are rare because they are the most expensive.
         let draw = mix(number ^ 0x51ce) % (1 << lengths.len());
         let place = (draw | 1 << (lengths.len() - 1)).trailing_zeros() as usize;
         Written { number, length: lengths.get(place).copied().unwrap_or_default() }
     }
 
-    /// The number of the write whose bytes these are.
+    /// Returns the number of the write that produced `bytes`.
     ///
     /// # Errors
-    /// Says what is wrong with bytes that no write has.
+    /// Returns a description of the mismatch if no write produces these bytes.
     pub fn recognise(self, bytes: &[u8]) -> Result<u64, String> {
         let first = bytes.first_chunk::<8>().map(|first| u64::from_be_bytes(*first));
-        let number = first.ok_or_else(|| format!("{} bytes are no write's", bytes.len()))?;
+        let number = first.ok_or_else(|| {
+            format!("a body that is too short to identify (length {})", bytes.len())
+        })?;
         let written = self.of(number);
         if bytes.len() != written.length {
             let (found, length) = (bytes.len(), written.length);
-            return Err(format!("{found} bytes that begin as write {number} of {length} bytes"));
+            return Err(format!(
+                "{found} bytes with the header of write {number}, which has {length} bytes"
+            ));
         }
         if written.bytes() != *bytes {
-            return Err(format!("the bytes of write {number} are changed"));
+            return Err(format!("a corrupt body of write {number}"));
         }
         Ok(number)
     }
 }
 
-/// SplitMix64's finalizer.
+/// Applies the SplitMix64 finalizer.
 #[must_use]
 pub const fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);

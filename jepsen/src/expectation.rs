@@ -1,4 +1,4 @@
-//! What a key that one client writes may hold, given what that client was told.
+//! Expected values of single-writer keys, derived from the responses that the writer received.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,40 +6,40 @@ use bytes::Bytes;
 
 use crate::content::Written;
 
-/// A key's content: a write's bytes, or nothing.
+/// The value of a key: the body of a write, or `None` if the key is absent.
 pub type Value = Option<Written>;
 
 /// The values that one key may hold.
 #[derive(Clone, Debug, Default)]
 struct Possible {
-    /// The last acknowledged value; a key begins with nothing.
+    /// The last acknowledged value. A key is initially absent.
     settled: Value,
-    /// Values of operations whose outcome is not known. They stay possible for ever: such an
-    /// operation may take effect at any later time.
+    /// Values of indeterminate operations. These values remain possible forever, because an
+    /// indeterminate operation may take effect at any later time.
     uncertain: BTreeSet<Value>,
 }
 
-/// What all keys of a run may hold.
+/// The possible values of all keys of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Expectations {
     keys: BTreeMap<String, Possible>,
 }
 
 impl Expectations {
-    /// Notes that `key` was certainly set to `value`.
+    /// Records an acknowledged write of `value` to `key`.
     pub fn settled(&mut self, key: &str, value: Value) {
         self.keys.entry(key.to_owned()).or_default().settled = value;
     }
 
-    /// Notes that `key` may have been set to `value`, now or later.
+    /// Records an indeterminate write of `value` to `key`, which may take effect now or later.
     pub fn uncertain(&mut self, key: &str, value: Value) {
         self.keys.entry(key.to_owned()).or_default().uncertain.insert(value);
     }
 
-    /// Which possible value these bytes are.
+    /// Returns the possible value of `key` that matches `found`.
     ///
     /// # Errors
-    /// Says what was expected, if they are none.
+    /// Returns a description of the expected value if no possible value matches.
     pub fn recognise(&self, key: &str, found: Option<&Bytes>) -> Result<Value, String> {
         let possible = self.keys.get(key).cloned().unwrap_or_default();
         let is_found = |value: &Value| match (value, found) {
@@ -60,11 +60,15 @@ impl Expectations {
                 |w| format!("write {} of {} bytes", w.number, w.length),
             );
             let others = possible.uncertain.len();
-            format!("{key} holds {found}; acknowledged was {settled} ({others} uncertain)")
+            format!(
+                "{key} holds {found}, but the acknowledged value is {settled} (indeterminate \
+                 writes: {others})"
+            )
         })
     }
 
-    /// Whether `key` must be there (`Some(true)`), must not (`Some(false)`), or may.
+    /// Returns `Some(true)` if `key` must exist, `Some(false)` if it must not, and `None` if both
+    /// are allowed.
     #[must_use]
     pub fn must_exist(&self, key: &str) -> Option<bool> {
         let Some(possible) = self.keys.get(key) else {
@@ -74,13 +78,13 @@ impl Expectations {
         possible.uncertain.iter().all(|value| value.is_some() == exists).then_some(exists)
     }
 
-    /// Every key that was ever written, in order.
+    /// Returns every key that was ever written, in sorted order.
     #[must_use]
     pub fn keys(&self) -> Vec<String> {
         self.keys.keys().cloned().collect()
     }
 
-    /// How many keys must be there.
+    /// Returns the number of keys that must exist.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
         self.keys.keys().filter(|key| self.must_exist(key) == Some(true)).count()
@@ -89,7 +93,8 @@ impl Expectations {
 
 fn describe(bytes: &Bytes) -> String {
     let number = bytes.first_chunk::<8>().map(|first| u64::from_be_bytes(*first));
-    let number = number.map_or_else(String::new, |number| format!(" that begin as write {number}"));
+    let number =
+        number.map_or_else(String::new, |number| format!(" with the header of write {number}"));
     format!("{} bytes{number}", bytes.len())
 }
 

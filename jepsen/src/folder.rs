@@ -1,4 +1,4 @@
-//! The temporary folder of a run.
+//! The temporary directory of a run.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -7,25 +7,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 
-/// What the names of all these folders begin with.
+/// Name prefix of all run directories.
 const PREFIX: &str = "quorate-jepsen-";
 
-/// Locked as long as its run lives, by name.
+/// Name of the file that is locked while the run is active.
 const LOCK: &str = "lock";
 
-/// There if the folder is to stay, by name.
+/// Name of the marker file that protects the directory from cleanup.
 const KEPT: &str = "kept";
 
-/// A folder that goes with its last user, unless it is to be kept.
+/// A temporary directory that is removed on drop unless [`Folder::keep`] was called.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
     kept: AtomicBool,
-    /// The kernel unlocks it when the process ends, however it does.
+    /// The lock file. The kernel releases the lock when the process exits for any reason.
     _lock: File,
 }
 
-/// Removes the folders of runs that were cut short, unless they are to be kept. How many.
+/// Removes the directories of aborted runs, except for preserved directories. Returns the number
+/// removed.
 #[must_use]
 pub fn sweep() -> usize {
     sweep_in(&std::env::temp_dir())
@@ -46,10 +47,10 @@ fn is_left_behind(path: &Path) -> bool {
 }
 
 impl Folder {
-    /// Makes a new one.
+    /// Creates a run directory.
     ///
     /// # Errors
-    /// If that is refused.
+    /// Returns an error if the directory cannot be created or locked.
     pub fn make() -> anyhow::Result<Arc<Self>> {
         Self::make_in(&std::env::temp_dir())
     }
@@ -57,20 +58,21 @@ impl Folder {
     fn make_in(parent: &Path) -> anyhow::Result<Arc<Self>> {
         let path = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?.keep();
         let lock = File::create(path.join(LOCK))?;
-        lock.try_lock().context("a new folder is locked")?;
+        lock.try_lock().context("cannot lock the new run directory")?;
         Ok(Arc::new(Self { path, kept: AtomicBool::new(false), _lock: lock }))
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Lets it stay behind for people to look at.
+    /// Preserves the directory for inspection.
     pub fn keep(&self) {
         self.kept.store(true, Ordering::Relaxed);
-        // Without it the next run may sweep the folder away: no more than a loss of evidence.
+        // If the marker cannot be created, the next run may remove the directory. That only loses
+        // diagnostic data.
         drop(File::create(self.path.join(KEPT)));
     }
 }
@@ -78,7 +80,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if !self.kept.load(Ordering::Relaxed) {
-            // What cannot be removed is of no more use, and does no harm.
+            // A leftover directory is harmless, so the error is ignored.
             drop(std::fs::remove_dir_all(&self.path));
         }
     }

@@ -1,4 +1,5 @@
-//! What was asked and what was answered, as JSON lines in the form of Jepsen's operation maps.
+//! The history of a run. Invocations and completions are stored as JSON lines in the form of
+//! Jepsen's operation maps.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -10,131 +11,133 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-/// How the error of a `fail` begins if a condition was not met: the store did answer, and what
-/// it found was not what was expected.
+/// Error prefix of a `fail` whose precondition was not met. The store responded, and the current
+/// value differed from the expected value.
 pub const CONDITION: &str = "condition";
 
-/// How the error of a `fail` begins if another request came between a condition and its write: the
-/// store did answer, and nothing is said of what is there.
+/// Error prefix of a `fail` that lost a race: another request ran between the precondition check
+/// and the write. The store responded, but the response reveals nothing about the current value.
 pub const RACE: &str = "race";
 
-/// How far an operation is, or how it ended.
+/// The type of a history entry: an invocation or one of three completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// It begins.
+    /// The operation was invoked.
     Invoke,
-    /// It certainly happened.
+    /// The operation definitely took effect.
     Ok,
-    /// It certainly did not happen.
+    /// The operation definitely did not take effect.
     Fail,
-    /// Nobody knows; it may still happen.
+    /// The outcome is indeterminate. The operation may still take effect.
     Info,
 }
 
-/// What the runner itself does, faults above all, is told under this name.
+/// Process name for the runner's own actions, most of which are faults.
 pub const NEMESIS: &str = "nemesis";
 
-/// What the nemesis says when final reads begin; it is no fault.
+/// Name of the nemesis entry that marks the start of the final reads. This entry is not a fault.
 pub const FINAL_READS: &str = "final-reads";
 
 /// One line of a history.
 ///
-/// What an operation asks for is in its `invoke`, what came back in the line that ends it: the
-/// same field means what was sent in the one and what was received in the other.
+/// A field describes the request in an `invoke` entry and the response in a completion entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The line's number, from 0.
+    /// The 0-based line number.
     pub index: u64,
     /// Nanoseconds on the runner's monotonic clock.
     pub time: u64,
-    /// Who: a client's number, another client's name, or [`NEMESIS`].
+    /// The process: a client number, a client name, or [`NEMESIS`].
     #[serde(serialize_with = "write_process", deserialize_with = "read_process")]
     pub process: String,
-    /// How far, or how it ended.
+    /// The entry type.
     #[serde(rename = "type")]
     pub kind: Kind,
-    /// `read`, `write`, `cas`, `delete`, `add`, `list`, `mpu-complete`, ...; or the fault's name.
+    /// The function (`read`, `write`, `cas`, `delete`, `add`, `list`, `mpu-complete`, ...) or the
+    /// name of the fault.
     pub f: String,
-    /// The key, where there is one.
+    /// The key, if the operation has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// The number of the write whose bytes were written or read, null for "nothing there";
-    /// `[old, new]` of a cas; an array of numbers for siblings and sets, of keys for a list;
-    /// for the nemesis `{"phase": "begin"}`, or `"end"`, and what else describes the fault.
+    /// The value, whose form depends on the function:
+    /// - A read or write has the write number of the body, or null if the key is absent.
+    /// - A cas has `[old, new]`.
+    /// - Siblings and sets have an array of numbers, and a list has an array of keys.
+    /// - A nemesis entry has `{"phase": "begin"}` or `{"phase": "end"}`, plus details of the fault.
     #[serde(default)]
     pub value: Value,
-    /// Which node was asked, from 1.
+    /// The 1-based number of the node that received the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<usize>,
-    /// The level that was asked for, or at which it was served.
+    /// The consistency level that was requested or served.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
-    /// What went wrong.
+    /// The error message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The object's ETag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etag: Option<String>,
-    /// The store's own stamp of the write, as it prints it.
+    /// The HLC timestamp of the write, as the store formats it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ts: Option<String>,
-    /// How many bytes.
+    /// The body length in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<usize>,
-    /// SHA-256 of the bytes, in hexadecimal digits.
+    /// The hex-encoded SHA-256 of the body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha: Option<String>,
     /// The causal context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
-    /// The id of the object's version, where versions are kept.
+    /// The object's version ID, in a versioned bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }
 
-/// A version in the value of a `versions` call, which is an array of these, newest first.
+/// One element in the value of a `versions` operation. The value lists versions newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedVersion {
-    /// Its id.
+    /// The version ID.
     pub id: String,
-    /// Whether it is said to be the current one.
+    /// Whether the store reports this version as current.
     pub latest: bool,
-    /// Whether it is a delete marker.
+    /// Whether the version is a delete marker.
     pub marker: bool,
 }
 
-/// What of an entry its author says; number and time are the history's.
+/// The fields of an entry that the client supplies. The history adds the index and the time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operation {
-    /// Who.
+    /// The process that performs the operation.
     pub process: String,
-    /// What.
+    /// The function name; see [`Entry::f`].
     pub f: String,
-    /// On which key.
+    /// The key, if the operation has one.
     pub key: Option<String>,
-    /// Which write; see [`Entry::value`].
+    /// The value; see [`Entry::value`].
     pub value: Value,
-    /// Through which node, from 1.
+    /// The 1-based number of the node that receives the request.
     pub node: Option<usize>,
-    /// At which level.
+    /// The consistency level.
     pub mode: Option<String>,
     /// The object's ETag.
     pub etag: Option<String>,
-    /// The store's stamp.
+    /// The HLC timestamp that the store assigned.
     pub ts: Option<String>,
-    /// How many bytes.
+    /// The body length in bytes.
     pub bytes: Option<usize>,
-    /// SHA-256 of the bytes.
+    /// The hex-encoded SHA-256 of the body.
     pub sha: Option<String>,
     /// The causal context.
     pub context: Option<String>,
-    /// The id of the object's version.
+    /// The object's version ID.
     pub version: Option<String>,
 }
 
 impl Operation {
-    /// This operation as line `index` of a history.
+    /// Builds the history entry with number `index` for this operation.
     #[must_use]
     pub fn entry(&self, index: u64, time: u64, kind: Kind, error: Option<String>) -> Entry {
         let told = self.clone();
@@ -159,17 +162,17 @@ impl Operation {
     }
 }
 
-/// Which end of a fault the nemesis tells of.
+/// The phase of a fault that a nemesis entry records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// From now on.
+    /// The fault starts.
     Begin,
-    /// Until now.
+    /// The fault ends.
     End,
 }
 
 impl Phase {
-    /// As it stands in histories.
+    /// Returns the name used in histories.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -179,7 +182,7 @@ impl Phase {
     }
 }
 
-// Jepsen's processes are numbers, but for the nemesis.
+// Jepsen identifies every process except the nemesis by a number.
 fn write_process<S: Serializer>(process: &str, serializer: S) -> Result<S::Ok, S::Error> {
     match process.parse::<u64>() {
         Ok(number) => serializer.serialize_u64(number),
@@ -191,7 +194,9 @@ fn read_process<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D:
     match Value::deserialize(deserializer)? {
         Value::Number(number) => Ok(number.to_string()),
         Value::String(name) => Ok(name),
-        other => Err(D::Error::custom(format!("{other} is no process"))),
+        other => {
+            Err(D::Error::custom(format!("invalid process {other}: expected a number or a string")))
+        }
     }
 }
 
@@ -208,13 +213,13 @@ pub struct History {
 }
 
 impl History {
-    /// A history that is written to `out`, timed by `clock`.
+    /// Creates a history that writes to `out` and takes its times from `clock`.
     #[must_use]
     pub fn new(clock: Arc<OsClock>, out: Box<dyn Write + Send>) -> Self {
         Self { clock, state: Mutex::new(State { next: 0, out, failure: None }) }
     }
 
-    /// Appends a line. A failure to write shows at [`History::finish`].
+    /// Appends an entry. Write errors are reported by [`History::finish`].
     pub fn append(&self, operation: &Operation, kind: Kind, error: Option<String>) {
         let mut state = self.state.lock();
         let time = u64::try_from(self.clock.monotonic().0.as_nanos()).unwrap_or(u64::MAX);
@@ -226,13 +231,13 @@ impl History {
         }
     }
 
-    /// Appends what the nemesis did to `node`, or to all, at one moment.
+    /// Appends an instantaneous nemesis action on `node`, or on all nodes if `node` is `None`.
     pub fn nemesis(&self, f: &str, node: Option<usize>) {
         self.append(&nemesis(f, node, Value::Null), Kind::Info, None);
     }
 
-    /// Appends that a fault begins or ends. `about` says more of it and is an object or null.
-    /// Two ends belong together if their names and nodes are the same.
+    /// Appends the start or end of a fault. `about` holds the details as an object, or is null. A
+    /// start and an end are paired by fault name and node.
     pub fn fault(&self, f: &str, phase: Phase, node: Option<usize>, about: Value) {
         let mut value = match about {
             Value::Object(fields) => fields,
@@ -243,22 +248,22 @@ impl History {
         self.append(&nemesis(f, node, value.into()), Kind::Info, None);
     }
 
-    /// Appends that faults are over and replicas had their time to converge: reads from here
-    /// on are final ones, through these members.
+    /// Marks the start of the final reads through `members`. At this point all faults have ended
+    /// and the replicas have had time to converge.
     pub fn begin_final_reads(&self, members: &[usize]) {
         self.fault(FINAL_READS, Phase::Begin, None, json!({ "members": members }));
     }
 
-    /// How many lines there are.
+    /// Flushes the history and returns the number of entries.
     ///
     /// # Errors
-    /// If a line could not be written.
+    /// Returns an error if an entry could not be written.
     pub fn finish(&self) -> anyhow::Result<u64> {
         let mut state = self.state.lock();
         if let Some(error) = state.failure.take() {
             return Err(error).context("the history is incomplete");
         }
-        state.out.flush().context("the history could not be written")?;
+        state.out.flush().context("cannot flush the history")?;
         Ok(state.next)
     }
 }
@@ -267,15 +272,16 @@ fn nemesis(f: &str, node: Option<usize>, value: Value) -> Operation {
     Operation { process: NEMESIS.to_owned(), f: f.to_owned(), value, node, ..Operation::default() }
 }
 
-/// Reads a history back, for checkers.
+/// Parses a history for the checkers.
 ///
 /// # Errors
-/// Names the line that is no entry.
+/// Returns an error that names the first invalid line.
 pub fn parse(text: &str) -> anyhow::Result<Vec<Entry>> {
     text.lines()
         .enumerate()
         .map(|(number, line)| {
-            serde_json::from_str(line).with_context(|| format!("line {} is no entry", number + 1))
+            serde_json::from_str(line)
+                .with_context(|| format!("line {} is not a valid history entry", number + 1))
         })
         .collect()
 }

@@ -1,5 +1,5 @@
-//! What can be done with the history of a run afterwards: check it, report on it, and hand it to
-//! other judges.
+//! Commands for recorded histories. They check a history, render a report, or export the history to
+//! other checkers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,65 +16,69 @@ use crate::report::page::page;
 use crate::report::text::text;
 use crate::report::{Report, write};
 
-/// Nodes whose clocks are further off than this, plus what they need to notice, do not stamp.
+/// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
+/// offset, and this bound includes the detection delay.
 const SKEW_UNDER_CLOCK_FAULTS: Duration = Duration::from_secs(10);
 
-/// How a check ends: all held, something did not, or it could not tell or not be made.
+/// Exit codes: the history is valid, it has a violation, or the result is unknown.
 const HELD: u8 = 0;
 const VIOLATED: u8 = 1;
 const UNKNOWN: u8 = 2;
 
-/// Commands on histories.
+/// Commands that operate on a recorded history.
 #[derive(clap::Subcommand)]
 pub enum Inspect {
-    /// Checks a history: exit status 0 if promises hold, 1 if not, 2 if that is not known.
+    /// Check a history; exit with 0 if it is valid, 1 if it has a violation, or 2 if the result is
+    /// unknown.
     Check(Subject),
-    /// Shows what a history tells, here and as a page; exits as `check` does.
+    /// Print a report on a history and optionally write it as HTML; exit codes are the same as for
+    /// `check`.
     Report {
-        /// What is reported on.
+        /// The history and the checker options.
         #[command(flatten)]
         subject: Subject,
-        /// Write a page to this file.
+        /// Write an HTML report to this file.
         #[arg(long)]
         html: Option<PathBuf>,
     },
-    /// Writes a history in the forms of other checkers.
+    /// Export a history in the formats of other checkers.
     #[command(group(clap::ArgGroup::new("form").required(true).multiple(true)))]
     Export {
-        /// The history, as JSON lines.
+        /// Path of the history file (JSON lines).
         file: PathBuf,
-        /// Jepsen's operation maps in EDN, for Knossos, to this file.
+        /// Write Jepsen operation maps in EDN, for Knossos, to this file.
         #[arg(long, group = "form")]
         edn: Option<PathBuf>,
-        /// Logs that Porcupine reads, one for each key, to this folder.
+        /// Write one Porcupine log per key to this directory.
         #[arg(long, group = "form")]
         porcupine: Option<PathBuf>,
     },
 }
 
-/// A history, and what it is held to.
+/// A history file and the guarantees to check.
 #[derive(clap::Args)]
 pub struct Subject {
-    /// The history, as JSON lines.
+    /// Path of the history file (JSON lines).
     file: PathBuf,
-    /// What clients did: register, cas-register, creators, delete-recreate, lww, list, multipart, set,
-    /// siblings, kv-register, counter, versions; as the history looks if it is not named.
+    /// Workload of the history: register, cas-register, creators, delete-recreate, lww, list,
+    /// multipart, set, siblings, kv-register, counter or versions (default: inferred from the
+    /// history).
     #[arg(long)]
     workload: Option<Named>,
-    /// What they were promised: strong, strict or eventual; what the levels in the history
-    /// promise, or strict if there are none. An lww workload is eventual.
+    /// Consistency guarantee to check: strong, strict or eventual (default: eventual for lww;
+    /// otherwise the weakest level in the history, or strict if it has none).
     #[arg(long)]
     promise: Option<Promise>,
-    /// Milliseconds by which clocks of nodes may differ: 20, or 10000 under faults of clocks.
+    /// Maximum clock skew between nodes in milliseconds (default: 20, or 10000 with clock faults).
     #[arg(long)]
     skew_ms: Option<u64>,
-    /// Seconds after the last fault within which all must be served: 30, or as soon as final
-    /// reads begin.
+    /// Seconds after the last fault by which all requests must succeed (default: 30, or the start
+    /// of the final reads if that is earlier).
     #[arg(long)]
     progress_within: Option<u64>,
 }
 
-/// A workload, and what its name promises.
+/// A workload and the guarantee that its name implies.
 #[derive(Clone, Copy, Debug)]
 struct Named {
     workload: Workload,
@@ -91,8 +95,8 @@ impl std::str::FromStr for Named {
 }
 
 impl Inspect {
-    /// Does it, and tells on the terminal. The exit status; what cannot be read is not known to
-    /// hold.
+    /// Runs the command, prints the result, and returns the exit code. An unreadable history has an
+    /// unknown result.
     #[must_use]
     pub fn run(&self) -> u8 {
         let done = match self {
@@ -114,7 +118,7 @@ impl Subject {
         let entries = read(&self.file)?;
         let demands = self.demands(&entries);
         let verdicts = suite::check(&entries, &demands)?;
-        println!("held to: {}", demands.told());
+        println!("checked against: {}", demands.told());
         for verdict in &verdicts {
             tell(verdict);
         }
@@ -166,7 +170,7 @@ fn tell(verdict: &Verdict) {
     let figures = figures.collect::<Vec<_>>().join(", ");
     println!("{} {}: {figures}", crate::report::word(verdict.finding), verdict.checker);
     for doubt in &verdict.doubts {
-        println!("  doubt: {}", crate::report::markup::plain(doubt));
+        println!("  inconclusive: {}", crate::report::markup::plain(doubt));
     }
     for violation in &verdict.violations {
         let key = violation.key.as_deref().unwrap_or_default();
@@ -192,7 +196,8 @@ fn export(file: &Path, to_edn: Option<&Path>, folder: Option<&Path>) -> anyhow::
         write(path, &edn(&entries))?;
     }
     let Some(folder) = folder else { return Ok(HELD) };
-    fs::create_dir_all(folder).with_context(|| format!("{} cannot be made", folder.display()))?;
+    fs::create_dir_all(folder)
+        .with_context(|| format!("cannot create directory {}", folder.display()))?;
     for (number, (key, log)) in logs(&entries)?.iter().enumerate() {
         let name = format!("{number:05}.log");
         write(&folder.join(&name), log)?;
@@ -203,6 +208,6 @@ fn export(file: &Path, to_edn: Option<&Path>, folder: Option<&Path>) -> anyhow::
 
 fn read(path: &Path) -> anyhow::Result<Vec<Entry>> {
     let text = fs::read_to_string(path);
-    let text = text.with_context(|| format!("{} cannot be read", path.display()))?;
-    parse(&text).with_context(|| format!("{} is no history", path.display()))
+    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    parse(&text).with_context(|| format!("{} is not a valid history", path.display()))
 }

@@ -1,10 +1,12 @@
-//! Tests of real `quorate` processes: load, faults, and a verdict on what was acknowledged.
+//! Jepsen-style tests of real `quorate` processes. Clients run a workload, a nemesis injects
+//! faults, and checkers verify the history.
 //!
 //! # Invariants
-//! 1. Only processes that a cluster here started are ever signalled, by their own id, and all
-//!    of them are ended when it is dropped.
-//! 2. Every HTTP attempt is one operation of the history: nothing is sent twice in silence.
-//! 3. An outcome that is not known stays possible for ever; it is never taken for a failure.
+//! 1. The runner signals only processes that it started, by process ID. Dropping a cluster kills
+//!    all of its processes.
+//! 2. Every HTTP attempt is one operation in the history. Clients never retry silently.
+//! 3. An indeterminate operation may take effect at any later time. It is never treated as a
+//!    failure.
 
 pub mod arena;
 pub mod checker;

@@ -1,7 +1,8 @@
-//! Clients that write unique contents, read them back, list and delete.
+//! The single-writer workload of the crash scenarios. Clients write unique bodies, read them back,
+//! list and delete.
 //!
-//! Each client has keys of its own and does one operation at a time, so what a key may hold
-//! follows from what that client was told.
+//! Each client has its own keys and performs one operation at a time. The responses to that client
+//! therefore determine the possible values of each key.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,16 +22,16 @@ use crate::history::{History, Kind, Operation};
 /// The bucket that all clients share.
 pub const BUCKET: &str = "jepsen";
 
-/// Keys of each client: few, so that each is written often.
+/// Number of keys per client. The number is small so that each key is written often.
 const KEYS: u64 = 24;
 
-/// Body sizes, one for each way of storing: with the row, attached to it, and as extents.
+/// Body sizes in bytes, which cover each storage path: inline, attached and extents.
 const SIZES: [usize; 6] = [64, 1_000, 12 * 1024, 60 * 1024, 500 * 1024, 2_500 * 1024];
 
-/// Violations that are kept; more add nothing.
+/// Maximum number of violations that are recorded.
 const VIOLATIONS_MAX: usize = 100;
 
-/// What all clients of a run share.
+/// State shared by all clients of a run.
 pub struct Load {
     client: Client,
     clock: Arc<OsClock>,
@@ -43,21 +44,21 @@ pub struct Load {
 }
 
 struct State {
-    /// The nodes that clients ask, from 1.
+    /// The 1-based numbers of the nodes that clients send requests to.
     targets: Vec<usize>,
     expectations: Expectations,
     violations: Vec<String>,
-    /// Operations by (node, how they ended) since the last [`Load::take_counts`].
+    /// Operation counts by (node, outcome) since the last [`Load::take_counts`].
     counts: BTreeMap<(usize, &'static str), u64>,
     total: u64,
 }
 
-/// What may become of an operation.
+/// The policy for operations that do not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tolerance {
-    /// It may fail, as long as it says so.
+    /// An operation may fail if the response reports the failure.
     Failures,
-    /// That it does not succeed is a violation.
+    /// Every unsuccessful operation is a violation.
     Nothing,
 }
 
@@ -68,7 +69,7 @@ pub struct Running {
 }
 
 impl Load {
-    /// A load on these endpoints, all of them asked.
+    /// Creates a workload that targets all `endpoints`.
     #[must_use]
     pub fn new(
         client: Client,
@@ -95,7 +96,7 @@ impl Load {
         })
     }
 
-    /// Starts `count` clients whose choices follow from `seed`.
+    /// Starts `count` clients whose random choices are derived from `seed`.
     pub fn start(self: &Arc<Self>, tasks: &dyn Tasks, count: u64, seed: u64) -> Vec<Running> {
         let start = |number| {
             let (sender, ended) = oneshot::channel();
@@ -115,34 +116,34 @@ impl Load {
         (1..=count).map(start).collect()
     }
 
-    /// Ends all clients after their current operations.
+    /// Stops all clients after their current operations.
     pub async fn stop(&self, running: Vec<Running>) {
         self.stopping.store(true, Ordering::Relaxed);
         for client in running {
-            // An error means that it panicked; that is a violation of ours.
+            // An error means that the client panicked, which is a bug in the test.
             if client.ended.await.is_err() {
-                self.violation("a client of the test panicked".to_owned());
+                self.violation("a test client panicked".to_owned());
             }
             client.task.detach();
         }
     }
 
-    /// From now on clients ask these nodes only.
+    /// Restricts subsequent requests to `targets`.
     pub fn ask(&self, targets: Vec<usize>) {
         self.state.lock().targets = targets;
     }
 
-    /// Sets what may become of operations that begin from now on.
+    /// Sets the failure policy for subsequent operations.
     pub fn tolerate(&self, tolerance: Tolerance) {
         *self.tolerance.lock() = tolerance;
     }
 
-    /// Operations by (node, how they ended) since the last call.
+    /// Returns the operation counts by (node, outcome) since the last call.
     pub fn take_counts(&self) -> BTreeMap<(usize, &'static str), u64> {
         std::mem::take(&mut self.state.lock().counts)
     }
 
-    /// Notes that something that must hold did not.
+    /// Records a violation.
     pub fn violation(&self, what: String) {
         let mut state = self.state.lock();
         if state.violations.len() < VIOLATIONS_MAX {
@@ -150,26 +151,27 @@ impl Load {
         }
     }
 
-    /// All violations so far.
+    /// Returns the violations recorded so far.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         self.state.lock().violations.clone()
     }
 
-    /// The history that operations are told to.
+    /// Returns the history that records the operations.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// How many operations there were, and how many keys must be there.
+    /// Returns the number of operations and the number of keys that must exist.
     #[must_use]
     pub fn size(&self) -> (u64, usize) {
         let state = self.state.lock();
         (state.total, state.expectations.acknowledged())
     }
 
-    /// Reads every key and lists the bucket through every node, once faults are over.
+    /// Reads every key and lists the bucket through every node. Call this after all faults have
+    /// ended.
     pub async fn audit(&self) {
         let keys = self.state.lock().expectations.keys();
         for node in 1..=self.endpoints.len() {
@@ -189,7 +191,7 @@ impl Load {
             }
             self.clock.sleep(Duration::from_millis(500)).await;
         }
-        self.violation(format!("{key} cannot be read through node {node}: {last}"));
+        self.violation(format!("cannot read {key} through node {node}: {last}"));
     }
 
     async fn audit_list(&self, node: usize, keys: &[String]) {
@@ -201,10 +203,11 @@ impl Load {
             }
             self.clock.sleep(Duration::from_millis(500)).await;
         }
-        self.violation(format!("the bucket cannot be listed through node {node}: {last}"));
+        self.violation(format!("cannot list the bucket through node {node}: {last}"));
     }
 
-    /// Reads a key and compares; an error if it could not be read at all.
+    /// Reads a key and compares it with the expected values. Returns an error only if the request
+    /// failed.
     async fn read(&self, process: &str, node: usize, key: &str) -> Result<(), String> {
         let mut operation = operation(process, "read", node, Some(key));
         self.history.append(&operation, Kind::Invoke, None);
@@ -232,7 +235,7 @@ impl Load {
         }
     }
 
-    /// Lists what begins with `prefix` and compares it with `keys`, all of which begin so.
+    /// Lists `prefix` and compares the result with `keys`, which must all start with `prefix`.
     async fn list(
         &self,
         process: &str,
@@ -253,16 +256,18 @@ impl Load {
         let expectations = self.state.lock().expectations.clone();
         for key in keys {
             if expectations.must_exist(key) == Some(true) && !listed.contains(key) {
-                self.violation(format!("{key} is missing in a list through node {node}"));
+                self.violation(format!("{key} is missing from a listing through node {node}"));
             }
         }
         for key in &listed {
             if expectations.must_exist(key) == Some(false) {
-                self.violation(format!("{key} is listed through node {node} and must not be"));
+                self.violation(format!(
+                    "{key} must not exist, but a listing through node {node} contains it"
+                ));
             }
         }
         if !listed.is_sorted_by(|one, other| one < other) {
-            self.violation(format!("a list through node {node} is out of order or repeats"));
+            self.violation(format!("a listing through node {node} is unsorted or has duplicates"));
         }
         Ok(())
     }
@@ -300,7 +305,7 @@ impl Load {
         }
     }
 
-    /// Writes whose number is unique in this run.
+    /// Returns a write with a number that is unique within the run.
     fn next_write(&self, length: usize) -> Written {
         Written { number: self.writes.fetch_add(1, Ordering::Relaxed) + 1, length }
     }
@@ -315,7 +320,7 @@ enum Change {
 struct Worker {
     load: Arc<Load>,
     number: u64,
-    /// The process of the history; an uncertain outcome retires it.
+    /// The process number in the history. It changes after each indeterminate operation.
     process: u64,
     step: u64,
     draws: u64,
@@ -386,7 +391,7 @@ impl Worker {
             *state.counts.entry((node, word)).or_default() += 1;
         }
         if let Some(reason) = reason.filter(|_| tolerance == Tolerance::Nothing) {
-            self.load.violation(format!("node {node} did not serve: {reason}"));
+            self.load.violation(format!("a request to node {node} failed: {reason}"));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Starts a real cluster, breaks it, and says whether what it promised held.
+//! The test runner. It starts a real cluster, injects faults, and checks the consistency
+//! guarantees.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,7 +23,7 @@ use quorate_jepsen::split_sides::{Conflicts, split_sides};
 use quorate_jepsen::workload::Workload;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Fault tests on real processes.
+/// Run fault injection tests against real Quorate processes.
 #[derive(Parser)]
 #[command(name = "quorate-jepsen", version)]
 struct Arguments {
@@ -32,28 +33,29 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Scenario {
-    /// SIGKILL of one of three nodes under load; it returns later.
+    /// Kill one of three nodes with SIGKILL under load, then restart it.
     KillOne(Common),
-    /// SIGKILL of all three nodes under load, and a restart.
+    /// Kill all three nodes with SIGKILL under load, then restart them.
     KillAll(Common),
-    /// Five nodes split 2|3 with writers on both sides, healed and compared.
+    /// Partition five nodes into groups of two and three, write on both sides, heal the network,
+    /// and verify the data.
     SplitSides(Split),
-    /// One workload under faults of these kinds.
+    /// Run one workload under a mix of faults.
     Run(One),
-    /// Workloads by mixes of faults, each on a fresh cluster.
+    /// Run every combination of workloads and fault mixes, each on a new cluster.
     Matrix(Many),
-    /// One node grows to three and those to six, one is killed and replaced, three are removed, under a mixed load;
-    /// tells how clients fared.
+    /// Measure errors and latency under a mixed load while growing a cluster from one node to three
+    /// to six, replacing a killed node, and removing three nodes.
     Grow(Growing),
-    /// Shows that an eventual bucket is not linearizable where clocks are wrong, and that a strong one
-    /// is; fails if either is otherwise.
+    /// Verify that clock faults make an eventual bucket non-linearizable while a strong bucket
+    /// stays linearizable.
     NotLinearizable(Skewed),
     #[command(flatten)]
     Inspect(Inspect),
 }
 
 impl Scenario {
-    /// Whether nodes need addresses and disks of their own.
+    /// Returns whether each node needs its own address and disk.
     const fn needs_sandbox(&self) -> bool {
         matches!(
             self,
@@ -62,18 +64,18 @@ impl Scenario {
     }
 }
 
-/// How a run ends that could not be done on this machine.
+/// Exit code of a run that this machine cannot perform.
 const SKIPPED: u8 = 77;
 
 #[derive(clap::Args)]
 struct Common {
-    /// How long the load lasts.
+    /// Duration of the workload in seconds.
     #[arg(long, default_value_t = 30)]
     seconds: u64,
-    /// The server's binary.
+    /// Path of the server binary.
     #[arg(long, default_value = "target/release/quorate")]
     binary: PathBuf,
-    /// What the clients' choices follow from.
+    /// Seed for all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Write the history to this file, as JSON lines.
@@ -83,7 +85,8 @@ struct Common {
 
 #[derive(clap::Args)]
 struct Split {
-    /// Take it for a violation if more is listed as lost than the last write of one side.
+    /// Report a violation if the store lists any lost write other than the last write of the losing
+    /// side.
     #[arg(long)]
     strict_conflicts: bool,
     #[command(flatten)]
@@ -92,11 +95,12 @@ struct Split {
 
 #[derive(clap::Args)]
 struct Many {
-    /// The workloads; all if none is named.
+    /// Comma-separated workloads to run (default: all).
     #[arg(long, value_delimiter = ',')]
     workloads: Vec<Workload>,
-    /// The mixes: letters (s links, c clocks, m machines and disks, d processes, p partitions,
-    /// r members that come and go, x stored data) or kinds joined with `+`.
+    /// Comma-separated fault mixes. A mix is fault names joined with `+`, or letters: s (degraded
+    /// links), c (clocks), m (power and disks), d (processes), p (network partitions), r
+    /// (membership changes), x (data corruption).
     #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,cp,cdp,dpr,scmdp")]
     mixes: Vec<Mix>,
     #[command(flatten)]
@@ -118,39 +122,39 @@ impl Many {
 
 #[derive(clap::Args)]
 struct Size {
-    /// How many nodes, 3 to 7. Where members come and go there are two more machines.
+    /// Number of nodes, from 3 to 7. Mixes with membership changes add two spare nodes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(3..=7))]
     nodes: u8,
-    /// Keep the history and a page of each run in this folder; `matrix` adds a page that lists
-    /// them.
+    /// Save the history and an HTML report of each run in this directory; `matrix` also writes an
+    /// index page.
     #[arg(long, conflicts_with = "history")]
     reports: Option<PathBuf>,
-    /// How many clients, 4 to 20.
+    /// Number of clients, from 4 to 20.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(4..=20))]
     clients: u8,
 }
 
 #[derive(clap::Args)]
 struct Growing {
-    /// How many small objects are stored before.
+    /// Number of small objects to preload.
     #[arg(long, default_value_t = 5_000)]
     objects: u64,
-    /// How many MiB of large objects are.
+    /// Total size of the large objects to preload, in MiB.
     #[arg(long, default_value_t = 512)]
     mebibytes: u64,
-    /// How many clients of each of six kinds there are.
+    /// Number of clients for each of the six workloads.
     #[arg(long, default_value_t = 2)]
     clients: usize,
-    /// How many seconds the cluster is left alone between two changes.
+    /// Seconds of steady state between two membership changes.
     #[arg(long, default_value_t = 30)]
     quiet: u64,
-    /// How many seconds one change may take.
+    /// Timeout for one membership change, in seconds.
     #[arg(long, default_value_t = 3_600)]
     patience: u64,
-    /// The server's binary.
+    /// Path of the server binary.
     #[arg(long, default_value = "target/release/quorate")]
     binary: PathBuf,
-    /// What the clients' choices follow from.
+    /// Seed for all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -178,10 +182,10 @@ struct Skewed {
 
 #[derive(clap::Args)]
 struct One {
-    /// What clients do: register, cas-register, creators, counter, delete-recreate, lww, list, set,
-    /// multipart, siblings, kv-register, versions.
+    /// Workload to run: register, cas-register, creators, counter, delete-recreate, lww, list, set,
+    /// multipart, siblings, kv-register or versions.
     workload: Workload,
-    /// Letters as scmdprx, or kinds of faults joined with `+`, or none.
+    /// Faults to inject: any of the letters scmdprx, fault names joined with `+`, or none.
     mix: Mix,
     #[command(flatten)]
     size: Size,
@@ -235,7 +239,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let swept = sweep();
     if swept > 0 {
-        println!("removed {swept} folders of runs that were cut short");
+        println!("directories of aborted runs removed: {swept}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -252,7 +256,7 @@ fn main() -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Resolves when the runner is asked to end; what it started ends with it.
+/// Waits for SIGTERM or SIGINT. The runner then exits and stops everything that it started.
 async fn interrupt() -> std::io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -279,8 +283,8 @@ async fn run(scenario: Scenario) -> anyhow::Result<ExitCode> {
             let Some(order) = allowed(one.order()?) else { return Ok(ExitCode::from(SKIPPED)) };
             let shown = negative::show(order, Arc::new(OsClock::new())).await?;
             show(&shown.ran);
-            println!("the eventual bucket as a linearizable register: {:?}", shown.order.finding);
-            println!("a strong bucket under the same faults:");
+            println!("linearizability check of the eventual bucket: {:?}", shown.order.finding);
+            println!("results for a strong bucket under the same faults:");
             show(&shown.strong);
             return Ok(if shown.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
@@ -304,8 +308,8 @@ async fn run(scenario: Scenario) -> anyhow::Result<ExitCode> {
     Ok(tell(name, &verdict))
 }
 
-/// The order with those of its faults that this machine can do; nothing, and a line that says why, if
-/// it can do none.
+/// Restricts the run to the faults that this machine supports. If none is supported, prints the
+/// reason and returns `None`.
 fn allowed(mut order: Order) -> Option<Order> {
     match possible(order.workload, &order.mix) {
         Ok(mix) => order.mix = mix,
@@ -324,7 +328,7 @@ fn show(ran: &Ran) -> ExitCode {
     for verdict in &ran.verdicts {
         println!("{:?} {}: {:?}", verdict.finding, verdict.checker, verdict.figures);
         for doubt in &verdict.doubts {
-            println!("  doubt: {doubt}");
+            println!("  inconclusive: {doubt}");
         }
         for violation in verdict.violations.iter().take(5) {
             println!("  VIOLATION {}", violation.what);
@@ -334,13 +338,13 @@ fn show(ran: &Ran) -> ExitCode {
         println!("VIOLATION {violation}");
     }
     if let Some(folder) = &ran.folder {
-        println!("the nodes' folders and logs are kept in {}", folder.display());
+        println!("data directories and logs were saved in {}", folder.display());
     }
     if let Some(page) = &ran.page {
-        println!("page: {}", page.display());
+        println!("HTML report: {}", page.display());
     }
     if ran.is_idle() {
-        println!("NO FAULT TOOK EFFECT: this run proves nothing");
+        println!("NO FAULT TOOK EFFECT: this run is inconclusive");
     }
     if ran.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -357,7 +361,7 @@ fn show_growth(grown: &Grown) -> ExitCode {
         println!("VIOLATION {violation}");
     }
     if let Some(folder) = &grown.folder {
-        println!("the nodes' folders and the histories are kept in {}", folder.display());
+        println!("data directories and histories were saved in {}", folder.display());
     }
     if grown.held() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -367,15 +371,18 @@ fn tell(name: &str, verdict: &Verdict) -> ExitCode {
         println!("VIOLATION {violation}");
     }
     if let Some(folder) = &verdict.folder {
-        println!("the nodes' folders and logs are kept in {}", folder.display());
+        println!("data directories and logs were saved in {}", folder.display());
     }
     let (operations, keys) = (verdict.operations, verdict.keys);
     if verdict.violations.is_empty() {
-        println!("verdict: {name} held: {operations} operations, {keys} keys audited everywhere");
+        println!(
+            "verdict: {name} passed (operations: {operations}, keys verified on every node: \
+             {keys})"
+        );
         ExitCode::SUCCESS
     } else {
         println!(
-            "verdict: {name} VIOLATED {} times in {operations} operations",
+            "verdict: {name} FAILED (violations: {}, operations: {operations})",
             verdict.violations.len()
         );
         ExitCode::FAILURE

@@ -1,4 +1,5 @@
-//! Many runs, each on a fresh cluster: workloads by mixes of faults, and what came of them.
+//! The test matrix. It runs each workload under each fault mix on a new cluster and summarizes the
+//! results.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -14,32 +15,32 @@ use crate::report::shelf::Item;
 use crate::run::{Order, Ran, run};
 use crate::workload::Workload;
 
-/// The runs to do.
+/// The runs to perform.
 #[derive(Clone, Debug)]
 pub struct Matrix {
-    /// The rows.
+    /// The workloads, which form the rows.
     pub workloads: Vec<Workload>,
-    /// The columns.
+    /// The fault mixes, which form the columns.
     pub mixes: Vec<Mix>,
-    /// Everything else; its workload, mix and history are those of each run.
+    /// The settings shared by all runs. Each run overrides the workload, the mix and the seed.
     pub base: Order,
 }
 
-/// What came of one run.
+/// The outcome of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Result {
-    /// Everything held.
+    /// All checks passed.
     Held,
-    /// Something did not, or could not be told.
+    /// A check failed or was inconclusive.
     Broke,
-    /// Nothing broke, but no fault took effect either: that proves nothing.
+    /// No check failed, but no fault took effect, so the run is inconclusive.
     Idle,
-    /// It was not done.
+    /// The run was skipped for the given reason.
     Skipped(String),
 }
 
 impl Result {
-    /// What came of `ran`.
+    /// Classifies the result of a run.
     #[must_use]
     pub fn of(ran: &Ran) -> Self {
         match (ran.is_whole(), ran.is_idle()) {
@@ -51,10 +52,10 @@ impl Result {
 }
 
 impl Matrix {
-    /// Does all runs, one after the other, and tells each to `tell` as it ends.
+    /// Performs all runs in sequence and calls `tell` after each run.
     ///
     /// # Errors
-    /// If a cluster cannot be built or handled.
+    /// Returns an error if a cluster cannot be created or controlled.
     pub async fn run(
         &self,
         clock: &Arc<OsClock>,
@@ -65,13 +66,14 @@ impl Matrix {
         let pairs = self.mixes.iter().flat_map(|mix| self.workloads.iter().map(move |w| (w, mix)));
         for (number, (workload, mix)) in (0..).zip(pairs) {
             let name = format!("{workload} {mix}");
-            // Two names of one workload.
+            // Skip aliases of a workload that has already run.
             if results.iter().any(|(other, _)| *other == name) {
                 continue;
             }
             let mut order = self.base.clone();
             order.workload = *workload;
-            // Everybody's first run would else have the same faults at the same times.
+            // Derive a separate seed, because all runs would otherwise have the same fault
+            // schedule.
             order.seed = scramble(self.base.seed ^ scramble(number)) % 1_000_000;
             match possible(*workload, mix) {
                 Ok(mix) => order.mix = mix,
@@ -99,24 +101,27 @@ impl Matrix {
         Ok(results)
     }
 
-    /// Lists what was done so far: whoever breaks it off has the list all the same.
+    /// Writes the index of the runs so far, so that it exists even if the matrix is interrupted.
     fn list(&self, items: &[Item]) -> anyhow::Result<()> {
         let listed = self.base.shelf.as_ref().map(|shelf| shelf.list("Partition tests", items));
         listed.transpose().map(drop)
     }
 }
 
-/// The part of a mix that can be done to this workload on this machine.
+/// Returns the part of a mix that applies to this workload on this machine.
 ///
 /// # Errors
-/// Why nothing of it can.
+/// Returns the reason if the run must be skipped.
 pub fn possible(workload: Workload, asked: &Mix) -> std::result::Result<Mix, String> {
     let mut mix = asked.clone();
     if workload.copies() < 2 {
-        // Members may come and go all the same.
+        // The other membership changes are still safe.
         mix = mix.without(Kind::Lose);
         if mix.destroys() || mix.kinds().is_empty() && !asked.kinds().is_empty() {
-            return Err("a write that is acknowledged by one node does not survive it".to_owned());
+            return Err(
+                "a write acknowledged by a single node cannot survive the loss of that node's data"
+                    .to_owned(),
+            );
         }
     }
     if !mix.has(Kind::Clock) || library().is_some() {
@@ -124,9 +129,9 @@ pub fn possible(workload: Workload, asked: &Mix) -> std::result::Result<Mix, Str
     }
     let rest = mix.clone().without(Kind::Clock);
     if rest.kinds().is_empty() {
-        return Err("clocks cannot be set without Debian's package libfaketime".to_owned());
+        return Err("clock faults require the Debian package libfaketime".to_owned());
     }
-    println!("SKIPPED in {mix}: clock, for want of Debian's package libfaketime");
+    println!("SKIPPED in {mix}: clock faults require the Debian package libfaketime");
     Ok(rest)
 }
 
@@ -145,14 +150,14 @@ fn item(name: &str, result: &Result, stem: Option<String>) -> Item {
 
 const fn word(result: &Result) -> &'static str {
     match result {
-        Result::Held => "held",
-        Result::Broke => "BROKE",
+        Result::Held => "passed",
+        Result::Broke => "FAILED",
         Result::Idle => "NO FAULT TOOK EFFECT",
         Result::Skipped(_) => "skipped",
     }
 }
 
-/// A table of the results.
+/// Formats the results as a table.
 #[must_use]
 pub fn table(results: &[(String, Result)]) -> String {
     let mut text = String::new();
@@ -164,7 +169,7 @@ pub fn table(results: &[(String, Result)]) -> String {
         |wanted: &Result| results.iter().filter(|(_, one)| word(one) == word(wanted)).count();
     let _ = writeln!(
         text,
-        "{} runs held, {} broke, {} had no fault that took effect, {} were skipped",
+        "passed: {}, failed: {}, no effective fault: {}, skipped: {}",
         count(&Result::Held),
         count(&Result::Broke),
         count(&Result::Idle),
@@ -173,7 +178,7 @@ pub fn table(results: &[(String, Result)]) -> String {
     text
 }
 
-/// Whether something was done, nothing broke, and every run had a fault that took effect.
+/// Returns whether at least one run passed and every other run passed or was skipped.
 #[must_use]
 pub fn all_held(results: &[(String, Result)]) -> bool {
     let held = |result: &Result| *result == Result::Held;
@@ -198,7 +203,7 @@ mod tests {
         assert!(!all_held(&[held.clone(), broke.clone()]));
         assert!(!all_held(&[held.clone(), ("d".to_owned(), Result::Idle)]));
         let table = table(&[skipped, held, broke]);
-        let last = "1 runs held, 1 broke, 0 had no fault that took effect, 1 were skipped\n";
+        let last = "passed: 1, failed: 1, no effective fault: 0, skipped: 1\n";
         assert!(table.ends_with(last), "{table}");
     }
 

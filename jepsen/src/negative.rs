@@ -1,8 +1,8 @@
-//! What must *not* hold: where clocks are minutes apart, an `eventual` bucket is no linearizable
-//! register, and a `strong` one is.
+//! A negative control. When clocks differ by minutes, an `eventual` bucket must fail the
+//! linearizability check and a `strong` bucket must pass it.
 //!
-//! It keeps the documentation honest, and shows that the checker which `strong` is held to finds
-//! breaches in histories of real processes.
+//! The test confirms the documented limits of `eventual`. It also shows that the linearizability
+//! checker finds violations in histories of real processes.
 
 use std::sync::Arc;
 
@@ -14,37 +14,38 @@ use crate::history::parse;
 use crate::run::{Order, Ran, run};
 use crate::workload::Workload;
 
-/// A run that keeps what its level promises, and breaks what it does not.
+/// The results of the negative control.
 pub struct Shown {
-    /// The run, held to what `eventual` promises.
+    /// The `eventual` run, checked against the guarantees of `eventual`.
     pub ran: Ran,
-    /// Its history, held to what `strong` promises.
+    /// The linearizability verdict on the history of the `eventual` run.
     pub order: Verdict,
-    /// A run under the same faults in a bucket of level `strong`.
+    /// A run under the same faults in a `strong` bucket.
     pub strong: Ran,
 }
 
 impl Shown {
-    /// Whether the one broke the order of its calls, and nothing else, and the other broke nothing.
+    /// Returns whether both runs met their own guarantees and the `eventual` run was not
+    /// linearizable.
     #[must_use]
     pub fn held(&self) -> bool {
         self.ran.held() && self.order.finding == Finding::Violated && self.strong.held()
     }
 }
 
-/// The workload that is run first.
+/// The workload of the first run.
 pub const WORKLOAD: Workload = Workload::Lww;
 
-/// The faults under which it is run: those of clocks.
+/// The fault mix of both runs: clock faults only.
 pub const MIX: &str = "c";
 
-/// Runs an order, which is to be of that workload and mix, looks for one order of its calls, and runs
-/// it again at level `strong`.
+/// Performs the run, checks its history for linearizability, and repeats the run at level `strong`.
+/// `order` must use [`WORKLOAD`] and [`MIX`].
 ///
 /// # Errors
-/// As [`run`].
+/// Returns the same errors as [`run`].
 pub async fn show(mut order: Order, clock: Arc<OsClock>) -> anyhow::Result<Shown> {
-    let file = tempfile::NamedTempFile::new().context("no place for a history")?;
+    let file = tempfile::NamedTempFile::new().context("cannot create a temporary history file")?;
     let path = match &order.history {
         Some(path) => path.clone(),
         None => file.path().to_owned(),

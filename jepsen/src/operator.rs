@@ -1,4 +1,5 @@
-//! An operator who changes the members, through the admin API of whichever node answers.
+//! A simulated operator that changes the cluster membership through the admin API of any reachable
+//! node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +14,15 @@ use serde_json::{Value, json};
 use crate::client::Client;
 use crate::place::Place;
 
-/// How long a node may take to say what it knows.
+/// Timeout for a query.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 
-/// How long a change may take to be decided.
+/// Timeout for a request that changes the layout.
 const ORDER_MAX: Duration = Duration::from_secs(8);
 
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// An operator of the nodes at some places.
+/// An admin API client for a set of nodes.
 pub struct Operator {
     looks: Client,
     orders: Client,
@@ -29,19 +30,19 @@ pub struct Operator {
     clock: Arc<OsClock>,
 }
 
-/// The name that node `number` has among operators.
+/// Returns the name of node `number`.
 #[must_use]
 pub fn name_of(number: usize) -> String {
     format!("n{number}")
 }
 
-/// The numbers of these members, in order, without those that are to leave.
+/// Returns the sorted node numbers of the members that are not leaving.
 #[must_use]
 pub fn who_stays(layout: &LayoutInfo) -> Vec<usize> {
     numbers(layout, |leaves| !leaves)
 }
 
-/// The numbers of all members, in order.
+/// Returns the sorted node numbers of all members.
 #[must_use]
 pub fn who_is_member(layout: &LayoutInfo) -> Vec<usize> {
     numbers(layout, |_| true)
@@ -56,24 +57,24 @@ fn numbers(layout: &LayoutInfo, is_meant: impl Fn(bool) -> bool) -> Vec<usize> {
 }
 
 impl Operator {
-    /// An operator of these nodes.
+    /// Creates an operator for these nodes.
     ///
     /// # Errors
-    /// If no connections can be made on this machine.
+    /// Returns an error if the HTTP client cannot be created.
     pub fn new(places: Vec<Place>, clock: Arc<OsClock>) -> anyhow::Result<Arc<Self>> {
         let looks = Client::administrator(Arc::clone(&clock), LOOK_MAX)?;
         let orders = Client::administrator(Arc::clone(&clock), ORDER_MAX)?;
         Ok(Arc::new(Self { looks, orders, places, clock }))
     }
 
-    /// How many machines there are.
+    /// Returns the number of machines, including spares.
     #[must_use]
     pub fn machines(&self) -> usize {
         self.places.len()
     }
 
     async fn look<T: DeserializeOwned>(&self, node: usize, path: &str) -> Result<T, String> {
-        let place = self.places.get(node.wrapping_sub(1)).ok_or("there is no such node")?;
+        let place = self.places.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
         self.looks.order(place.admin, path, None).await
     }
 
@@ -83,11 +84,11 @@ impl Operator {
         path: &str,
         body: &Value,
     ) -> Result<T, String> {
-        let place = self.places.get(node.wrapping_sub(1)).ok_or("there is no such node")?;
+        let place = self.places.get(node.wrapping_sub(1)).ok_or("the node does not exist")?;
         self.orders.order(place.admin, path, Some(body)).await
     }
 
-    /// The layouts that all nodes tell which answer, the latest first.
+    /// Returns the layout of every node that responds, newest first.
     pub async fn layouts(&self) -> Vec<(usize, LayoutInfo)> {
         let asked = (1..=self.machines())
             .map(|node| async move { Some((node, self.look(node, "/v1/layout").await.ok()?)) });
@@ -97,15 +98,15 @@ impl Operator {
         told
     }
 
-    /// The latest layout that any node tells.
+    /// Returns the newest layout that any node reports.
     pub async fn layout(&self) -> Option<LayoutInfo> {
         self.layouts().await.into_iter().next().map(|(_, layout)| layout)
     }
 
-    /// Stages these wishes, and nothing else; what a commit would do.
+    /// Replaces the staged changes with `wishes` and returns the resulting plan.
     ///
     /// # Errors
-    /// What the node said that was asked.
+    /// Returns the error message of the failed request.
     pub async fn stage(&self, node: usize, wishes: Vec<Wish>) -> Result<PlanReport, String> {
         let standing: LayoutInfo = self.look(node, "/v1/layout").await?;
         if !standing.staged.is_empty() {
@@ -116,32 +117,33 @@ impl Operator {
         self.look(node, "/v1/layout/plan").await
     }
 
-    /// Commits what is staged.
+    /// Commits the staged changes.
     ///
     /// # Errors
-    /// What the node said that was asked.
+    /// Returns the error message of the failed request.
     pub async fn commit(&self, node: usize, dangers: Dangers) -> Result<LayoutInfo, String> {
         let force = dangers != Dangers::Refused;
         self.order(node, "/v1/layout/commit", &json!({ "force": force })).await
     }
 
-    /// Cancels the plan that is being carried out.
+    /// Cancels the plan in progress.
     ///
     /// # Errors
-    /// What the node said that was asked.
+    /// Returns the error message of the failed request.
     pub async fn cancel(&self, node: usize) -> Result<LayoutInfo, String> {
         self.order(node, "/v1/layout/cancel", &json!({})).await
     }
 
-    /// Waits until the last plan has come to its end, and every member says so; the layout then.
+    /// Waits until every member reports that the last plan has completed, and returns the final
+    /// layout.
     ///
     /// # Errors
-    /// If that takes longer than this, with what it waits for.
+    /// Returns an error with the pending transfers if the plan does not complete within `patience`.
     pub async fn await_end(&self, patience: Duration) -> anyhow::Result<LayoutInfo> {
         let began = self.clock.monotonic();
         loop {
             let told = self.layouts().await;
-            let (_, last) = told.first().context("no node tells its layout")?;
+            let (_, last) = told.first().context("no node returned its layout")?;
             let agrees = |member: &usize| {
                 told.iter().any(|(node, layout)| node == member && layout.version == last.version)
             };
@@ -149,21 +151,18 @@ impl Operator {
                 return Ok(last.clone());
             }
             if self.clock.monotonic().since(began) > patience {
-                bail!(
-                    "a plan did not come to its end in {patience:?}: {}",
-                    self.waits(&told).await
-                );
+                bail!("the plan did not complete within {patience:?}: {}", self.waits(&told).await);
             }
             self.clock.sleep(AGAIN).await;
         }
     }
 
-    /// What a plan waits for.
+    /// Describes the layout versions and transfers that a plan is waiting for.
     async fn waits(&self, told: &[(usize, LayoutInfo)]) -> String {
         let versions: Vec<String> =
             told.iter().map(|(node, layout)| format!("n{node} {}", layout.version)).collect();
         let Some((node, _)) = told.first() else { return String::new() };
         let transfers = self.look::<Transfers>(*node, "/v1/transfers").await;
-        format!("versions {}; {transfers:?}", versions.join(", "))
+        format!("layout versions {}; {transfers:?}", versions.join(", "))
     }
 }

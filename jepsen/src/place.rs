@@ -1,4 +1,4 @@
-//! Where a node lives, and the file that it is started with.
+//! The addresses, directories and configuration file of a test node.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -8,42 +8,42 @@ use anyhow::Context;
 /// The region that every node is configured with.
 pub const REGION: &str = "us-east-1";
 
-/// Bearer token of these throw-away clusters.
+/// Admin bearer token of the temporary test clusters.
 pub const TOKEN: &str = "jepsen-admin-token-0123456789";
 const SECRET: &str = "jepsen-cluster-secret-0123456789";
 
-/// Where one node lives.
+/// The addresses and directories of one node.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// Where it serves S3.
+    /// The S3 API address.
     pub s3: SocketAddr,
-    /// Where it serves the key-value API.
+    /// The key-value API address.
     pub kv: SocketAddr,
-    /// Where it serves its administrators.
+    /// The admin API address.
     pub admin: SocketAddr,
-    /// Where its peers reach it.
+    /// The address for peer traffic.
     pub peer: SocketAddr,
-    /// Where its configuration and log are.
+    /// The directory that holds the configuration file and the log.
     pub home: PathBuf,
-    /// Where its data is.
+    /// The data directory.
     pub data: PathBuf,
-    /// What runs the binary there; nothing if it is run as it is.
+    /// The command prefix that launches the binary. It is empty if the binary runs directly.
     pub launcher: Vec<String>,
-    /// Variables that it is started with.
+    /// Additional environment variables for the process.
     pub variables: Vec<(String, String)>,
 }
 
 impl Place {
-    /// A place for each of `count` nodes on loopback, at free ports, under `folder`.
+    /// Allocates free loopback ports and a directory under `folder` for each of `count` nodes.
     ///
     /// # Errors
-    /// If there are no ports.
+    /// Returns an error if there are not enough free ports.
     pub fn on_loopback(folder: &Path, count: usize) -> anyhow::Result<Vec<Self>> {
-        // All are held until all are known, so that no two agree.
+        // All sockets stay open until every port is chosen, so that no port is chosen twice.
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let streams: Vec<TcpListener> =
             (0..3 * count).map(|_| TcpListener::bind(any)).collect::<Result<_, _>>()?;
-        // A peer port takes its number for both protocols.
+        // A peer port must be free for both TCP and UDP.
         let both = |_| {
             let stream = TcpListener::bind(any).ok()?;
             Some((UdpSocket::bind(stream.local_addr().ok()?).ok()?, stream))
@@ -68,7 +68,7 @@ impl Place {
         Ok(places)
     }
 
-    /// The place of a host with an address of its own, with the usual ports.
+    /// Creates the location of a node that has its own IP address and uses the default ports.
     #[must_use]
     pub fn at(address: Ipv4Addr, home: PathBuf, data: PathBuf, launcher: Vec<String>) -> Self {
         let port = |port| SocketAddr::from((address, port));
@@ -84,25 +84,25 @@ impl Place {
         }
     }
 
-    /// Its configuration file.
+    /// Returns the path of the configuration file.
     #[must_use]
     pub fn config(&self) -> PathBuf {
         self.home.join("quorate.toml")
     }
 
-    /// Its log.
+    /// Returns the path of the log file.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.home.join("log")
     }
 
-    /// Makes its folder and writes its configuration.
+    /// Creates the node's home directory and writes its configuration file.
     ///
     /// # Errors
-    /// If that is refused.
+    /// Returns an error if the directory or the file cannot be written.
     pub fn furnish(&self, number: usize, all: &[Self], tuning: Tuning) -> anyhow::Result<()> {
         std::fs::create_dir_all(&self.home)
-            .with_context(|| format!("cannot make {}", self.home.display()))?;
+            .with_context(|| format!("cannot create directory {}", self.home.display()))?;
         let config = self.config();
         std::fs::write(&config, self.configuration(number, all, tuning))
             .with_context(|| format!("cannot write {}", config.display()))
@@ -130,13 +130,14 @@ impl Place {
     }
 }
 
-/// Whether nodes run with the product's defaults, or with spans so short that a run of minutes
-/// sees what else takes hours.
+/// The configuration profile of the nodes. Short intervals let a run of a few minutes exercise
+/// background work that normally takes hours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tuning {
-    /// The defaults.
+    /// The product defaults.
     Usual,
-    /// Short deadlines, small segments, and repair, purge, collection and scrub without rest.
+    /// Short deadlines, small segments, and frequent repair, purging, garbage collection and
+    /// scrubbing.
     Hasty,
 }
 

@@ -1,4 +1,5 @@
-//! One run: a fresh cluster, clients, faults, healing, final reads, and a verdict.
+//! A single test run. It creates a cluster, runs the clients and the nemesis, heals all faults,
+//! performs the final reads, and checks the history.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -20,58 +21,60 @@ use crate::place::Tuning;
 use crate::report::shelf::Shelf;
 use crate::workload::{BUCKET, Ground, Workload};
 
-/// After healing, requests may still fail for so long.
+/// Maximum time after healing for the cluster to become fully available.
 const HEALING: Duration = Duration::from_secs(30);
 
-/// Then, for so long, none may.
+/// Period in which every request must succeed for the cluster to count as available.
 const CALM: Duration = Duration::from_secs(5);
 
-/// Nodes whose clocks are further off than this, plus what they need to notice, do not stamp.
+/// Assumed clock skew under clock faults. A node stops assigning timestamps once it detects a large
+/// offset, and this bound includes the detection delay.
 const SKEW: Duration = Duration::from_secs(10);
 
-/// How long a plan may take once faults are gone.
+/// Maximum time for a layout plan to complete after all faults have ended.
 const MOVING: Duration = Duration::from_secs(120);
 
-/// Machines that are no members from the start, where members come and go.
+/// Number of spare machines in runs with membership changes.
 const SPARES: usize = 2;
 
-/// What is run.
+/// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// The server's binary.
+    /// Path of the server binary.
     pub binary: PathBuf,
-    /// What clients do.
+    /// The workload that the clients run.
     pub workload: Workload,
-    /// Which faults there are.
+    /// The kinds of faults to inject.
     pub mix: Mix,
-    /// How many nodes found the cluster.
+    /// Number of initial members.
     pub nodes: usize,
-    /// How many clients.
+    /// Number of clients.
     pub clients: usize,
-    /// How long there are faults.
+    /// Duration of the fault schedule.
     pub span: Duration,
-    /// What everything follows from.
+    /// Seed for all random choices.
     pub seed: u64,
-    /// Where the history goes; beside the cluster if `None`, or on the shelf if there is one.
+    /// Path of the history file. If `None`, the history is written to the report directory if there
+    /// is one, and otherwise to the run directory.
     pub history: Option<PathBuf>,
-    /// Where histories and pages are kept.
+    /// Directory for histories and HTML reports.
     pub shelf: Option<Shelf>,
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Ran {
-    /// What the checkers say of the history.
+    /// The verdicts of the checkers on the history.
     pub verdicts: Vec<Verdict>,
-    /// What else should have held and did not.
+    /// Violations that the runner detected outside the history.
     pub violations: Vec<String>,
-    /// What there is to say of it.
+    /// Informational messages about the run.
     pub notes: Vec<String>,
-    /// What each fault did.
+    /// The observed effect of each fault.
     pub effects: Vec<Effect>,
-    /// Where the nodes' folders and logs are, if they were kept.
+    /// The directory with the nodes' data and logs, if it was preserved.
     pub folder: Option<PathBuf>,
-    /// Where its page is, if there is a shelf.
+    /// Path of the HTML report, if a report directory is configured.
     pub page: Option<PathBuf>,
 }
 
@@ -80,7 +83,7 @@ impl Order {
         if self.mix.changes_members() { SPARES } else { 0 }
     }
 
-    /// A name for the files of its run.
+    /// Returns the file name stem for this run.
     #[must_use]
     pub fn stem(&self) -> String {
         let name = format!("{}-{}-{}", self.workload, self.mix, self.seed);
@@ -90,26 +93,27 @@ impl Order {
 }
 
 impl Ran {
-    /// Whether everything held, and something was there for it to be held against.
+    /// Returns whether all checks passed and, if faults were scheduled, at least one took effect.
     #[must_use]
     pub fn held(&self) -> bool {
         self.is_whole() && !self.is_idle()
     }
 
-    /// Whether nothing broke.
+    /// Returns whether all checks passed.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.violations.is_empty() && worst(&self.verdicts) == Finding::Holds
     }
 
-    /// What was seen beside the history: faults and what they did, nodes that did not return.
+    /// Summarizes the runner's own observations, such as fault effects and failed restarts, as a
+    /// verdict.
     fn as_verdict(&self) -> Verdict {
-        let mut verdict = Verdict::new("the run itself");
+        let mut verdict = Verdict::new("test runner");
         for (number, note) in (1..).zip(&self.notes) {
             verdict.figure(&format!("note {number}"), note);
         }
         if self.is_idle() {
-            verdict.doubt("no fault took effect: this run proves nothing");
+            verdict.doubt("no fault took effect, so this run is inconclusive");
         }
         for violation in &self.violations {
             verdict.violate(Violation::of(None, violation.as_str(), []));
@@ -117,18 +121,18 @@ impl Ran {
         verdict
     }
 
-    /// Whether there were to be faults, and none did anything.
+    /// Returns whether faults were scheduled but none took effect.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         !self.effects.is_empty() && !self.effects.iter().any(Effect::took)
     }
 }
 
-/// Does one run.
+/// Performs one run.
 ///
 /// # Errors
-/// If the cluster cannot be built or handled, or the history be read. Violations are in what is
-/// returned.
+/// Returns an error if the cluster cannot be created or controlled, or if the history cannot be
+/// read. Violations are reported in the result.
 pub async fn run(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Ran> {
     let clocks = match library() {
         Some(library) if order.mix.has(Kind::Clock) => Clocks::Set(library),
@@ -149,7 +153,7 @@ pub async fn run(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Ran> {
         (None, None) => arena.folder().path().join("history.jsonl"),
     };
     let file = File::create(&path)
-        .with_context(|| format!("the history {} cannot be made", path.display()))?;
+        .with_context(|| format!("cannot create history file {}", path.display()))?;
     let history = History::new(Arc::clone(&clock), Box::new(BufWriter::new(file)));
     let (notes, effects) = (Vec::new(), Vec::new());
     let mut stage = Stage { order, clock, notes, effects, demands: demands(order) };
@@ -181,7 +185,7 @@ pub async fn run(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Ran> {
     Ok(ran)
 }
 
-/// What a run is held to.
+/// Returns the guarantees that a run must meet.
 fn demands(order: &Order) -> Demands {
     let mut demands = demands_of(order.workload);
     if order.mix.has(Kind::Clock) {
@@ -190,7 +194,7 @@ fn demands(order: &Order) -> Demands {
     demands
 }
 
-/// What a workload is held to: what the level of its bucket promises.
+/// Returns the guarantees that a workload must meet, based on the consistency level of its bucket.
 #[must_use]
 pub fn demands_of(workload: Workload) -> Demands {
     let promise = Promise::of_level(workload.level());
@@ -240,7 +244,7 @@ impl Stage<'_> {
         self.effects = done.effects;
         let healed = self.clock.monotonic();
         if let Err(error) = self.heal(arena, &ground, &operator).await {
-            ground.violation(format!("a node did not return: {error:#}"));
+            ground.violation(format!("a node did not recover: {error:#}"));
         }
         self.await_calm(&ground).await;
         self.demands.progress_within = self.clock.monotonic().since(healed);
@@ -250,10 +254,13 @@ impl Stage<'_> {
         self.clock.sleep(CALM).await;
         ground.stop();
         for client in clients {
-            client.await.context("a client of the test panicked")?;
+            client.await.context("a test client panicked")?;
         }
         match arena.settle().await {
-            Ok(took) => self.notes.push(format!("proven {:.1} s later", took.as_secs_f64())),
+            Ok(took) => self.notes.push(format!(
+                "all replicas were verified in sync {:.1} s later",
+                took.as_secs_f64()
+            )),
             Err(error) => ground.violation(format!("{error:#}")),
         }
         ground.history().begin_final_reads(&ground.nodes());
@@ -266,7 +273,7 @@ impl Stage<'_> {
         Ok(ground)
     }
 
-    /// Makes everything whole again, and waits until all serve that are to.
+    /// Heals all faults and waits until every remaining member is ready.
     async fn heal(
         &self,
         arena: &mut Arena,
@@ -275,8 +282,8 @@ impl Stage<'_> {
     ) -> anyhow::Result<()> {
         arena.heal().await?;
         if self.order.mix.changes_members() {
-            // Those that are to leave may be gone at any moment.
-            let layout = operator.layout().await.context("no node tells its layout")?;
+            // Exclude leaving members, because they can be removed at any moment.
+            let layout = operator.layout().await.context("no node returned its layout")?;
             let members = who_stays(&layout);
             ground.ask(members.clone());
             arena.cluster_mut().note_members(members);
@@ -284,8 +291,8 @@ impl Stage<'_> {
         arena.await_ready().await
     }
 
-    /// Lets the last plan come to its end while clients work, and switches off all who are no members then: nobody
-    /// is to miss them.
+    /// Waits for the last plan to complete under load, then kills all non-members to verify that
+    /// the cluster no longer needs them.
     async fn await_members(
         &mut self,
         arena: &mut Arena,
@@ -304,17 +311,19 @@ impl Stage<'_> {
         let members = who_is_member(&layout);
         let wanted = ground.nodes();
         if members != wanted {
-            ground.violation(format!("nodes {wanted:?} were to be members, and {members:?} are"));
+            ground.violation(format!("expected members {wanted:?}, but found {members:?}"));
         }
         for other in (1..=operator.machines()).filter(|node| !members.contains(node)) {
             if arena.is_ready(other).await? {
-                ground.violation(format!("node {other} is no member, and says that it can serve"));
+                ground.violation(format!(
+                    "node {other} is not a member but reports that it is ready"
+                ));
             }
             arena.cluster_mut().kill(other)?;
         }
         self.notes.push(format!(
-            "layout {}: the last plan came to its end {took:.1} s after that; members are {members:?}, \
-             all others are switched off",
+            "layout version {}: the last plan completed {took:.1} s later; the members are \
+             {members:?}, and all other nodes were stopped",
             layout.version
         ));
         ground.ask(members.clone());
@@ -322,22 +331,22 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// Lets nodes read all that they keep, twice: what the first reading finds is mended from
-    /// whole copies, so the second finds nothing.
+    /// Waits for two full scrubs and records the corruption counts. Corruption found by the first
+    /// scrub is repaired from intact replicas, so the second scrub should find none.
     async fn look_for_damage(&mut self, arena: &Arena, ground: &Ground) -> anyhow::Result<()> {
         let read = arena.damage_found().await?;
         let mut rounds = vec![read];
-        // The first round that ends had begun before.
+        // The first round to finish was already in progress, so the first wait covers two rounds.
         for scrubs in [2, 1] {
             if !arena.await_scrubs(scrubs).await? {
-                ground.violation("nodes did not read all that they keep in time".to_owned());
+                ground.violation("the nodes did not finish scrubbing in time".to_owned());
                 return Ok(());
             }
             rounds.push(arena.damage_found().await?);
         }
         self.notes.push(format!(
-            "damage found by each node since it started, after the final reads, and after each of \
-             two scrubs: {rounds:?}"
+            "corruption count per node since its start, sampled after the final reads and after \
+             each of two scrubs: {rounds:?}"
         ));
         Ok(())
     }
@@ -357,7 +366,7 @@ impl Stage<'_> {
             let workload = self.order.workload;
             let work = async move {
                 workload.work(hand).await;
-                // Nobody waits for it any more if the run was given up.
+                // The receiver is gone if the run was aborted.
                 let _ = sender.send(());
             };
             TokioTasks::current().spawn("client", Box::pin(work)).detach();
@@ -366,7 +375,7 @@ impl Stage<'_> {
         (0..self.order.clients).map(start).collect()
     }
 
-    /// Waits until every request of some seconds was served.
+    /// Waits until all requests have succeeded for [`CALM`].
     async fn await_calm(&mut self, ground: &Ground) {
         let began = self.clock.monotonic();
         let mut calm = Duration::ZERO;
@@ -379,12 +388,14 @@ impl Stage<'_> {
             calm = if tally.refused == 0 { calm + step } else { Duration::ZERO };
             if calm >= CALM {
                 let after = waited.saturating_sub(CALM).as_secs_f64();
-                self.notes.push(format!("all requests were served {after:.1} s after the heal"));
+                self.notes
+                    .push(format!("the cluster was fully available {after:.1} s after healing"));
                 return;
             }
             if waited > HEALING {
                 let example = tally.example.unwrap_or_default();
-                ground.violation(format!("{HEALING:?} after the heal requests fail: {example}"));
+                ground
+                    .violation(format!("requests still fail {HEALING:?} after healing: {example}"));
                 return;
             }
         }

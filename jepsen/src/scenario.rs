@@ -1,4 +1,4 @@
-//! The scenarios: load, a fault at a known time, and an audit.
+//! Crash scenarios. Each runs a workload, kills nodes at a fixed time, and then verifies all data.
 
 use std::fs::File;
 use std::io::BufWriter;
@@ -14,41 +14,43 @@ use crate::cluster::Cluster;
 use crate::history::History;
 use crate::load::{BUCKET, Load, Tolerance};
 
-/// The nodes of every scenario.
+/// Number of nodes in each scenario.
 const NODES: usize = 3;
 
-/// Until then a dead node may cost its peers' requests; after it, none may fail.
+/// Time allowed for failure detection. After this time, requests to the surviving nodes must not
+/// fail.
 const DETECTION: Duration = Duration::from_secs(3);
 
-/// How long a client waits for a reply.
+/// Client request timeout.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Clients at work.
+/// Number of clients.
 const CLIENTS: u64 = 8;
 
-/// How a scenario is run.
+/// The options of a scenario.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The server's binary.
+    /// Path of the server binary.
     pub binary: PathBuf,
-    /// How long the load lasts.
+    /// Duration of the workload.
     pub span: Duration,
-    /// What the clients' choices follow from.
+    /// Seed for the clients' random choices.
     pub seed: u64,
-    /// Where the history goes; beside the cluster if `None`.
+    /// Path of the history file. If `None`, the history is discarded (`split-sides` writes it to
+    /// the run directory).
     pub history: Option<PathBuf>,
 }
 
-/// What came of a scenario.
+/// The result of a scenario.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// How many operations there were under load.
+    /// Number of operations performed under load.
     pub operations: u64,
-    /// How many keys had to be there at the end.
+    /// Number of keys that had to exist at the end.
     pub keys: usize,
-    /// What should have held and did not.
+    /// The violations found.
     pub violations: Vec<String>,
-    /// Where the nodes' folders and logs are, if they were kept.
+    /// The directory with the nodes' data and logs, if it was preserved.
     pub folder: Option<PathBuf>,
 }
 
@@ -59,12 +61,14 @@ struct Stage {
     clock: Arc<OsClock>,
 }
 
-/// SIGKILL of one of three nodes in the middle of the load. After the time of detection no
-/// request through the two others fails; the killed node returns and serves; every acknowledged
-/// object reads back the same through every node.
+/// Kills one of three nodes with SIGKILL under load and verifies that:
+/// 1. No request to the other two nodes fails after the failure detection time.
+/// 2. The killed node restarts and serves requests.
+/// 3. Every node returns every acknowledged object unchanged.
 ///
 /// # Errors
-/// If the cluster cannot be started or handled. Violations are in the verdict.
+/// Returns an error if the cluster cannot be started or controlled. Violations are reported in the
+/// verdict.
 pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
     let mut stage = Stage::set(options).await?;
     let clients = stage.load.start(&TokioTasks::current(), CLIENTS, options.seed);
@@ -83,7 +87,7 @@ pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
     stage.load.tolerate(Tolerance::Failures);
     let served = stage.load.take_counts();
     if served.values().sum::<u64>() == 0 {
-        stage.load.violation("nothing was asked of the two others".to_owned());
+        stage.load.violation("no requests were sent to the two surviving nodes".to_owned());
     }
 
     stage.return_node(victim).await?;
@@ -92,17 +96,20 @@ pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
     stage.clock.sleep(third).await;
     let served = stage.load.take_counts();
     if !served.contains_key(&(victim, "ok")) {
-        stage.load.violation(format!("node {victim} returned and served nothing: {served:?}"));
+        stage
+            .load
+            .violation(format!("node {victim} served no requests after its restart: {served:?}"));
     }
     stage.load.stop(clients).await;
     stage.close().await
 }
 
-/// SIGKILL of all nodes in the middle of the load, and a restart: every acknowledged object is
-/// there, byte for byte, through every node.
+/// Kills all nodes with SIGKILL under load and restarts them. Verifies that every node returns
+/// every acknowledged object unchanged.
 ///
 /// # Errors
-/// If the cluster cannot be started or handled. Violations are in the verdict.
+/// Returns an error if the cluster cannot be started or controlled. Violations are reported in the
+/// verdict.
 pub async fn kill_all(options: &Options) -> anyhow::Result<Verdict> {
     let mut stage = Stage::set(options).await?;
     let clients = stage.load.start(&TokioTasks::current(), CLIENTS, options.seed);
@@ -121,7 +128,9 @@ pub async fn kill_all(options: &Options) -> anyhow::Result<Verdict> {
     stage.clock.sleep(options.span / 2).await;
     let served = stage.load.take_counts();
     for node in (1..=NODES).filter(|node| !served.contains_key(&(*node, "ok"))) {
-        stage.load.violation(format!("node {node} returned and served nothing: {served:?}"));
+        stage
+            .load
+            .violation(format!("node {node} served no requests after its restart: {served:?}"));
     }
     stage.load.stop(clients).await;
     stage.close().await
@@ -146,12 +155,13 @@ impl Stage {
         Ok(Self { cluster, probe, load, clock })
     }
 
-    /// Starts a node again and waits until it is ready; that it is not is a violation.
+    /// Restarts a node and waits until it is ready. Records a violation if the node does not become
+    /// ready.
     async fn return_node(&mut self, number: usize) -> anyhow::Result<()> {
         self.cluster.start_node(number)?;
         self.load.history().nemesis("start", Some(number));
         if let Err(error) = self.cluster.wait_ready(&self.probe, number).await {
-            self.load.violation(format!("node {number} did not return: {error:#}"));
+            self.load.violation(format!("node {number} did not recover: {error:#}"));
         }
         Ok(())
     }
@@ -173,11 +183,11 @@ impl Stage {
 }
 
 async fn make_bucket(client: &Client, cluster: &Cluster) -> anyhow::Result<()> {
-    let first = cluster.endpoints().into_iter().next().context("the cluster has no node")?;
+    let first = cluster.endpoints().into_iter().next().context("the cluster has no nodes")?;
     match client.create_bucket(first, BUCKET, None).await {
         Outcome::Ok(()) => Ok(()),
         Outcome::Fail(reason) | Outcome::Info(reason) => {
-            bail!("the bucket cannot be made: {reason}")
+            bail!("cannot create the bucket: {reason}")
         }
     }
 }
@@ -187,6 +197,6 @@ fn open_history(options: &Options) -> anyhow::Result<Box<dyn std::io::Write + Se
         return Ok(Box::new(std::io::sink()));
     };
     let file = File::create(path as &Path)
-        .with_context(|| format!("the history {} cannot be made", path.display()))?;
+        .with_context(|| format!("cannot create history file {}", path.display()))?;
     Ok(Box::new(BufWriter::new(file)))
 }

@@ -1,8 +1,9 @@
-//! Five nodes, split 2|3 for a while, writers on both sides, healed.
+//! A network partition scenario. Five nodes are partitioned into groups of two and three, clients
+//! write on both sides, and the network is healed.
 //!
-//! Afterwards every key of the key-value API holds both sides' last values side by side, and
-//! every object of a bucket where the last writer wins is the one with the greatest stamp, on
-//! every replica; the other side's is listed as lost and counted, once.
+//! Afterwards, every key of the key-value API must hold the last values of both sides as siblings.
+//! In the last-write-wins bucket, every replica must hold the write with the greatest timestamp.
+//! The other side's write must be listed and counted as lost exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -28,32 +29,33 @@ use crate::workload::{Ended, Ground, Hand, Where};
 /// The nodes of each side.
 const SIDES: [&[usize]; 2] = [&[1, 2], &[3, 4, 5]];
 
-/// Where the last writer wins, and where values stand side by side.
+/// Names of the last-write-wins bucket and of the bucket with siblings.
 const OBJECTS: &str = "objects";
 const VALUES: &str = "values";
 
-/// Keys of each API.
+/// Number of keys for each API.
 const KEYS: usize = 24;
 
-/// Clients of each side; each writes its own share of the keys.
+/// Number of clients on each side. Each client writes a separate subset of the keys.
 const CLIENTS: usize = 4;
 
-/// Lost writes are counted when it is sure that they were not repeated.
+/// Delay before the conflict counters are read. A node counts a lost write only once it is sure
+/// that the write was not retried.
 const COUNTING: Duration = Duration::from_secs(30);
 
-/// How long all copies of what was written take to arrive.
+/// Time allowed for a write to reach all replicas.
 const SPREADING: Duration = Duration::from_secs(2);
 
-/// What one side wrote under one key of one API.
+/// The writes of one side to one key of one API.
 #[derive(Clone, Debug, Default)]
 struct Line {
-    /// All writes that were acknowledged, one after the other.
+    /// All acknowledged writes, in order.
     written: Vec<u64>,
-    /// The last of them.
+    /// The last acknowledged write.
     acknowledged: Option<u64>,
-    /// Writes in doubt: they may stand as well, or in its place.
+    /// Indeterminate writes, which may appear next to the acknowledged write or replace it.
     doubtful: BTreeSet<u64>,
-    /// When the last one began and ended.
+    /// Start and end time of the last write.
     span: (Duration, Duration),
 }
 
@@ -71,8 +73,8 @@ impl Line {
         }
     }
 
-    /// Whether what stands is what this side may have left. Only a later write in doubt may stand in
-    /// place of the last acknowledged one.
+    /// Returns whether `found` includes this side's final value. Only a later indeterminate write
+    /// may replace the last acknowledged write.
     fn is_among(&self, found: &BTreeSet<u64>) -> bool {
         self.acknowledged.is_none_or(|last| {
             let mut later = self.doubtful.range(last + 1..);
@@ -84,23 +86,23 @@ impl Line {
         self.acknowledged == Some(number) || self.doubtful.contains(&number)
     }
 
-    /// Whether this side wrote it, and later another one in its place.
+    /// Returns whether this side wrote `number` and later overwrote it.
     fn replaced(&self, number: u64) -> bool {
         self.acknowledged != Some(number) && self.written.contains(&number)
     }
 }
 
-/// Which lost writes of a key that both sides wrote may be listed.
+/// The lost writes that may be listed for a key that both sides wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conflicts {
-    /// One: the last write of the side that lost.
+    /// Only the last write of the losing side.
     Exact,
-    /// Beside it any that their own side had replaced: copies that were away may bring them to
-    /// light when it is known no more who replaced them.
+    /// Also any write that its own side overwrote. An unreachable replica can return with such a
+    /// write after the record of the overwrite is gone.
     Lenient,
 }
 
-/// What one side did.
+/// The writes of one side.
 #[derive(Default)]
 struct Diary {
     objects: BTreeMap<String, Line>,
@@ -118,10 +120,11 @@ impl Diary {
     }
 }
 
-/// Runs the scenario; `options.span` is how long the split lasts.
+/// Runs the scenario. The network partition lasts for `options.span`.
 ///
 /// # Errors
-/// If the cluster cannot be built or handled. Violations are in the verdict.
+/// Returns an error if the cluster cannot be created or controlled. Violations are reported in the
+/// verdict.
 pub async fn split_sides(options: &Options, conflicts: Conflicts) -> anyhow::Result<Verdict> {
     let clock = Arc::new(OsClock::new());
     let plan = Plan {
@@ -151,21 +154,21 @@ async fn split_and_heal(
     clock: Arc<OsClock>,
 ) -> anyhow::Result<(Arc<Ground>, u64)> {
     let places = arena.cluster().places();
-    let first = places.first().context("there is no node")?.s3;
+    let first = places.first().context("the cluster has no nodes")?.s3;
     for (bucket, level) in [(OBJECTS, Some("quorum")), (VALUES, None)] {
         if let Outcome::Fail(why) | Outcome::Info(why) =
             arena.client().create_bucket(first, bucket, level).await
         {
-            bail!("the bucket {bucket} cannot be made: {why}");
+            bail!("cannot create bucket {bucket}: {why}");
         }
     }
     let path = history_path(arena, options);
     let file = File::create(&path)
-        .with_context(|| format!("the history {} cannot be made", path.display()))?;
+        .with_context(|| format!("cannot create history file {}", path.display()))?;
     let history = History::new(Arc::clone(&clock), Box::new(BufWriter::new(file)));
     let ground = Ground::new(arena.client().clone(), Arc::clone(&clock), places, history);
     write_firsts(&ground, options.seed).await;
-    // The last copies of the last of them are still on their way.
+    // The most recent writes may not have reached all replicas yet.
     clock.sleep(SPREADING).await;
 
     arena.switch().cut(&between(SIDES[0], SIDES[1]));
@@ -178,7 +181,7 @@ async fn split_and_heal(
     for side in running {
         let mut diary = Diary::default();
         for client in side {
-            diary.absorb(client.await.context("a client of the test panicked")?);
+            diary.absorb(client.await.context("a test client panicked")?);
         }
         diaries.push(diary);
     }
@@ -186,8 +189,8 @@ async fn split_and_heal(
     ground.history().fault("split", Phase::End, None, json!({ "sides": SIDES }));
     let took = arena.settle().await?;
     println!(
-        "split for {:?}: {} and {} writes on the two sides, {} packets cut; healed and proven in \
-         {:.1} s",
+        "partitioned for {:?}: {} and {} writes on the two sides, {} packets dropped; healed and \
+         verified in sync in {:.1} s",
         options.span,
         diaries[0].writes,
         diaries[1].writes,
@@ -212,7 +215,7 @@ fn key(number: usize) -> String {
     format!("k{number:02}")
 }
 
-/// What both sides have seen before they part.
+/// Writes the initial values that both sides see before the network partition.
 async fn write_firsts(ground: &Arc<Ground>, seed: u64) {
     let mut hand = ground.hand(seed);
     for number in 0..KEYS {
@@ -241,7 +244,7 @@ fn write_on(
             diary: Diary::default(),
         };
         let work = async move {
-            // Nobody waits for it any more if the run was given up.
+            // The receiver is gone if the run was aborted.
             let _ = sender.send(writer.work().await);
         };
         TokioTasks::current().spawn("writer", Box::pin(work)).detach();
@@ -285,8 +288,8 @@ impl Writer {
         self.diary.writes += 1;
     }
 
-    /// Reads, and replaces what was read. Where no owner of the key is on this side there is
-    /// nothing to be read before the first write, which is then blind.
+    /// Reads the key and overwrites the values read. If this side has no replica of the key, reads
+    /// fail until the first write, so the first write is blind.
     async fn write_value(&mut self, node: usize, key: &str) {
         let at = Where { node, bucket: VALUES, key };
         let read = self.hand.kv_get(at, None).await;
@@ -301,7 +304,7 @@ impl Writer {
     }
 }
 
-/// Both sides' last values stand side by side, the same through every node.
+/// Checks that every node returns the last values of both sides as siblings.
 async fn check_values(reader: &mut Hand, diaries: &[Diary]) {
     let ground = Arc::clone(reader.ground());
     let mut pairs = 0;
@@ -312,16 +315,21 @@ async fn check_values(reader: &mut Hand, diaries: &[Diary]) {
             let at = Where { node, bucket: VALUES, key: &key };
             for level in ["eventual", "all"] {
                 let Some(read) = reader.kv_get(at, Some(level)).await else {
-                    ground.violation(format!("{key} cannot be read at {level} through n{node}"));
+                    ground.violation(format!("cannot read {key} at level {level} through n{node}"));
                     continue;
                 };
                 let found: BTreeSet<u64> = read.numbers.iter().copied().collect();
                 if !lines.iter().all(|line| line.is_among(&found)) {
-                    ground.violation(format!("{key} through n{node}: {found:?} of {lines:?}"));
+                    ground.violation(format!(
+                        "{key} through n{node}: {found:?} lacks the last write of one side; \
+                         writes: {lines:?}"
+                    ));
                 }
                 let foreign = |number: &&u64| !lines.iter().any(|line| line.may_be(**number));
                 if let Some(other) = found.iter().find(foreign) {
-                    ground.violation(format!("{key} through n{node}: {other} was replaced"));
+                    ground.violation(format!(
+                        "{key} through n{node}: the read returned overwritten value {other}"
+                    ));
                 }
             }
         }
@@ -329,25 +337,25 @@ async fn check_values(reader: &mut Hand, diaries: &[Diary]) {
     }
     println!("key-value: {pairs} of {KEYS} keys were written on both sides and hold both values");
     if pairs < KEYS / 2 {
-        ground.violation(format!("only {pairs} keys were written on both sides"));
+        ground.violation(format!("too few keys were written on both sides: {pairs}"));
     }
 }
 
-/// What is listed of all objects.
+/// Conflict statistics over all objects.
 #[derive(Default)]
 struct Lists {
-    /// Lost writes that are listed.
+    /// Number of writes listed as lost.
     listed: usize,
-    /// Keys that both sides wrote.
+    /// Number of keys that both sides wrote.
     both: usize,
-    /// Those of them of which it is known which writes were the last.
+    /// Number of keys for which the last write of each side is known.
     judged: usize,
-    /// Lost writes that are listed beside the last one of a side.
+    /// Number of listed writes that their own side had overwritten.
     replaced: usize,
 }
 
-/// The greatest stamp stands on every replica, and the other side's last write is listed and
-/// counted as lost.
+/// Checks that every replica holds the write with the greatest timestamp, and that the other side's
+/// last write is listed and counted as lost.
 async fn check_objects(
     arena: &Arena,
     reader: &mut Hand,
@@ -359,10 +367,10 @@ async fn check_objects(
     for key in (0..KEYS).map(key) {
         let history = arena.object_history(OBJECTS, &key).await?;
         if !history.unheard.is_empty() {
-            ground.violation(format!("{key}: {:?} did not answer", history.unheard));
+            ground.violation(format!("{key}: nodes {:?} did not respond", history.unheard));
         }
         let Some(current) = &history.current else {
-            ground.violation(format!("{key} is not there"));
+            ground.violation(format!("{key} does not exist"));
             continue;
         };
         read_everywhere(reader, &key, current).await;
@@ -372,17 +380,19 @@ async fn check_objects(
     let sum: f64 = counted.iter().sum();
     let Lists { listed, both, judged, replaced } = lists;
     println!(
-        "objects: {both} of {KEYS} keys were written on both sides, {judged} of these without a \
-         write in doubt, and judged; {listed} writes are listed as lost, {replaced} of them \
-         replaced by their own side before, {sum} are counted, by node: {counted:?}"
+        "objects: {both} of {KEYS} keys were written on both sides (checked, because no write \
+         was indeterminate: {judged}); writes listed as lost: {listed} (overwritten by their own \
+         side: {replaced}); conflicts counted: {sum} (by node: {counted:?})"
     );
     if (sum - listed as f64).abs() > 0.5 {
-        ground.violation(format!("{listed} lost writes are listed, {sum} are counted"));
+        ground.violation(format!(
+            "the number of listed lost writes is {listed}, but the conflict counters total {sum}"
+        ));
     }
     Ok(())
 }
 
-/// Reads one object through every node, at one replica and at all.
+/// Reads one object through every node at the levels `eventual` and `all`.
 async fn read_everywhere(reader: &mut Hand, key: &str, current: &WriteInfo) {
     let ground = Arc::clone(reader.ground());
     for node in ground.nodes() {
@@ -392,7 +402,8 @@ async fn read_everywhere(reader: &mut Hand, key: &str, current: &WriteInfo) {
             if !matches!(&read, Some((Some(_), etag)) if *etag == current.etag) {
                 let stands = &current.etag;
                 ground.violation(format!(
-                    "{key} at {level} through n{node}: {read:?}, but {stands:?} stands"
+                    "{key} at level {level} through n{node}: read {read:?}, but the current ETag \
+                     is {stands:?}"
                 ));
             }
         }
@@ -409,7 +420,9 @@ fn check_lists(
 ) {
     for lost in listed {
         if lost.stamp >= current.stamp || lost.lost_to.as_ref() > Some(&current.stamp) {
-            ground.violation(format!("{key}: {lost:?} was later than {current:?}"));
+            ground.violation(format!(
+                "{key}: lost write {lost:?} is newer than current write {current:?}"
+            ));
         }
     }
     let lines: Vec<&Line> = diaries.iter().filter_map(|diary| diary.objects.get(key)).collect();
@@ -428,16 +441,16 @@ fn check_lists(
     lists.judged += usize::from(last_writes(&lines).is_some());
 }
 
-/// What both sides wrote last, if that is known: a write in doubt has no ETag that was told, and makes
-/// everything possible.
+/// Returns the last write of each side if both are known. An indeterminate write has no known ETag,
+/// so it makes any result possible.
 fn last_writes(lines: &[&Line]) -> Option<(u64, u64)> {
     let [one, other] = lines else { return None };
     let is_known = one.doubtful.is_empty() && other.doubtful.is_empty();
     one.acknowledged.zip(other.acknowledged).filter(|_| is_known)
 }
 
-/// What is wrong with an object of which `stands` is the write and `lost` the lost ones, as far as
-/// their ETags were told.
+/// Checks the current write `stands` and the `lost` writes of an object, and describes the first
+/// violation. A write is `None` if its ETag is unknown.
 fn judge_object(
     lines: &[&Line],
     stands: Option<u64>,
@@ -448,25 +461,31 @@ fn judge_object(
     let [one, other] = lines else { return None };
     let stands = stands.filter(|stands| *stands == a || *stands == b);
     let Some(stands) = stands else {
-        return Some(format!("neither {a} nor {b} stands, the last of the two sides"));
+        return Some(format!(
+            "the current write is neither {a} nor {b}, the last writes of the two sides"
+        ));
     };
     let (winner, loser) = if stands == a { (one, other) } else { (other, one) };
     if loser.span.0 > winner.span.1 {
-        return Some(format!("{stands} stands, though the other of {a} and {b} began later"));
+        return Some(format!(
+            "of the writes {a} and {b}, {stands} won although the other began later"
+        ));
     }
     let loser = if stands == a { b } else { a };
     let mut others: Vec<Option<u64>> = lost.to_vec();
     let Some(place) = others.iter().position(|lost| *lost == Some(loser)) else {
-        return Some(format!("{loser} lost to {stands} and is not listed"));
+        return Some(format!("write {loser} lost to write {stands} but is not listed"));
     };
     others.remove(place);
     if conflicts == Conflicts::Exact && !others.is_empty() {
-        return Some(format!("beside {loser}, which lost to {stands}, {others:?} are listed"));
+        return Some(format!(
+            "{others:?} are listed as lost in addition to {loser}, which lost to {stands}"
+        ));
     }
     let replaced =
         |lost: &Option<u64>| lost.is_some_and(|lost| one.replaced(lost) || other.replaced(lost));
     let strange = others.iter().find(|lost| !replaced(lost))?;
-    Some(format!("{strange:?} is listed, which no side wrote and then replaced"))
+    Some(format!("{strange:?} is listed as lost, but no side wrote and then overwrote it"))
 }
 
 #[cfg(test)]
@@ -515,8 +534,8 @@ mod tests {
         };
 
         assert_eq!(judge(&[Some(7), Some(6)], Conflicts::Lenient), None);
-        assert!(judge(&[Some(7), Some(6)], Conflicts::Exact).unwrap().contains("beside 7"));
-        // Listed twice, written by nobody, and of unknown ETag.
+        assert!(judge(&[Some(7), Some(6)], Conflicts::Exact).unwrap().contains("in addition to 7"));
+        // The cases are a duplicate, a write that never happened, and an unknown ETag.
         for strange in [Some(7), Some(3), None] {
             let what = judge(&[Some(7), strange], Conflicts::Lenient).unwrap();
             assert!(what.contains("no side wrote"), "{what}");

@@ -1,6 +1,6 @@
-//! The workload and its audit catch a store that loses, changes or invents objects, and find
-//! nothing wrong with one that does not. The store is a stand-in on loopback.
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic as tests may")]
+//! Tests of the single-writer workload and its audit against a mock store on loopback. The audit
+//! must detect lost, corrupt and unexpected objects, and must accept a correct store.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,19 +20,20 @@ use quorate_jepsen::client::Client;
 use quorate_jepsen::history::History;
 use quorate_jepsen::load::Load;
 
-/// What the stand-in does wrong.
+/// The bug that the mock store simulates.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flaw {
     None,
-    /// Acknowledges every twentieth write and forgets it.
+    /// Acknowledges every twentieth write without storing it.
     Loses,
-    /// Answers every twentieth write with 503, outcome unknown, and does half of those.
+    /// Responds to every twentieth write with 503 and an unknown outcome, and applies half of those
+    /// writes.
     Doubts,
-    /// Says that a write certainly failed, and does it.
+    /// Reports a definite failure but applies the write.
     Lies,
-    /// Changes a byte of every twentieth body that it reads.
+    /// Corrupts one byte in every twentieth read.
     Damages,
-    /// Leaves the first key out of lists.
+    /// Omits the first key from listings.
     HidesOne,
 }
 
@@ -51,7 +52,7 @@ impl Store {
         self.flaw == flaw && count.is_multiple_of(20)
     }
 
-    /// The answer to a write, and whether to do it.
+    /// Returns the status, the outcome header, and whether to apply the write.
     fn write(&self) -> (StatusCode, Option<&'static str>, bool) {
         if self.strikes(Flaw::Loses) {
             (StatusCode::OK, None, false)
@@ -189,5 +190,8 @@ async fn a_changed_byte_is_found() {
 async fn a_key_that_lists_leave_out_is_found() {
     let violations = violations(Flaw::HidesOne).await;
 
-    assert!(violations.iter().any(|what| what.contains("missing in a list")), "{violations:?}");
+    assert!(
+        violations.iter().any(|what| what.contains("missing from a listing")),
+        "{violations:?}"
+    );
 }

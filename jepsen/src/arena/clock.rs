@@ -1,43 +1,43 @@
-//! Clocks that can be set: each node's own file says how far off its clock is, and a library
-//! that is loaded before all others reads it.
+//! Clock skew injection. Each node preloads libfaketime, which reads the node's clock offset from a
+//! file.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-/// Where Debian's package `libfaketime` has its library for programs of several threads.
+/// Paths of the multi-threaded library in the Debian package `libfaketime`.
 const LIBRARIES: [&str; 3] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/faketime/libfaketimeMT.so.1",
 ];
 
-/// How far off a clock is, by file name.
+/// Name of the file that holds the clock offset.
 const FILE: &str = "clock";
 
-/// Who sets the nodes' clocks.
+/// The source of the nodes' wall clocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Clocks {
-    /// Nobody: they are the machine's.
+    /// The nodes use the system clock.
     True,
-    /// The nemesis, with this library.
+    /// The nemesis controls the clocks through the library at this path.
     Set(PathBuf),
 }
 
-/// The library that sets clocks, if this machine has it.
+/// Returns the path of libfaketime if it is installed.
 #[must_use]
 pub fn library() -> Option<PathBuf> {
     LIBRARIES.into_iter().map(PathBuf::from).find(|path| path.is_file())
 }
 
 impl Clocks {
-    /// The variables that a node is started with, whose folder is `home`.
+    /// Returns the environment variables for the node whose home directory is `home`.
     pub(super) fn variables(&self, home: &Path) -> anyhow::Result<Vec<(String, String)>> {
         let Self::Set(library) = self else { return Ok(Vec::new()) };
         set(home, 0, 100)?;
         let file = home.join(FILE);
-        // Deadlines are of the monotonic clock, which no operator sets: it stays true. The file
-        // is read each time, so that a jump is seen at once.
+        // The monotonic clock is not faked, because deadlines use it and an operator cannot set it.
+        // Caching is disabled so that a jump takes effect immediately.
         let variables = [
             ("LD_PRELOAD", library.display().to_string()),
             ("FAKETIME_TIMESTAMP_FILE", file.display().to_string()),
@@ -48,20 +48,20 @@ impl Clocks {
     }
 }
 
-/// Writes how far off the clock of the node is whose folder is `home`.
+/// Writes the clock offset and rate of the node whose home directory is `home`.
 pub(super) fn set(home: &Path, offset_ms: i64, percent: u32) -> anyhow::Result<()> {
     let file = home.join(FILE);
-    // A file that is replaced as a whole is never read half written.
+    // The atomic rename prevents the node from reading a partially written file.
     let new = home.join("clock.new");
     std::fs::write(&new, line(offset_ms, percent))
         .and_then(|()| std::fs::rename(&new, &file))
-        .with_context(|| format!("{} cannot be written", file.display()))
+        .with_context(|| format!("cannot write {}", file.display()))
 }
 
 fn line(offset_ms: i64, percent: u32) -> String {
     let sign = if offset_ms < 0 { '-' } else { '+' };
     let millis = offset_ms.unsigned_abs();
-    // The library keeps a rate that it was told until it is told another.
+    // Always write the rate, because the library retains the previous rate otherwise.
     let rate = format!("x{}.{:02}", percent / 100, percent % 100);
     format!("{sign}{}.{:03} {rate}\n", millis / 1_000, millis % 1_000)
 }

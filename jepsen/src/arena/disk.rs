@@ -1,4 +1,5 @@
-//! A disk of each node's own: an ext4 file system in a file, which can lose its power.
+//! A virtual disk for one node. It is an ext4 file system in an image file, and it can simulate a
+//! power failure.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,29 +11,30 @@ use rustix::io::Errno;
 use super::kernel::shut_down_ext4;
 use super::tool::run;
 
-/// What fills a disk, by name.
+/// Name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 
-/// What is written and not synced just before the power goes, by name: it must be lost.
+/// Name of a file that is written without a sync just before a power failure. The failure must lose
+/// this file.
 const UNSYNCED: &str = "unsynced";
 
-/// What is written to see whether there is room, by name.
+/// Name of the file that tests whether the disk accepts writes.
 const PROBE: &str = "probe";
 
-/// A mounted disk; dropping it unmounts it. The image stays.
+/// A mounted disk. Dropping it unmounts the file system but leaves the image file.
 pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
 }
 
 impl Disk {
-    /// Makes a file system of `bytes` in the file `image` and mounts it at `mount`.
+    /// Creates a file system of `bytes` bytes in the file `image` and mounts it at `mount`.
     ///
     /// # Errors
-    /// If there is no room or no right to mount.
+    /// Returns an error if there is not enough free space or mounting is not permitted.
     pub fn make(image: PathBuf, mount: PathBuf, bytes: u64) -> anyhow::Result<Self> {
         let file = File::create(&image)
-            .with_context(|| format!("the image {} cannot be made", image.display()))?;
+            .with_context(|| format!("cannot create disk image {}", image.display()))?;
         file.set_len(bytes)?;
         fs::create_dir_all(&mount)?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", text(&image)?])?;
@@ -41,30 +43,31 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount
     }
 
-    /// Loses power: what was not synced is gone, and nothing works until [`Disk::power_on`].
-    /// Whether it then refuses to write.
+    /// Simulates a power failure. Unsynced data is lost, and all I/O fails until
+    /// [`Disk::power_on`]. Returns whether the disk now rejects writes.
     ///
     /// # Errors
-    /// If it is not mounted.
+    /// Returns an error if the disk is not mounted.
     pub fn power_off(&self) -> anyhow::Result<bool> {
-        // A full disk has no room for it, and then nothing to show.
+        // This write fails on a full disk, in which case there is no marker to lose.
         drop(fs::write(self.mount.join(UNSYNCED), [7; 4_096]));
-        shut_down_ext4(&self.mount)
-            .with_context(|| format!("{} cannot be shut down", self.mount.display()))?;
+        shut_down_ext4(&self.mount).with_context(|| {
+            format!("cannot shut down the file system at {}", self.mount.display())
+        })?;
         Ok(fs::write(self.mount.join(PROBE), [7]).is_err())
     }
 
-    /// Mounts it again, as after a loss of power. Nobody may have a file open on it. Whether
-    /// what had not been synced is gone.
+    /// Remounts the disk after a power failure. Returns whether the unsynced data was lost.
     ///
     /// # Errors
-    /// If somebody has, or the file system cannot be mounted.
+    /// Returns an error if a process has a file open on the disk or the file system cannot be
+    /// mounted.
     pub fn power_on(&self) -> anyhow::Result<bool> {
         run("umount", &[text(&self.mount)?])?;
         self.mount()?;
@@ -74,10 +77,10 @@ impl Disk {
         Ok(!left)
     }
 
-    /// Whether there is no room for another block.
+    /// Returns whether the disk has no free space for another block.
     ///
     /// # Errors
-    /// If writing fails for another reason.
+    /// Returns an error if the test write fails for another reason.
     pub fn is_full(&self) -> anyhow::Result<bool> {
         let probe = self.mount.join(PROBE);
         let written = fs::write(&probe, [7; 4_096]);
@@ -89,16 +92,16 @@ impl Disk {
         }
     }
 
-    /// Takes all the room there is.
+    /// Allocates all free space on the disk.
     ///
     /// # Errors
-    /// If the disk is off.
+    /// Returns an error if the disk is powered off.
     pub fn fill(&self) -> anyhow::Result<()> {
         let path = self.mount.join(BALLAST);
-        let file = File::create(&path).context("the ballast cannot be made")?;
+        let file = File::create(&path).context("cannot create the ballast file")?;
         let mut step: u64 = statvfs(&self.mount)?.f_bavail * statvfs(&self.mount)?.f_frsize;
         let mut length = 0;
-        // As much as there is room for, down to the last block.
+        // Halve the allocation size after each failure until not even one block fits.
         while step >= 4_096 {
             match fallocate(&file, FallocateFlags::empty(), length, step) {
                 Ok(()) => length += step,
@@ -108,10 +111,10 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives the room back.
+    /// Releases the space that [`Disk::fill`] allocated.
     ///
     /// # Errors
-    /// If the disk is off.
+    /// Returns an error if the disk is powered off.
     pub fn empty_ballast(&self) -> anyhow::Result<()> {
         Ok(remove(&self.mount.join(BALLAST))?)
     }
@@ -124,13 +127,13 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         if let Ok(mount) = text(&self.mount) {
-            // Whatever is left goes with the sandbox.
+            // If this fails, the mount disappears with the sandbox.
             drop(run("umount", &[mount]));
         }
     }
 }
 
-/// Removes a file that may not be there.
+/// Removes a file if it exists.
 fn remove(path: &Path) -> std::io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
@@ -139,5 +142,5 @@ fn remove(path: &Path) -> std::io::Result<()> {
 }
 
 fn text(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().with_context(|| format!("{} is no text", path.display()))
+    path.to_str().with_context(|| format!("path {} is not valid UTF-8", path.display()))
 }

@@ -1,4 +1,4 @@
-//! What of the kernel and the runtime has no safe wrapper.
+//! Wrappers for the kernel and runtime calls that have no safe API.
 #![expect(unsafe_code, reason = "two ioctls and the registration of a file have no safe wrapper")]
 
 use std::fs::{File, OpenOptions};
@@ -10,17 +10,17 @@ use rustix::fs::OFlags;
 use rustix::ioctl::{Setter, ioctl};
 use tokio::io::unix::AsyncFd;
 
-/// `TUNSETIFF`: gives an open `/dev/net/tun` its device.
+/// `TUNSETIFF`: attaches an open `/dev/net/tun` file to a device.
 const TUNSETIFF: u32 = 0x4004_54ca;
-/// Packets of IP, without a header of the driver's own.
+/// `IFF_TUN | IFF_NO_PI`: raw IP packets without a driver header.
 const TUN_WITHOUT_HEADER: u16 = 0x0001 | 0x1000;
 
 /// `EXT4_IOC_SHUTDOWN`.
 const EXT4_SHUTDOWN: u32 = 0x8004_587d;
-/// At once: neither data nor journal are flushed.
+/// Shutdown flag that flushes neither the data nor the journal.
 const WITHOUT_FLUSH: u32 = 2;
 
-/// The part of `struct ifreq` that `TUNSETIFF` reads, and room for the rest of it.
+/// The fields of `struct ifreq` that `TUNSETIFF` reads, padded to the full size.
 #[repr(C)]
 struct InterfaceRequest {
     name: [u8; 16],
@@ -28,33 +28,33 @@ struct InterfaceRequest {
     rest: [u8; 22],
 }
 
-/// Makes the TUN device `name` in this process's network namespace. It lives as long as the
-/// file, into whatever namespace it is moved. Reads do not block.
+/// Creates the non-blocking TUN device `name` in this process's network namespace. The device
+/// exists until the file is closed, even if it moves to another namespace.
 ///
 /// # Errors
-/// What the kernel says.
+/// Returns an error if the name is too long or a system call fails.
 pub(super) fn open_tun(name: &str) -> io::Result<File> {
     let nonblocking = i32::try_from(OFlags::NONBLOCK.bits()).unwrap_or_default();
     let file =
         OpenOptions::new().read(true).write(true).custom_flags(nonblocking).open("/dev/net/tun")?;
     let mut request = InterfaceRequest { name: [0; 16], flags: TUN_WITHOUT_HEADER, rest: [0; 22] };
     if name.len() >= request.name.len() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "an interface's name is short"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the interface name is too long"));
     }
     for (to, from) in request.name.iter_mut().zip(name.bytes()) {
         *to = from;
     }
-    // SAFETY: TUNSETIFF reads a struct ifreq, of which this type has the layout and the size,
-    // and keeps no pointer to it.
+    // SAFETY: TUNSETIFF reads a struct ifreq and does not retain the pointer. `InterfaceRequest`
+    // has the same layout and size.
     unsafe { ioctl(&file, Setter::<TUNSETIFF, _>::new(request)) }?;
     Ok(file)
 }
 
-/// Shuts down the ext4 file system mounted at `mount`, as a loss of power would: what was not
-/// synced is lost. Every later call on it fails until it is unmounted.
+/// Shuts down the ext4 file system at `mount` to simulate a power failure. Unsynced data is lost,
+/// and all I/O fails until the file system is unmounted.
 ///
 /// # Errors
-/// What the kernel says.
+/// Returns an error if a system call fails.
 pub(super) fn shut_down_ext4(mount: &Path) -> io::Result<()> {
     let folder = File::open(mount)?;
     // SAFETY: EXT4_IOC_SHUTDOWN reads one 32-bit number.
@@ -62,11 +62,11 @@ pub(super) fn shut_down_ext4(mount: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Registers a file with the runtime, to wait until it can be read.
+/// Registers a file with the runtime for readiness notifications.
 ///
 /// # Errors
-/// What the kernel says.
+/// Returns an error if the registration fails.
 pub(super) fn watch(file: File) -> io::Result<AsyncFd<File>> {
-    // SAFETY: the AsyncFd owns the file, so its descriptor stays open and the same.
+    // SAFETY: the AsyncFd owns the file, so the descriptor stays open and unchanged.
     Ok(unsafe { AsyncFd::register(file) }?)
 }

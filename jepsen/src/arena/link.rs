@@ -1,52 +1,54 @@
-//! What a link between two nodes does to the packets on it (pure).
+//! A model of packet loss, duplication, reordering, corruption and delay on a link. This module
+//! performs no I/O.
 
 use std::time::Duration;
 
 use crate::content::mix;
 
-/// The quality of a link in one direction. Shares are in thousandths of all packets.
+/// The quality of a link in one direction. Rates are in thousandths of all packets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quality {
-    /// Lost.
+    /// Rate of lost packets.
     pub loss: u64,
     /// Whether every TCP packet is lost, while other protocols pass.
     pub drops_tcp: bool,
-    /// Delivered twice.
+    /// Rate of duplicated packets.
     pub duplicates: u64,
-    /// Held back, so that later ones overtake them.
+    /// Rate of packets that are delayed so that later packets overtake them.
     pub reorder: u64,
-    /// With a flipped bit.
+    /// Rate of packets with a flipped bit.
     pub damage: u64,
-    /// How long each packet takes.
+    /// Base delay of every packet.
     pub delay: Duration,
-    /// How much longer it may take.
+    /// Maximum additional random delay.
     pub jitter: Duration,
 }
 
-/// How one copy of a packet arrives.
+/// The delivery of one copy of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Arrival {
-    /// After this time.
+    /// The delay before delivery.
     pub after: Duration,
-    /// With this draw's bit flipped.
+    /// A random number that selects the bit to flip, if the copy is corrupted.
     pub damage: Option<u64>,
 }
 
-/// How long a packet is held back at least, so that others overtake it.
+/// Minimum additional delay of a reordered packet.
 const HOLD: Duration = Duration::from_millis(5);
 
-/// Draws of one link: they depend on the packets of that link only.
+/// The random number generator of one link. Its sequence is independent of the traffic on other
+/// links.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Draws(u64);
 
 impl Draws {
-    /// The draws of the link `from`–`to`.
+    /// Creates the generator for the link from `from` to `to`.
     #[must_use]
     pub(super) const fn of(seed: u64, from: usize, to: usize) -> Self {
         Self(mix(seed ^ mix((from as u64) << 32 | to as u64)))
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub(super) const fn next(&mut self) -> u64 {
         self.0 = mix(self.0);
         self.0
@@ -63,7 +65,7 @@ impl Draws {
 }
 
 impl Quality {
-    /// The copies of a packet that arrive: none if it is lost.
+    /// Returns the copies of a packet to deliver. The result is empty if the packet is lost.
     pub(super) fn arrivals(&self, draws: &mut Draws) -> Vec<Arrival> {
         if draws.hits(self.loss) {
             return Vec::new();

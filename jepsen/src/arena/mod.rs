@@ -1,8 +1,9 @@
-//! A cluster whose nodes have addresses and disks of their own, and what is known of it.
+//! The testbed: a cluster in which each node has its own network address and disk.
 //!
 //! # Invariants
-//! 1. Everything here is inside the sandbox: it ends with the runner, however that ends.
-//! 2. Nodes end before their disks are unmounted and their hosts removed.
+//! 1. The testbed exists only inside the sandbox, so it disappears when the runner exits for any
+//!    reason.
+//! 2. Nodes are stopped before their disks are unmounted and their network namespaces are removed.
 
 mod clock;
 mod disk;
@@ -35,32 +36,32 @@ use crate::folder::Folder;
 use crate::place::{Place, Tuning};
 use network::Network;
 
-/// How long a client waits for a reply: longer than a node waits for its peers.
+/// Client request timeout. It is longer than a node's timeout for peer requests.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A disk's size.
+/// Size of each disk in bytes.
 const DISK_BYTES: u64 = 2 << 30;
 
-/// How an arena is built.
+/// The configuration of a testbed.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The server's binary.
+    /// Path of the server binary.
     pub binary: PathBuf,
-    /// How many nodes found the cluster.
+    /// Number of initial members.
     pub nodes: usize,
-    /// How many more machines are up, and no members yet.
+    /// Number of additional machines that run but are not members yet.
     pub spares: usize,
-    /// What the switch's draws follow from.
+    /// Seed for the switch's random choices.
     pub seed: u64,
-    /// How nodes are configured.
+    /// The configuration profile of the nodes.
     pub tuning: Tuning,
-    /// Who sets the nodes' clocks.
+    /// The source of the nodes' wall clocks.
     pub clocks: Clocks,
 }
 
 /// A running cluster on its own network and disks.
 pub struct Arena {
-    // In the order in which they must end.
+    // The fields are declared in the order in which they must be dropped.
     cluster: Cluster,
     disks: Vec<Disk>,
     network: Network,
@@ -71,10 +72,11 @@ pub struct Arena {
 }
 
 impl Arena {
-    /// Builds hosts and disks, starts the nodes and makes them a cluster.
+    /// Creates the network and the disks, starts the nodes, and initializes the cluster.
     ///
     /// # Errors
-    /// If any of that fails; the folder is kept if nodes had been started.
+    /// Returns an error if any step fails. The run directory is preserved if the nodes had already
+    /// started.
     pub async fn build(plan: &Plan, clock: Arc<OsClock>) -> anyhow::Result<Self> {
         let folder = Folder::make()?;
         let machines = plan.nodes + plan.spares;
@@ -101,75 +103,75 @@ impl Arena {
         Ok(Self { cluster, disks, network, folder, probe, client, clock })
     }
 
-    /// The processes.
+    /// Returns the node processes.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
-    /// The processes, to do something to them.
+    /// Returns the node processes for starting, killing or pausing.
     pub fn cluster_mut(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
 
-    /// The network.
+    /// Returns the switch that connects the nodes.
     #[must_use]
     pub fn switch(&self) -> &Switch {
         self.network.switch()
     }
 
-    /// A node's disk, from 1.
+    /// Returns the disk of `node` (1-based).
     #[must_use]
     pub fn disk(&self, node: usize) -> Option<&Disk> {
         self.disks.get(node.checked_sub(1)?)
     }
 
-    /// Where a node's segment files are.
+    /// Returns the directory of a node's segment files.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Returns an error if the node does not exist.
     pub fn segments(&self, node: usize) -> anyhow::Result<PathBuf> {
         Ok(self.place(node)?.data.join("segments"))
     }
 
-    /// Where a node's data is.
+    /// Returns a node's data directory.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Returns an error if the node does not exist.
     pub fn data(&self, node: usize) -> anyhow::Result<PathBuf> {
         Ok(self.place(node)?.data)
     }
 
-    /// Empties a node's folder.
+    /// Deletes a node's data directory.
     ///
     /// # Errors
-    /// If that is refused.
+    /// Returns an error if the directory cannot be removed.
     pub fn wipe(&self, node: usize) -> anyhow::Result<()> {
         let data = self.data(node)?;
         match std::fs::remove_dir_all(&data) {
-            // A machine that was given up may have been emptied already.
+            // A node that was removed as lost may have been wiped already.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            removed => removed.with_context(|| format!("{} stays", data.display())),
+            removed => removed.with_context(|| format!("cannot remove {}", data.display())),
         }
     }
 
-    /// Sets a node's clock off by so much, from now on at this rate.
+    /// Offsets a node's clock by `offset_ms` and runs it at `percent` of real speed.
     ///
     /// # Errors
-    /// If the file that says so cannot be written.
+    /// Returns an error if the clock file cannot be written.
     pub fn set_clock(&self, node: usize, offset_ms: i64, percent: u32) -> anyhow::Result<()> {
         clock::set(&self.place(node)?.home, offset_ms, percent)
     }
 
     fn place(&self, node: usize) -> anyhow::Result<Place> {
         let place = node.checked_sub(1).and_then(|at| self.cluster.places().get(at).cloned());
-        place.with_context(|| format!("there is no node {node}"))
+        place.with_context(|| format!("node {node} does not exist"))
     }
 
-    /// Makes every link and every node whole again and waits until all nodes are up.
+    /// Restores all links, restarts or resumes all nodes, and waits until every node is live.
     ///
     /// # Errors
-    /// If one of them is not.
+    /// Returns an error if a node does not become live.
     pub async fn heal(&mut self) -> anyhow::Result<()> {
         self.network.switch().heal();
         for node in 1..=self.disks.len() {
@@ -182,10 +184,10 @@ impl Arena {
         Ok(())
     }
 
-    /// Waits until all members say that they can serve.
+    /// Waits until all members are ready.
     ///
     /// # Errors
-    /// If one of them does not.
+    /// Returns an error if a member does not become ready.
     pub async fn await_ready(&mut self) -> anyhow::Result<()> {
         for node in self.cluster.members().to_vec() {
             self.cluster.wait_ready(&self.probe, node).await?;
@@ -193,21 +195,21 @@ impl Arena {
         Ok(())
     }
 
-    /// Whether a node says that it can serve.
+    /// Returns whether a node passes its readiness check.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Returns an error if the node does not exist.
     pub async fn is_ready(&self, node: usize) -> anyhow::Result<bool> {
         Ok(self.probe.probe(self.place(node)?.admin, "/health/ready").await)
     }
 
-    /// A client of the cluster.
+    /// Returns an authenticated client of the cluster.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The run's folder.
+    /// Returns the run directory.
     #[must_use]
     pub fn folder(&self) -> &Folder {
         &self.folder

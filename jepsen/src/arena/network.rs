@@ -1,4 +1,4 @@
-//! One network namespace for each node, all on one switch.
+//! The test network: one network namespace per node, all connected to one switch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,21 +9,21 @@ use super::kernel::open_tun;
 use super::switch::{CLIENTS, Switch, address};
 use super::tool::run;
 
-/// Few large packets: the switch costs as much for a small one.
+/// A large MTU reduces the load on the switch, whose cost is per packet.
 const MTU: &str = "8000";
 
-/// Hosts with own addresses; dropping it removes them.
+/// A set of hosts, each with its own IP address. Dropping the network removes them.
 pub(super) struct Network {
     switch: Switch,
     nodes: usize,
 }
 
 impl Network {
-    /// Makes hosts for `nodes` nodes. This process is the clients' host. Only inside the
-    /// sandbox, and one at a time.
+    /// Creates a host for each of `nodes` nodes. The current process is the host of the clients.
+    /// Call this only inside the sandbox, and create only one network at a time.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Returns an error if a device or namespace cannot be created.
     pub(super) fn build(nodes: usize, seed: u64, clock: Arc<OsClock>) -> anyhow::Result<Self> {
         let mut devices = BTreeMap::new();
         for host in 0..=nodes {
@@ -45,13 +45,12 @@ impl Network {
         Ok(Self { switch: Switch::start(devices, seed, clock)?, nodes })
     }
 
-    /// The switch.
     #[must_use]
     pub(super) fn switch(&self) -> &Switch {
         &self.switch
     }
 
-    /// What runs a command at a node's host.
+    /// Returns the command prefix that runs a program in a node's network namespace.
     #[must_use]
     pub(super) fn launcher(node: usize) -> Vec<String> {
         let namespace = format!("--net=/run/netns/{}", namespace(node));
@@ -62,7 +61,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for node in 1..=self.nodes {
-            // Whatever is left goes with the sandbox.
+            // If this fails, the namespace disappears with the sandbox.
             drop(run("ip", &["netns", "del", &namespace(node)]));
         }
     }

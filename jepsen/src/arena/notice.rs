@@ -1,4 +1,4 @@
-//! What nodes notice of faults: clocks that are off, and damaged bytes.
+//! Queries for the faults that nodes have detected: clock offsets and corrupt data.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use quorate::env::Clock;
 
 use super::Arena;
 
-/// How long nodes may take to read all that they keep.
+/// Maximum time to wait for scrub rounds.
 const SCRUB_PATIENCE: Duration = Duration::from_secs(120);
 
-/// Where nodes count damage: chunks that were read, extents that the scrubber read, and spans that
-/// were found at start.
+/// The corruption counters: for chunk reads, for extents read by the scrubber, and for spans found
+/// at startup.
 const DAMAGE: [&str; 3] = [
     "quorate_store_damaged_reads_total",
     "quorate_scrub_damaged_total",
@@ -20,8 +20,8 @@ const DAMAGE: [&str; 3] = [
 ];
 
 impl Arena {
-    /// How far off nodes see the clock of `node`, in milliseconds, each that has a reading; the
-    /// node itself sees all others off.
+    /// Returns the measured clock offsets of `node` in milliseconds. The result includes the
+    /// measurements by its peers and its own measurements of the peers, negated.
     pub async fn clock_readings(&self, node: usize) -> Vec<i64> {
         let places = self.cluster.places();
         let asked = (1..).zip(&places).map(|(number, place)| async move {
@@ -35,10 +35,10 @@ impl Arena {
         readings
     }
 
-    /// How often members found damaged bytes since they were started.
+    /// Returns the number of corruptions that each member has detected since it started.
     ///
     /// # Errors
-    /// If a node does not answer.
+    /// Returns an error if a node does not respond.
     pub async fn damage_found(&self) -> anyhow::Result<Vec<f64>> {
         let mut found = vec![0.0; self.cluster.members().len()];
         for name in DAMAGE {
@@ -49,11 +49,11 @@ impl Arena {
         Ok(found)
     }
 
-    /// Waits until every member has ended so many more rounds of reading all that it keeps. Whether
-    /// all did in time.
+    /// Waits until every member has completed `wanted` more scrub rounds. Returns `false` on
+    /// timeout.
     ///
     /// # Errors
-    /// If a node does not answer.
+    /// Returns an error if a node does not respond.
     pub async fn await_scrubs(&self, wanted: u32) -> anyhow::Result<bool> {
         let began = self.clock.monotonic();
         let before = self.metric("quorate_scrub_rounds_total").await?;
@@ -71,7 +71,7 @@ impl Arena {
     }
 }
 
-/// How far off the clock of `node` is, as `asker` says.
+/// Returns the clock offsets of `node` according to the status reported by `asker`.
 fn readings_of(status: &ClusterStatus, asker: usize, node: usize) -> Vec<i64> {
     let wanted = format!("n{node}");
     let others = status.nodes.iter().filter_map(|other| {

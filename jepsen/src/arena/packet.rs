@@ -1,12 +1,12 @@
-//! What the switch knows of IPv4 packets (pure).
+//! IPv4 packet parsing and corruption for the switch. This module performs no I/O.
 
 use std::net::Ipv4Addr;
 
-/// The protocols' numbers in IPv4 headers.
+/// Protocol numbers in the IPv4 header.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
-/// From where to where a packet goes; `None` if it is no IPv4.
+/// Returns the source and destination addresses, or `None` if the packet is not IPv4.
 #[must_use]
 pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     let header = packet.first_chunk::<20>()?;
@@ -18,14 +18,14 @@ pub(super) fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     Some((source, target))
 }
 
-/// Whether an IPv4 packet carries TCP.
+/// Returns whether an IPv4 packet carries TCP.
 #[must_use]
 pub(super) fn is_tcp(packet: &[u8]) -> bool {
     packet.get(9) == Some(&TCP)
 }
 
-/// Flips one bit of a UDP or TCP packet's payload, and sees to its checksum so that the receiver's
-/// kernel lets it through. Whether there was a payload to damage.
+/// Flips one bit in the payload of a UDP or TCP packet and adjusts the checksum so that the
+/// receiving kernel accepts the packet. Returns `false` if the packet has no such payload.
 pub(super) fn damage(packet: &mut [u8], draw: u64) -> bool {
     let Some(&ip) = packet.first_chunk::<20>() else { return false };
     let header = usize::from(ip[0] & 0x0f) * 4;
@@ -34,7 +34,7 @@ pub(super) fn damage(packet: &mut [u8], draw: u64) -> bool {
         (TCP, Some(words)) => header + usize::from(words >> 4).max(5) * 4,
         _ => return false,
     };
-    // Fragments after the first have no such header.
+    // Only the first fragment has a transport header.
     let offset = u16::from_be_bytes([ip[6] & 0x1f, ip[7]]);
     if ip[0] >> 4 != 4 || offset != 0 || packet.len() <= payload {
         return false;
@@ -48,14 +48,14 @@ pub(super) fn damage(packet: &mut [u8], draw: u64) -> bool {
         packet[header + 6..header + 8].fill(0);
         return true;
     }
-    // TCP cannot go without one (RFC 1624, equation 3).
+    // The TCP checksum is mandatory, so update it incrementally (RFC 1624, equation 3).
     let (after, checksum) = (sum(&packet[header..]), &mut packet[header + 16..header + 18]);
     let words = [!sum(checksum), !before, after].map(u16::to_be_bytes);
     checksum.copy_from_slice(&(!sum(words.as_flattened())).to_be_bytes());
     true
 }
 
-/// The sum of words of 16 bits in ones' complement (RFC 1071).
+/// Returns the ones' complement sum of 16-bit words (RFC 1071).
 fn sum(bytes: &[u8]) -> u16 {
     let words = bytes.chunks(2).map(|two| u16::from_be_bytes([two[0], *two.get(1).unwrap_or(&0)]));
     words.fold(0, |sum, word| {

@@ -1,9 +1,9 @@
-//! Namespaces of the runner's own: for processes, mounts and the network.
+//! The sandbox: private process, mount and network namespaces for the runner.
 //!
 //! # Invariants
-//! 1. Whatever becomes of the runner, the kernel sweeps up: when the first process of the
-//!    namespaces ends, the others are killed, and mounts, devices and networks go with them.
-//! 2. Outside, nothing changes: no interface, no mount, no rule, no name.
+//! 1. The kernel cleans up however the runner exits. When the first process in the namespaces
+//!    exits, the kernel kills the other processes and removes the mounts, devices and networks.
+//! 2. The sandbox changes no interface, mount, rule or name outside its namespaces.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,10 +14,10 @@ use rustix::process::geteuid;
 
 use super::tool::{exists, run};
 
-/// Set for the process inside.
+/// Environment variable that is set inside the sandbox.
 const INSIDE: &str = "QUORATE_JEPSEN_INSIDE";
 
-/// What must be there, and the Debian package that has it.
+/// The required commands and the Debian packages that provide them.
 const COMMANDS: [(&str, &str); 5] = [
     ("ip", "iproute2"),
     ("unshare", "util-linux"),
@@ -26,18 +26,18 @@ const COMMANDS: [(&str, &str); 5] = [
     ("mkfs.ext4", "e2fsprogs"),
 ];
 
-/// Whether this process is inside.
+/// Returns whether this process runs inside the sandbox.
 #[must_use]
 pub fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// What this machine lacks for hosts with own addresses; nothing if it lacks nothing.
+/// Returns the sandbox prerequisites that this machine lacks.
 #[must_use]
 pub fn missing() -> Vec<String> {
     let mut missing = Vec::new();
     if !geteuid().is_root() {
-        missing.push("root's privileges".to_owned());
+        missing.push("root privileges".to_owned());
     }
     for (command, package) in COMMANDS {
         if !exists(command) {
@@ -50,18 +50,18 @@ pub fn missing() -> Vec<String> {
     if missing.is_empty()
         && let Err(error) = run("unshare", &["--net", "--mount", "--pid", "--fork", "true"])
     {
-        missing.push(format!("the right to make namespaces: {error}"));
+        missing.push(format!("permission to create namespaces: {error}"));
     }
     missing
 }
 
-/// Becomes the same program with the same arguments inside new namespaces. Returns only if that
-/// fails.
+/// Re-executes this program with the same arguments inside new namespaces.
 ///
 /// # Errors
-/// Always, if it returns.
+/// Returns an error if the exec fails. On success, the function does not return.
 pub fn enter() -> anyhow::Result<()> {
-    let program = std::env::current_exe().context("this program's path is not known")?;
+    let program =
+        std::env::current_exe().context("cannot determine the path of this executable")?;
     let error = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"])
         .args(["--propagation", "private", "--"])
@@ -69,16 +69,16 @@ pub fn enter() -> anyhow::Result<()> {
         .args(std::env::args_os().skip(1))
         .env(INSIDE, "1")
         .exec();
-    Err(error).context("unshare cannot be run")
+    Err(error).context("cannot run unshare")
 }
 
-/// Makes the namespaces fit to work in, once inside.
+/// Prepares the namespaces for use. Call this once inside the sandbox.
 ///
 /// # Errors
-/// If that is refused.
+/// Returns an error if a mount or network command fails.
 pub fn furnish() -> anyhow::Result<()> {
-    // `ip netns` names namespaces in this folder; here it is one that nobody else sees.
-    std::fs::create_dir_all("/run/netns").context("/run/netns cannot be made")?;
+    // `ip netns` registers namespaces in this directory. A private tmpfs hides them from the host.
+    std::fs::create_dir_all("/run/netns").context("cannot create /run/netns")?;
     run("mount", &["-t", "tmpfs", "tmpfs", "/run/netns"])?;
     run("ip", &["link", "set", "lo", "up"])
 }

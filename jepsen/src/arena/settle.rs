@@ -1,4 +1,4 @@
-//! Waiting until a healed cluster has nothing more to hand over, and what its nodes say.
+//! Convergence checks and admin queries for a healed cluster.
 
 use std::time::Duration;
 
@@ -12,13 +12,15 @@ use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::place::{Place, TOKEN};
 
-/// How long hints and repair may take once faults are gone.
+/// Maximum time for hinted handoff and repair after all faults have ended.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Waits until no node keeps hints and all partitions were proven anew.
+/// Waits until no node stores hints and a new repair round has verified all partitions. Returns the
+/// elapsed time.
 ///
 /// # Errors
-/// If that takes longer than this, with what is left.
+/// Returns an error that describes the remaining work if the cluster does not converge within
+/// `patience`.
 pub async fn settle(
     cluster: &Cluster,
     probe: &Client,
@@ -34,7 +36,7 @@ pub async fn settle(
             Err(error) => format!("{error:#}"),
         };
         if clock.monotonic().since(began) > patience {
-            bail!("the cluster did not settle in {patience:?}: {left}");
+            bail!("the cluster did not converge within {patience:?}: {left}");
         }
         clock.sleep(Duration::from_millis(500)).await;
     }
@@ -47,11 +49,11 @@ async fn left(
 ) -> anyhow::Result<Option<String>> {
     let hints: HintsReport = ask_first(cluster, probe, "/v1/hints").await?;
     if !hints.unheard.is_empty() {
-        return Ok(Some(format!("{} do not answer", hints.unheard.join(", "))));
+        return Ok(Some(format!("no response from {}", hints.unheard.join(", "))));
     }
     if !hints.hints.is_empty() {
         let hints: Vec<String> = hints.hints.iter().map(|hint| format!("{hint:?}")).collect();
-        return Ok(Some(format!("hints are left: {}", hints.join("; "))));
+        return Ok(Some(format!("undelivered hints: {}", hints.join("; "))));
     }
     if !*repairing {
         cluster.command(&["repair", "start"])?;
@@ -65,8 +67,8 @@ async fn left(
         let unproven = repair.unproven.iter().take(3);
         let unproven: Vec<String> = unproven.map(|what| format!("{what:?}")).collect();
         return Ok(Some(format!(
-            "{done} of {all} partitions are proven, {missing} rows lack bytes, silent: {:?}, \
-                 unproven: {}",
+            "{done} of {all} partitions are verified; rows with missing data: {missing}; \
+             unresponsive nodes: {:?}; unverified: {}",
             repair.silent,
             unproven.join("; ")
         )));
@@ -74,13 +76,18 @@ async fn left(
     wrong_health(cluster, probe).await
 }
 
-/// Checks health against the healed cluster (I11). The caller goes on to read every acknowledged object, so a run holds
-/// only if status is not critical and all of them are readable.
+/// Checks the health status of the healed cluster (I11). The caller then reads every acknowledged
+/// object, so a run passes only if the status is not critical and all objects are readable.
 async fn wrong_health(cluster: &Cluster, probe: &Client) -> anyhow::Result<Option<String>> {
     let status: ClusterStatus = ask_first(cluster, probe, "/v1/status").await?;
     let is_degraded = status.objects.is_some_and(|objects| objects.degraded > 0);
     let is_wrong = is_degraded || status.health.level == HealthLevel::Critical;
-    Ok(is_wrong.then(|| format!("all replicas agree, but status has {:?}", status.health.findings)))
+    Ok(is_wrong.then(|| {
+        format!(
+            "all replicas are in sync, but the health status reports {:?}",
+            status.health.findings
+        )
+    }))
 }
 
 async fn ask_first<T: DeserializeOwned>(
@@ -89,7 +96,7 @@ async fn ask_first<T: DeserializeOwned>(
     path: &str,
 ) -> anyhow::Result<T> {
     let places = cluster.members_places();
-    let first = places.first().context("the cluster has no member")?;
+    let first = places.first().context("the cluster has no members")?;
     ask_at(probe, first, path).await
 }
 
@@ -100,36 +107,40 @@ async fn ask_at<T: DeserializeOwned>(
 ) -> anyhow::Result<T> {
     let at = place.admin;
     let body = probe.plain(at, path, Some(TOKEN)).await;
-    let body = body.with_context(|| format!("{at} does not answer {path}"))?;
-    serde_json::from_slice(&body).with_context(|| format!("{at} answers {path} oddly"))
+    let body = body.with_context(|| format!("request for {path} to {at} failed"))?;
+    serde_json::from_slice(&body)
+        .with_context(|| format!("cannot parse the response of {at} to {path}"))
 }
 
 impl Arena {
-    /// Waits until no node keeps hints and all partitions were proven anew.
+    /// Waits until no node stores hints and a new repair round has verified all partitions. Returns
+    /// the elapsed time.
     ///
     /// # Errors
-    /// If that takes more than two minutes, with what is left.
+    /// Returns an error that describes the remaining work if the cluster does not converge within
+    /// two minutes.
     pub async fn settle(&self) -> anyhow::Result<Duration> {
         settle(&self.cluster, &self.probe, &self.clock, PATIENCE).await
     }
 
-    /// What stands under a key, and what lost to concurrent writes.
+    /// Returns the current write of a key and the writes that lost to concurrent writes.
     ///
     /// # Errors
-    /// If the first member does not answer.
+    /// Returns an error if the first member does not respond.
     pub async fn object_history(&self, bucket: &str, key: &str) -> anyhow::Result<HistoryReport> {
         self.ask(&format!("/v1/object/history?bucket={bucket}&key={key}")).await
     }
 
-    /// A metric's value at each member, over all its labels.
+    /// Returns the value of a metric on each member, summed over all labels.
     ///
     /// # Errors
-    /// If a node does not answer.
+    /// Returns an error if a node does not respond.
     pub async fn metric(&self, name: &str) -> anyhow::Result<Vec<f64>> {
         let mut values = Vec::new();
         for place in self.cluster.members_places() {
             let text = self.probe.plain(place.admin, "/metrics", None).await;
-            let text = text.with_context(|| format!("{} tells no metrics", place.admin))?;
+            let text =
+                text.with_context(|| format!("cannot fetch metrics from {}", place.admin))?;
             values.push(sum_of(&String::from_utf8_lossy(&text), name));
         }
         Ok(values)
@@ -148,7 +159,7 @@ impl Arena {
     }
 }
 
-/// The sum of a metric's values in Prometheus's text.
+/// Sums the values of a metric in Prometheus text format.
 fn sum_of(text: &str, name: &str) -> f64 {
     let values = text.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;

@@ -1,10 +1,10 @@
-//! A switch in user space: it reads each host's packets from a TUN device, decides what becomes
-//! of them, and writes them to another's.
+//! A user-space network switch. It reads packets from each host's TUN device, applies the fault
+//! rules, and writes the packets to the destination's device.
 //!
 //! # Invariants
-//! 1. Only packets between two nodes are ever lost, held, doubled or damaged; clients reach all
-//!    nodes at all times.
-//! 2. A change of the rules holds for the next packet that is read.
+//! 1. Only packets between two nodes are dropped, delayed, duplicated or corrupted. Clients can
+//!    always reach every node.
+//! 2. A rule change applies to the next packet that the switch reads.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -25,16 +25,16 @@ use super::kernel::watch;
 use super::link::{Draws, Quality};
 use super::packet;
 
-/// The host of all clients; nodes are hosts from 1.
+/// Host number of the clients. Nodes are numbered from 1.
 pub(super) const CLIENTS: usize = 0;
 
-/// Larger than any packet.
+/// Size of the receive buffer in bytes, which exceeds the largest packet.
 const BUFFER: usize = 65_536;
 
 /// The last byte of the clients' address.
 const CLIENTS_ADDRESS: u8 = 254;
 
-/// The address of a host.
+/// Returns the IP address of a host.
 #[must_use]
 pub(super) fn address(host: usize) -> Ipv4Addr {
     let last = match host {
@@ -52,25 +52,25 @@ fn host(address: Ipv4Addr) -> Option<usize> {
     }
 }
 
-/// How many packets between nodes met which fate.
+/// Counters for packets between nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Read from nodes for nodes.
+    /// All packets sent from one node to another.
     pub packets: u64,
-    /// Dropped at a cut.
+    /// Packets dropped on a cut link.
     pub cut: u64,
-    /// Lost on a bad link.
+    /// Packets lost on a degraded link.
     pub lost: u64,
-    /// Delivered twice.
+    /// Packets delivered twice.
     pub doubled: u64,
-    /// Delivered later than at once.
+    /// Packets delivered with a delay.
     pub held: u64,
-    /// Delivered with a flipped bit.
+    /// Packets delivered with a flipped bit.
     pub damaged: u64,
 }
 
 impl Figures {
-    /// Both together.
+    /// Returns the sum of both sets of counters.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -83,7 +83,7 @@ impl Figures {
         }
     }
 
-    /// What came since `before`.
+    /// Returns the increase of each counter since `before`.
     #[must_use]
     pub const fn since(self, before: Self) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl Figures {
 
 #[derive(Default)]
 struct Rules {
-    /// How often each link is cut.
+    /// Number of active cuts on each link.
     cuts: BTreeMap<(usize, usize), usize>,
     qualities: BTreeMap<(usize, usize), Quality>,
     draws: BTreeMap<(usize, usize), Draws>,
@@ -112,13 +112,13 @@ impl Rules {
     }
 }
 
-/// What waits for its time: when, in which order, for whom, and the packet.
+/// A delayed packet: due time, sequence number, destination host and bytes.
 type Held = Reverse<(Monotonic, u64, usize, Vec<u8>)>;
 
 #[derive(Default)]
 struct Waiting {
     packets: BinaryHeap<Held>,
-    /// How many ever waited: those of one moment go in the order in which they came.
+    /// The next sequence number. It preserves the arrival order of packets with the same due time.
     ever: u64,
 }
 
@@ -131,7 +131,7 @@ struct Shared {
     sooner: Notify,
 }
 
-/// A running switch; dropping it ends it, and with it the hosts' devices.
+/// A running switch. Dropping it stops the switch and removes the hosts' devices.
 pub struct Switch {
     rules: Arc<Mutex<Rules>>,
     stop: Option<oneshot::Sender<()>>,
@@ -139,10 +139,10 @@ pub struct Switch {
 }
 
 impl Switch {
-    /// Starts a switch between the devices of these hosts.
+    /// Starts a switch that connects the devices of these hosts.
     ///
     /// # Errors
-    /// If it has no thread to run on.
+    /// Returns an error if the runtime or the thread cannot be created.
     pub fn start(
         devices: BTreeMap<usize, File>,
         seed: u64,
@@ -171,12 +171,12 @@ impl Switch {
             });
         };
         let thread = std::thread::Builder::new().name("switch".to_owned());
-        let thread = thread.spawn(work).context("the switch cannot be started")?;
+        let thread = thread.spawn(work).context("cannot start the switch thread")?;
         Ok(Self { rules, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// From now on nothing goes over these directed links, until each is mended as often as it
-    /// was cut.
+    /// Drops all packets on these directed links. Cuts are counted, and each cut needs one call to
+    /// [`Switch::mend`].
     pub fn cut(&self, links: &[(usize, usize)]) {
         let mut rules = self.rules.lock();
         for link in links {
@@ -184,7 +184,7 @@ impl Switch {
         }
     }
 
-    /// Takes back one cut of each of these links.
+    /// Removes one cut from each of these links.
     pub fn mend(&self, links: &[(usize, usize)]) {
         let mut rules = self.rules.lock();
         for link in links {
@@ -197,33 +197,33 @@ impl Switch {
         }
     }
 
-    /// Sets how good these links are.
+    /// Sets the quality of these links.
     pub fn set_quality(&self, links: &[(usize, usize)], quality: Quality) {
         let mut rules = self.rules.lock();
         rules.qualities.extend(links.iter().map(|link| (*link, quality)));
     }
 
-    /// Makes these links good again.
+    /// Resets these links to perfect quality.
     pub fn clear_quality(&self, links: &[(usize, usize)]) {
         let mut rules = self.rules.lock();
         rules.qualities.retain(|link, _| !links.contains(link));
     }
 
-    /// Makes every link perfect.
+    /// Removes all cuts and quality settings.
     pub fn heal(&self) {
         let mut rules = self.rules.lock();
         rules.cuts.clear();
         rules.qualities.clear();
     }
 
-    /// What happened so far.
+    /// Returns the packet counters summed over all links.
     #[must_use]
     pub fn figures(&self) -> Figures {
         let rules = self.rules.lock();
         rules.figures.values().fold(Figures::default(), |sum, one| sum.plus(*one))
     }
 
-    /// What happened so far on these links.
+    /// Returns the packet counters summed over these links.
     #[must_use]
     pub fn figures_of(&self, links: &[(usize, usize)]) -> Figures {
         let rules = self.rules.lock();
@@ -236,13 +236,13 @@ impl Drop for Switch {
     fn drop(&mut self) {
         self.stop.take();
         if let Some(thread) = self.thread.take() {
-            // A switch that panicked has ended, too.
+            // The result is ignored because a thread that panicked has also stopped.
             drop(thread.join());
         }
     }
 }
 
-/// The links between two groups of nodes, in both directions.
+/// Returns the links between two groups of nodes, in both directions.
 #[must_use]
 pub fn between(one: &[usize], other: &[usize]) -> Vec<(usize, usize)> {
     let pairs = one.iter().flat_map(|one| other.iter().map(|other| (*one, *other)));
@@ -258,7 +258,7 @@ async fn serve(shared: Arc<Shared>, stopped: oneshot::Receiver<()>) {
     }
     let pacer = Arc::clone(&shared);
     running.push(tasks.spawn("pacer", async move { pacer.pace().await }.boxed()));
-    // Either a word or the end of whoever might have given it.
+    // Run until the sender signals or is dropped.
     drop(stopped.await);
 }
 
@@ -269,7 +269,7 @@ impl Shared {
         while let Ok(mut ready) = port.readable().await {
             match ready.try_io(|port| port.get_ref().read(&mut buffer)) {
                 Ok(Ok(length)) => self.forward(from, &buffer[..length]),
-                // The device is gone.
+                // The device was removed.
                 Ok(Err(_)) => return,
                 Err(_nothing_there) => {}
             }
@@ -333,7 +333,7 @@ impl Shared {
         }
     }
 
-    /// Delivers what is held when its time comes.
+    /// Delivers delayed packets when they are due.
     async fn pace(&self) {
         loop {
             let next = self.held.lock().packets.peek().map(|Reverse(first)| first.0);
@@ -354,7 +354,8 @@ impl Shared {
         self.write_to(to, &packet);
     }
 
-    /// A packet that the kernel does not take is lost, as on any network.
+    /// Writes a packet to a host. If the kernel rejects the packet, it is lost, as on a real
+    /// network.
     fn write_to(&self, to: usize, packet: &[u8]) {
         if let Some(port) = self.ports.get(&to) {
             drop(port.get_ref().write(packet));

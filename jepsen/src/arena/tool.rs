@@ -1,19 +1,20 @@
-//! Commands of the system.
+//! Helpers that run system commands.
 
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 
-/// Runs a command and waits for it.
+/// Runs a command and waits for it to exit.
 ///
 /// # Errors
-/// If it cannot be run or fails, with what it said.
+/// Returns an error if the command cannot be started or fails. The error includes the command's
+/// stderr.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let output = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("{program} cannot be run"))?;
+        .with_context(|| format!("cannot run {program}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
@@ -25,7 +26,7 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether there is such a command.
+/// Returns whether `program` exists on the `PATH` or in a system `sbin` directory.
 #[must_use]
 pub(super) fn exists(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The admin API.
+//! Admin API requests.
 
 use std::net::SocketAddr;
 
@@ -10,10 +10,10 @@ use serde_json::Value;
 use super::{Client, describe};
 
 impl Client {
-    /// Asks a node's admin API: a POST with this body, or a GET without one.
+    /// Sends an admin API request: a POST if there is a body, and otherwise a GET.
     ///
     /// # Errors
-    /// What it said, if it refused, or why nothing came back.
+    /// Returns the node's error message or the transport error.
     pub async fn order<T: DeserializeOwned>(
         &self,
         node: SocketAddr,
@@ -34,6 +34,7 @@ impl Client {
         if !reply.status.is_success() {
             return Err(describe(&reply));
         }
-        serde_json::from_slice(&reply.body).map_err(|error| format!("an odd answer: {error}"))
+        serde_json::from_slice(&reply.body)
+            .map_err(|error| format!("cannot parse the response: {error}"))
     }
 }

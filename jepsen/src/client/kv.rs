@@ -1,4 +1,4 @@
-//! The key-value API's operations.
+//! Key-value API operations.
 
 use std::net::SocketAddr;
 
@@ -12,28 +12,28 @@ use serde::Deserialize;
 use super::{Client, Outcome, describe, judge_write, judge_write_as};
 use crate::history::{CONDITION, RACE};
 
-/// The header that carries a causal context, in and out.
+/// The request and response header that carries a causal context.
 const CONTEXT: &str = "x-quorate-context";
 
-/// What is told of a write of a strong key that others were always ahead of: what it builds on was not
-/// judged, and nothing was done.
+/// Error texts for a write to a strong key that repeatedly lost races with other writes. The
+/// precondition was not evaluated, and nothing was changed.
 const OVERTAKEN: &str = "always ahead";
 
-/// A key as it was read.
+/// The result of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Values {
-    /// What stands side by side; nothing if the key is not there.
+    /// The sibling values. The list is empty if the key does not exist.
     pub values: Vec<Bytes>,
-    /// What the reader has seen now.
+    /// The causal context that covers these values.
     pub context: Option<String>,
 }
 
-/// What a write is told.
+/// The response to a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Told {
-    /// What the writer has seen now; none if other values stand beside its own.
+    /// The causal context of the write, or `None` if the key has other siblings.
     pub context: Option<String>,
-    /// The store's stamp, where it says it.
+    /// The HLC timestamp, if the store returned one.
     pub stamp: Option<String>,
 }
 
@@ -49,7 +49,7 @@ struct Sibling {
 }
 
 impl Client {
-    /// Reads a key at a level, the usual one unless another is asked for.
+    /// Reads a key at `level`, or at the default consistency level if `level` is `None`.
     pub async fn kv_get(
         &self,
         node: SocketAddr,
@@ -63,7 +63,8 @@ impl Client {
         judge_read(self.send(node, call).await)
     }
 
-    /// Writes a key; with a context it replaces what that covers, where keys have one value only that.
+    /// Writes a key. A write with a context replaces the values that the context covers. For a
+    /// single-value key, the context is a precondition.
     pub async fn kv_put(
         &self,
         node: SocketAddr,
@@ -78,7 +79,7 @@ impl Client {
         judge_change(self.send(node, call).await).map(|reply| told(&reply))
     }
 
-    /// Deletes what a context covers of a key, or what is found there.
+    /// Deletes the values that the context covers, or all values found if there is no context.
     pub async fn kv_delete(
         &self,
         node: SocketAddr,
@@ -97,7 +98,8 @@ fn told(reply: &Answer) -> Told {
     Told { context: reply.header(CONTEXT), stamp: reply.header("x-quorate-stamp") }
 }
 
-/// As [`judge_write`], and tells a condition that was not met, and a lost race, from refusals.
+/// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
+/// races.
 fn judge_change(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     let word = match &reply {
         Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED => CONDITION,
@@ -115,7 +117,7 @@ fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Values> {
     match reply.status {
         StatusCode::OK | StatusCode::MULTIPLE_CHOICES => match values(&reply) {
             Some(values) => Outcome::Ok(values),
-            None => Outcome::Fail("a document that is none of siblings".to_owned()),
+            None => Outcome::Fail("the response is not a valid siblings document".to_owned()),
         },
         StatusCode::NOT_FOUND if describe(&reply).contains("no_such_key") => {
             Outcome::Ok(Values { values: Vec::new(), context: reply.header(CONTEXT) })

@@ -1,4 +1,5 @@
-//! Minimal clients of both APIs that never send a request twice and know what they do not know.
+//! Minimal clients for the S3 and key-value APIs. They never retry, and they distinguish definite
+//! failures from indeterminate outcomes.
 
 mod admin;
 pub mod kv;
@@ -19,25 +20,25 @@ use quorate::env::OsClock;
 
 use crate::place::TOKEN;
 
-/// The header that says whether a failed operation may have happened.
+/// The header that reports whether a failed operation may have taken effect.
 const OUTCOME: &str = "x-quorate-outcome";
 
-/// How long plain requests wait.
+/// Timeout for unsigned GET requests.
 const PLAIN_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How an operation ended, as far as a client can know.
+/// The outcome of an operation from the client's point of view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<T> {
-    /// It certainly happened, with this result.
+    /// The operation took effect, with this result.
     Ok(T),
-    /// It certainly did not happen.
+    /// The operation definitely did not take effect.
     Fail(String),
-    /// Nobody knows; it may still happen.
+    /// The outcome is indeterminate. The operation may still take effect.
     Info(String),
 }
 
 impl<T> Outcome<T> {
-    /// The same outcome with another result.
+    /// Applies `change` to the result of a successful operation.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         match self {
             Self::Ok(value) => Outcome::Ok(change(value)),
@@ -47,7 +48,7 @@ impl<T> Outcome<T> {
     }
 }
 
-/// A client of every node of a cluster.
+/// A client that can send requests to any node of a cluster.
 #[derive(Clone)]
 pub struct Client {
     http: Arc<HttpClient>,
@@ -56,10 +57,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that waits for `patience` for each reply.
+    /// Creates a client that signs its requests and uses `patience` as the request timeout.
     ///
     /// # Errors
-    /// If no connections can be made on this machine.
+    /// Returns an error if the HTTP client cannot be created.
     pub fn new(
         credentials: Credentials,
         clock: Arc<OsClock>,
@@ -70,18 +71,18 @@ impl Client {
         Self::of(authorization, access_key_id, clock, patience)
     }
 
-    /// A client without credentials, for what needs none.
+    /// Creates a client without credentials.
     ///
     /// # Errors
-    /// As [`Client::new`].
+    /// Returns the same errors as [`Client::new`].
     pub fn nobody(clock: Arc<OsClock>, patience: Duration) -> anyhow::Result<Self> {
         Self::of(Authorization::Nobody, String::new(), clock, patience)
     }
 
-    /// A client that is an administrator.
+    /// Creates a client that authenticates with the admin token.
     ///
     /// # Errors
-    /// As [`Client::new`].
+    /// Returns the same errors as [`Client::new`].
     pub fn administrator(clock: Arc<OsClock>, patience: Duration) -> anyhow::Result<Self> {
         Self::of(Authorization::Token(TOKEN.to_owned()), String::new(), clock, patience)
     }
@@ -96,18 +97,18 @@ impl Client {
         Ok(Self { http: Arc::new(http), access_key_id, clock })
     }
 
-    /// The id of the key that it signs with.
+    /// Returns the ID of the access key that signs the requests.
     #[must_use]
     pub fn access_key_id(&self) -> &str {
         &self.access_key_id
     }
 
-    /// Whether a plain, unsigned GET is answered with 200.
+    /// Returns whether an unsigned GET returns status 200.
     pub async fn probe(&self, address: SocketAddr, path: &str) -> bool {
         self.plain(address, path, None).await.is_some()
     }
 
-    /// The body of a GET that is answered with 200, with a bearer token or without.
+    /// Sends a GET with an optional bearer token and returns the body if the status is 200.
     pub async fn plain(
         &self,
         address: SocketAddr,
@@ -129,7 +130,7 @@ impl Client {
     }
 }
 
-/// How a request ended that changes something.
+/// Classifies the response to a write as successful, failed or indeterminate.
 pub(crate) fn judge_write(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     match reply {
         Ok(reply) if reply.status.is_success() => Outcome::Ok(reply),
@@ -140,7 +141,7 @@ pub(crate) fn judge_write(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     }
 }
 
-/// As [`judge_write`]; the reason of a failure begins with `word`.
+/// Classifies a response like [`judge_write`], and prefixes the reason of a failure with `word`.
 pub(crate) fn judge_write_as(word: &str, reply: Result<Answer, Silence>) -> Outcome<Answer> {
     match judge_write(reply) {
         Outcome::Fail(reason) => Outcome::Fail(format!("{word}: {reason}")),
@@ -154,16 +155,16 @@ fn certainly_not_done(reply: &Answer) -> bool {
             && reply.header(OUTCOME).as_deref() == Some("none")
 }
 
-/// An answer in words, for people.
+/// Formats an error response for the history.
 pub(crate) fn describe(reply: &Answer) -> String {
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
-    // S3's names of the two begin with capitals, and are elements.
+    // S3 errors use capitalized XML elements, and the other APIs use lowercase JSON fields.
     let told = |element: &str, field: &str| {
         let field = || Some(document.get(field)?.as_str()?.to_owned());
         reply.elements(element).pop().or_else(field)
     };
     let code = told("Code", "code").unwrap_or_else(|| "no code".to_owned());
-    let outcome = reply.header(OUTCOME).unwrap_or_else(|| "not told".to_owned());
+    let outcome = reply.header(OUTCOME).unwrap_or_else(|| "not reported".to_owned());
     let status = reply.status.as_u16();
     match told("Message", "message") {
         Some(message) => format!("{status} {code}, outcome {outcome}: {message}"),

@@ -1,4 +1,4 @@
-//! S3's operations.
+//! S3 operations.
 
 use std::net::SocketAddr;
 
@@ -9,30 +9,31 @@ use quorate::client::{Answer, Call, Condition, Silence, target};
 use super::{Client, Outcome, describe, judge_write, judge_write_as};
 use crate::history::{CONDITION, RACE};
 
-/// The header that asks for a level of consistency.
+/// The header that selects a consistency level.
 const LEVEL: &str = "x-quorate-level";
 
-/// The header that names a version.
+/// The header that carries a version ID.
 pub(super) const VERSION: &str = "x-amz-version-id";
 
-/// Pages that one listing may have: more than any test makes.
+/// Maximum number of pages in one listing. No test produces this many.
 pub(super) const PAGES_MAX: usize = 1_000;
 
 /// An object that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// Its bytes.
+    /// The body.
     pub bytes: Bytes,
-    /// Its ETag, without quotes.
+    /// The ETag, without quotes.
     pub etag: Option<String>,
-    /// The level at which it was served.
+    /// The consistency level at which the read was served.
     pub level: Option<String>,
-    /// The id of its version, if its bucket keeps versions.
+    /// The version ID, if the bucket is versioned.
     pub version: Option<String>,
 }
 
 impl Client {
-    /// Makes a bucket, at the cluster's own level unless another is asked for.
+    /// Creates a bucket with consistency level `level`, or with the cluster default if `level` is
+    /// `None`.
     pub async fn create_bucket(
         &self,
         node: SocketAddr,
@@ -46,12 +47,12 @@ impl Client {
         judge_write(self.send(node, call).await).map(|_| ())
     }
 
-    /// Stores an object; its ETag.
+    /// Stores an object and returns its ETag.
     pub async fn put(&self, node: SocketAddr, path: &str, body: Bytes) -> Outcome<Option<String>> {
         self.put_if(node, path, body, Condition::None).await
     }
 
-    /// Stores an object if the condition is met; its ETag.
+    /// Stores an object if the precondition is met, and returns its ETag.
     pub async fn put_if(
         &self,
         node: SocketAddr,
@@ -65,12 +66,12 @@ impl Client {
         judge_conditional(self.send(node, call).await).map(|reply| etag(&reply))
     }
 
-    /// Removes an object.
+    /// Deletes an object.
     pub async fn delete(&self, node: SocketAddr, path: &str) -> Outcome<()> {
         self.delete_if(node, path, Condition::None).await
     }
 
-    /// Removes an object if the condition is met.
+    /// Deletes an object if the precondition is met.
     pub async fn delete_if(
         &self,
         node: SocketAddr,
@@ -83,13 +84,13 @@ impl Client {
         judge_conditional(self.send(node, call).await).map(|_| ())
     }
 
-    /// Reads an object; `None` if there is none. A read is never [`Outcome::Info`]: it has no
-    /// effect to be unsure of.
+    /// Reads an object, or returns `None` if it does not exist. A read has no effect, so its
+    /// outcome is never [`Outcome::Info`].
     pub async fn get(&self, node: SocketAddr, path: &str) -> Outcome<Option<Bytes>> {
         self.get_at(node, path, None).await.map(|found| found.map(|object| object.bytes))
     }
 
-    /// Reads an object at a level of consistency, the bucket's unless another is asked for.
+    /// Reads an object at `level`, or at the bucket's consistency level if `level` is `None`.
     pub async fn get_at(
         &self,
         node: SocketAddr,
@@ -108,21 +109,21 @@ impl Client {
         })
     }
 
-    /// Begins an upload in parts; its id.
+    /// Starts a multipart upload and returns its ID.
     pub async fn create_upload(&self, node: SocketAddr, path: &str) -> Outcome<String> {
         let query = [("uploads", "")];
         let call = Call { method: Method::POST, target: target(path, &query), ..Call::default() };
         match judge_write(self.send(node, call).await) {
             Outcome::Ok(reply) => match reply.elements("UploadId").pop() {
                 Some(id) => Outcome::Ok(id),
-                None => Outcome::Info("an upload without an id".to_owned()),
+                None => Outcome::Info("the response has no upload ID".to_owned()),
             },
             Outcome::Fail(reason) => Outcome::Fail(reason),
             Outcome::Info(reason) => Outcome::Info(reason),
         }
     }
 
-    /// Stores a part; its ETag.
+    /// Uploads a part and returns its ETag.
     pub async fn upload_part(
         &self,
         node: SocketAddr,
@@ -140,7 +141,7 @@ impl Client {
         judge_write(self.send(node, call).await).map(|reply| etag(&reply).unwrap_or_default())
     }
 
-    /// Makes an object of the parts with these ETags; its own ETag.
+    /// Completes a multipart upload from the parts with these ETags, and returns the object's ETag.
     pub async fn complete_upload(
         &self,
         node: SocketAddr,
@@ -162,7 +163,7 @@ impl Client {
             ..Call::default()
         };
         match judge_write(self.send(node, call).await) {
-            // The status is sent before it is known how a long completion ends.
+            // A slow completion sends status 200 before its result is known, so check the body.
             Outcome::Ok(reply) => match reply.elements("ETag").pop() {
                 Some(etag) => Outcome::Ok(Some(etag.replace("&quot;", "").replace('"', ""))),
                 None => Outcome::Info(describe(&reply)),
@@ -172,7 +173,7 @@ impl Client {
         }
     }
 
-    /// Gives an upload up.
+    /// Aborts a multipart upload.
     pub async fn abort_upload(
         &self,
         node: SocketAddr,
@@ -183,7 +184,7 @@ impl Client {
         judge_write(self.send(node, call).await).map(|_| ())
     }
 
-    /// All keys of a bucket that begin with `prefix`, page by page.
+    /// Lists all keys that start with `prefix`, following pagination.
     pub async fn list(&self, node: SocketAddr, bucket: &str, prefix: &str) -> Outcome<Vec<String>> {
         let path = format!("/{bucket}");
         let mut keys = Vec::new();
@@ -196,7 +197,7 @@ impl Client {
             let call = Call { target: target(&path, &query), ..Call::default() };
             let page = match judge_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => page,
-                Outcome::Ok(None) => return Outcome::Fail("the bucket is gone".to_owned()),
+                Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),
             };
             keys.extend(page.elements("Key"));
@@ -205,7 +206,7 @@ impl Client {
                 None => return Outcome::Ok(keys),
             }
         }
-        Outcome::Fail(format!("more than {PAGES_MAX} pages"))
+        Outcome::Fail(format!("the listing has more than {PAGES_MAX} pages"))
     }
 }
 
@@ -213,10 +214,11 @@ fn etag(reply: &Answer) -> Option<String> {
     reply.header("etag").map(|etag| etag.trim_matches('"').to_owned())
 }
 
-/// As [`judge_write`], and tells a condition that was not met, and a lost race, from refusals.
+/// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
+/// races.
 fn judge_conditional(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     let word = match &reply {
-        // A missing object has no ETag that could match.
+        // A missing object cannot match an ETag, so it counts as a failed precondition.
         Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED || is_absence(reply) => {
             CONDITION
         }
@@ -235,7 +237,8 @@ pub(super) fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Option<Answe
     }
 }
 
-/// A missing bucket is no missing object: all tests' buckets exist.
+/// Returns whether the response is `NoSuchKey`. `NoSuchBucket` does not count, because all test
+/// buckets exist.
 fn is_absence(reply: &Answer) -> bool {
     let code = reply.elements("Code").pop();
     reply.status == StatusCode::NOT_FOUND && code.as_deref() == Some("NoSuchKey")

@@ -1,4 +1,4 @@
-//! S3's operations on versions of objects.
+//! S3 operations on object versions.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,7 @@ use super::{Client, Outcome, judge_write};
 use crate::history::ListedVersion;
 
 impl Client {
-    /// Lets a bucket keep the versions of its objects from now on.
+    /// Enables versioning on a bucket.
     pub async fn keep_versions(&self, node: SocketAddr, bucket: &str) -> Outcome<()> {
         let path = format!("/{bucket}");
         let query = [("versioning", "")];
@@ -26,7 +26,7 @@ impl Client {
         judge_write(self.send(node, call).await).map(|_| ())
     }
 
-    /// Stores an object; the id of its version, if it has one.
+    /// Stores an object and returns its version ID, if it has one.
     pub async fn put_version(
         &self,
         node: SocketAddr,
@@ -42,8 +42,8 @@ impl Client {
         judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
 
-    /// Deletes a version for good, or, if none is named, puts a delete marker on top; the id of what was
-    /// deleted or made.
+    /// Permanently deletes `version`, or creates a delete marker if `version` is `None`. Returns
+    /// the ID of the deleted version or of the new marker.
     pub async fn delete_version(
         &self,
         node: SocketAddr,
@@ -56,7 +56,7 @@ impl Client {
         judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
 
-    /// The versions of all objects whose keys begin with `prefix`, page by page.
+    /// Lists the versions of all objects whose keys start with `prefix`, following pagination.
     pub async fn list_versions(
         &self,
         node: SocketAddr,
@@ -75,7 +75,7 @@ impl Client {
             let call = Call { target: target(&path, &query), ..Call::default() };
             let page = match judge_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => String::from_utf8_lossy(&page.body).into_owned(),
-                Outcome::Ok(None) => return Outcome::Fail("the bucket is gone".to_owned()),
+                Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
                 Outcome::Fail(reason) | Outcome::Info(reason) => return Outcome::Fail(reason),
             };
             found.extend(versions(&page));
@@ -85,11 +85,12 @@ impl Client {
                 return Outcome::Ok(found);
             }
         }
-        Outcome::Fail(format!("more than {PAGES_MAX} pages"))
+        Outcome::Fail(format!("the listing has more than {PAGES_MAX} pages"))
     }
 }
 
-/// The versions of a page, in its order. What a version is stands before its key.
+/// Parses the versions of one page, in order. The tag before each `<Key>` distinguishes a version
+/// from a delete marker.
 fn versions(page: &str) -> Vec<ListedVersion> {
     let parts: Vec<&str> = page.split("<Key>").collect();
     let version = |pair: &[&str]| {

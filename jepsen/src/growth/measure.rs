@@ -1,30 +1,30 @@
-//! How clients fared in each stage (pure).
+//! Error and latency statistics for each stage of the benchmark. This module performs no I/O.
 
 use std::fmt::{self, Write as _};
 
 use crate::checker::call::Call;
 use crate::report::quantiles::{Quantiles, told};
 
-/// Of so many requests one may be answered with 503.
+/// At most one in this many requests may return status 503.
 const BUSY_ONE_IN: usize = 10_000;
 
-/// The slowest of a hundred requests may take so many times as long as in a quiet cluster.
+/// Maximum ratio of a stage's p99 latency to the steady-state p99 latency.
 const SLOWER_MAX: u64 = 3;
 
-/// A part of the run.
+/// One stage of the benchmark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stage {
-    /// What happened.
+    /// The display name.
     pub name: String,
-    /// Whether nothing did.
+    /// Whether the stage is a steady state with no membership change.
     pub is_quiet: bool,
-    /// When it began, in nanoseconds on the history's clock.
+    /// The start time in nanoseconds on the history's clock.
     pub from: u64,
-    /// When it ended.
+    /// The end time in nanoseconds on the history's clock.
     pub until: u64,
 }
 
-/// How clients fared in one stage.
+/// The statistics of one stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
     stage: Stage,
@@ -34,7 +34,7 @@ struct Row {
     p99: Option<u64>,
 }
 
-/// How they fared in all.
+/// The statistics of all stages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table(Vec<Row>);
 
@@ -43,7 +43,7 @@ impl Row {
         let span = stage.from..stage.until;
         let (mut times, mut busy, mut failed) = (Vec::new(), 0, 0);
         for call in calls.iter().filter(|call| span.contains(&call.begin.time)) {
-            let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no answer");
+            let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no response");
             times.push(call.end.map_or(u64::MAX, |end| end.time) - call.begin.time);
             match call.was_served() {
                 true => {}
@@ -57,20 +57,20 @@ impl Row {
 }
 
 impl Table {
-    /// How these calls fared in these stages.
+    /// Computes the statistics of `calls` for each stage.
     #[must_use]
     pub fn of(stages: &[Stage], calls: &[Call<'_>]) -> Self {
         Self(stages.iter().map(|stage| Row::of(stage, calls)).collect())
     }
 
-    /// The p99 of the quiet stage next to this one that was the slower one.
+    /// Returns the higher p99 latency of the two adjacent steady-state stages.
     fn quiet(&self, place: usize) -> Option<u64> {
         let before = self.0[..place].iter().rev().find(|row| row.stage.is_quiet);
         let after = self.0[place..].iter().find(|row| row.stage.is_quiet);
         before.into_iter().chain(after).filter_map(|row| row.p99).max()
     }
 
-    /// What was promised and not kept.
+    /// Returns a message for each exceeded limit.
     #[must_use]
     pub fn broken(&self) -> Vec<String> {
         let sum = |of: fn(&Row) -> usize| self.0.iter().map(of).sum::<usize>();
@@ -78,20 +78,22 @@ impl Table {
             (sum(|row| row.requests), sum(|row| row.busy), sum(|row| row.failed));
         let mut broken = Vec::new();
         if requests == 0 {
-            broken.push("nothing was asked".to_owned());
+            broken.push("no requests were sent".to_owned());
         }
         if busy * BUSY_ONE_IN > requests {
-            broken.push(format!("{busy} of {requests} requests were answered with 503"));
+            broken.push(format!("{busy} of {requests} requests returned status 503"));
         }
         if failed > 0 {
-            broken.push(format!("{failed} of {requests} requests failed otherwise"));
+            broken.push(format!("{failed} of {requests} requests failed with other errors"));
         }
         for (place, row) in self.0.iter().enumerate() {
             if let (Some(own), Some(quiet)) = (row.p99, self.quiet(place))
                 && own > quiet.saturating_mul(SLOWER_MAX)
             {
                 let (name, own, quiet) = (&row.stage.name, told(own), told(quiet));
-                broken.push(format!("{name}: p99 was {own}, and {quiet} in the quiet cluster"));
+                broken.push(format!(
+                    "{name}: p99 latency was {own}, compared with {quiet} in the steady state"
+                ));
             }
         }
         broken

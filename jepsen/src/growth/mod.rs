@@ -1,12 +1,16 @@
-//! Members that come and go under a mixed load, measured: one node grows to three and those to six, one is killed and
-//! replaced, three are removed, two of the first three among them.
+//! A benchmark of membership changes under a mixed load. The cluster grows from one node to three
+//! and then to six. One node is then killed and replaced, and three nodes are removed, including
+//! two of the first three.
 //!
-//! Clients of all levels write and read all the time, each kind in a bucket of its own whose history is checked
-//! afterwards. How they fare is compared with quiet times in between.
+//! Clients at all consistency levels read and write throughout. Each workload has its own bucket,
+//! whose history is checked afterwards. Errors and latency during each change are compared with the
+//! steady-state periods between changes.
 //!
 //! # Invariants
-//! 1. Clients ask members that stay, as a load balancer has them do; nobody is asked that is about to be killed.
-//! 2. Writes at `eventual` rest before a member is killed: what one node acknowledged need not survive it.
+//! 1. Clients send requests only to remaining members, as they would behind a load balancer. A node
+//!    receives no requests just before it is killed.
+//! 2. Writes at `eventual` pause before a member is killed, because a write acknowledged by one
+//!    node may be lost with that node.
 
 mod measure;
 mod stock;
@@ -37,10 +41,10 @@ use crate::workload::{Ground, Workload};
 pub use measure::{Stage, Table};
 pub use stock::Stock;
 
-/// All machines that there ever are.
+/// Total number of machines.
 const MACHINES: usize = 7;
 
-/// What clients do, each in a bucket of this name.
+/// The workloads and the names of their buckets.
 const FIELDS: [(Workload, &str); 6] = [
     (Workload::Register, "strict"),
     (Workload::CasRegister, "strong"),
@@ -50,46 +54,46 @@ const FIELDS: [(Workload, &str); 6] = [
     (Workload::Multipart, "uploads"),
 ];
 
-/// How long a client waits for a reply.
+/// Client request timeout.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What was acknowledged at `eventual` has its other copies by then.
+/// Time allowed for a write acknowledged at `eventual` to reach its other replicas.
 const SPREAD: Duration = Duration::from_secs(3);
 
-/// How long a node that was killed may seem to be up.
+/// Maximum time for the cluster to detect a killed node.
 const NOTICED: Duration = Duration::from_secs(30);
 
-/// How it is run.
+/// The configuration of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// The server's binary.
+    /// Path of the server binary.
     pub binary: PathBuf,
-    /// How long the cluster is left alone between two changes.
+    /// Duration of the steady state between two membership changes.
     pub quiet: Duration,
-    /// What is stored before.
+    /// The data to preload.
     pub stock: Stock,
-    /// Clients of each kind.
+    /// Number of clients per workload.
     pub clients: usize,
-    /// How long one change may take.
+    /// Timeout for one membership change.
     pub patience: Duration,
-    /// What clients' choices follow from.
+    /// Seed for the clients' random choices.
     pub seed: u64,
 }
 
-/// What came of it.
+/// The result of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Grown {
-    /// How clients fared.
+    /// Errors and latency for each stage.
     pub table: Table,
-    /// What the checkers say, bucket by bucket.
+    /// The verdicts of the checkers, with the name of each bucket.
     pub verdicts: Vec<(&'static str, Verdict)>,
-    /// What should have held and did not.
+    /// Violations detected outside the histories.
     pub violations: Vec<String>,
-    /// Where the nodes' folders and histories are, if they were kept.
+    /// The directory with the nodes' data and the histories, if it was preserved.
     pub folder: Option<PathBuf>,
 }
 
-/// One kind of client at work.
+/// One running workload and its clients.
 struct Field {
     workload: Workload,
     bucket: &'static str,
@@ -110,10 +114,10 @@ struct Run<'a> {
     violations: Vec<String>,
 }
 
-/// Runs it.
+/// Runs the benchmark.
 ///
 /// # Errors
-/// If the cluster cannot be started, or does not do what an operator asks of it.
+/// Returns an error if the cluster cannot be started or a membership change fails.
 pub async fn grow(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Grown> {
     let folder = Folder::make()?;
     let places = Place::on_loopback(folder.path(), MACHINES)?;
@@ -140,7 +144,7 @@ pub async fn grow(order: &Order, clock: Arc<OsClock>) -> anyhow::Result<Grown> {
 }
 
 impl Grown {
-    /// Whether every promise was kept.
+    /// Returns whether all checks passed.
     #[must_use]
     pub fn held(&self) -> bool {
         self.violations.is_empty()
@@ -156,34 +160,34 @@ impl Run<'_> {
         self.leave_alone("one node").await;
         let add = |number| Wish::Add { node: name_of(number) };
         let remove = |number| Wish::Remove { node: name_of(number) };
-        self.change("one node grows to three", vec![add(2), add(3)]).await?;
+        self.change("grow from one node to three", vec![add(2), add(3)]).await?;
         self.leave_alone("three nodes").await;
-        self.change("three grow to six", vec![add(4), add(5), add(6)]).await?;
+        self.change("grow from three nodes to six", vec![add(4), add(5), add(6)]).await?;
         self.leave_alone("six nodes").await;
         self.kill(4).await?;
         let replace = Wish::Replace { node: name_of(4), by: name_of(7) };
-        self.change("one is killed and replaced", vec![replace]).await?;
-        self.change("three are removed", vec![remove(1), remove(2), remove(5)]).await?;
-        self.leave_alone("three other nodes").await;
+        self.change("replace the killed node", vec![replace]).await?;
+        self.change("remove three nodes", vec![remove(1), remove(2), remove(5)]).await?;
+        self.leave_alone("three remaining nodes").await;
         self.end().await
     }
 
-    /// Stores what is to move.
+    /// Preloads the data that the membership changes will move.
     async fn store(&mut self) -> anyhow::Result<()> {
         Workload::Register.make_bucket(&self.cluster, &self.client, stock::BUCKET).await?;
         let began = self.clock.monotonic();
         self.order.stock.fill(&self.client, &self.endpoints()).await?;
         let took = self.clock.monotonic().since(began).as_secs();
-        println!("{:?} were stored in {took} s", self.order.stock);
+        println!("preloaded {:?} in {took} s", self.order.stock);
         Ok(())
     }
 
-    /// Lets clients of all kinds begin.
+    /// Starts the clients of all workloads.
     async fn begin(&mut self, folder: &Path) -> anyhow::Result<()> {
         for (workload, bucket) in FIELDS {
             workload.make_bucket(&self.cluster, &self.client, bucket).await?;
             let path = folder.join(format!("{bucket}.jsonl"));
-            let out = BufWriter::new(File::create(&path).context("a history cannot be made")?);
+            let out = BufWriter::new(File::create(&path).context("cannot create a history file")?);
             let history = History::new(Arc::clone(&self.clock), Box::new(out));
             let (client, clock) = (self.client.clone(), Arc::clone(&self.clock));
             let ground = Ground::in_bucket(bucket, client, clock, self.cluster.places(), history);
@@ -194,7 +198,7 @@ impl Run<'_> {
                 let hand = ground.hand(self.order.seed);
                 let work = async move {
                     workload.work(hand).await;
-                    // Nobody waits for it any more if the run was given up.
+                    // The receiver is gone if the run was aborted.
                     let _ = sender.send(());
                 };
                 TokioTasks::current().spawn("client", Box::pin(work)).detach();
@@ -219,7 +223,7 @@ impl Run<'_> {
         self.stages.push(stage);
     }
 
-    /// From now on clients ask these nodes.
+    /// Directs subsequent requests to `members`.
     fn ask(&mut self, members: Vec<usize>) {
         for field in &self.fields {
             field.ground.ask(members.clone());
@@ -234,7 +238,7 @@ impl Run<'_> {
         self.note_stage(Stage { name: name.to_owned(), is_quiet: true, from, until });
     }
 
-    /// Kills a member, and waits until the others know.
+    /// Kills a member and waits until the other members detect the failure.
     async fn kill(&mut self, number: usize) -> anyhow::Result<()> {
         let eventual = self.fields.iter().filter(|field| field.workload.copies() < 2);
         eventual.for_each(|field| field.ground.ask(Vec::new()));
@@ -242,7 +246,7 @@ impl Run<'_> {
         self.clock.sleep(SPREAD).await;
         let from = self.now();
         self.ask(rest);
-        // What it was asked is answered by then.
+        // Let the node finish its in-flight requests.
         self.clock.sleep(SPREAD).await;
         self.cluster.kill(number)?;
         let began = self.clock.monotonic();
@@ -254,7 +258,7 @@ impl Run<'_> {
             if plan.warnings.iter().any(|line| line.starts_with(&format!("{name} is down"))) {
                 let until = self.now();
                 self.note_stage(Stage {
-                    name: "one is killed".to_owned(),
+                    name: "kill one node".to_owned(),
                     is_quiet: false,
                     from,
                     until,
@@ -262,20 +266,21 @@ impl Run<'_> {
                 return Ok(());
             }
             if self.clock.monotonic().since(began) > NOTICED {
-                bail!("{name} was killed, and seems to be up {NOTICED:?} later");
+                bail!("{name} is still reported as up {NOTICED:?} after it was killed");
             }
             self.clock.sleep(Duration::from_millis(250)).await;
         }
     }
 
-    /// Has an operator change the members, and waits until all is where it is to be.
+    /// Applies a membership change and waits until the rebalance completes.
     async fn change(&mut self, name: &str, wishes: Vec<Wish>) -> anyhow::Result<()> {
         let from = self.now();
         let through = self.cluster.members().first().copied().unwrap_or(1);
         let (operator, before) = (Arc::clone(&self.operator), self.cluster.members().to_vec());
         let plan = operator.stage(through, wishes).await.map_err(anyhow::Error::msg)?;
-        println!("{name}: {} copies move, {} are the fewest", plan.moved, plan.minimum);
-        // What the clients overwrite takes room until it is freed: more than these nodes say that they have.
+        println!("{name}: replicas to move: {} (minimum: {})", plan.moved, plan.minimum);
+        // Force the commit. Overwritten data uses space until garbage collection, which exceeds the
+        // configured capacity of these nodes.
         let committed = operator.commit(through, Dangers::Accepted).await;
         let layout = committed.map_err(anyhow::Error::msg)?;
         let stays = who_stays(&layout);
@@ -289,7 +294,8 @@ impl Run<'_> {
         self.note_stage(Stage { name: name.to_owned(), is_quiet: false, from, until });
         let members = who_is_member(&layout);
         if members != stays {
-            self.violations.push(format!("{name}: {members:?} are members, not {stays:?}"));
+            self.violations
+                .push(format!("{name}: the members are {members:?}, expected {stays:?}"));
         }
         for gone in before.iter().filter(|node| !members.contains(node)) {
             self.cluster.kill(*gone)?;
@@ -298,12 +304,12 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Ends all clients, and reads everything that there is to be.
+    /// Stops all clients and performs the final reads.
     async fn end(&mut self) -> anyhow::Result<()> {
         for field in &mut self.fields {
             field.ground.stop();
             for client in field.clients.drain(..) {
-                client.await.context("a client of the test panicked")?;
+                client.await.context("a test client panicked")?;
             }
         }
         let settled = settle(&self.cluster, &self.probe, &self.clock, self.order.patience).await;
@@ -325,7 +331,7 @@ impl Run<'_> {
             let entries = parse(&std::fs::read_to_string(&field.history)?)?;
             let demands = demands_of(field.workload);
             let found = suite::check(&entries, &demands)?;
-            // How clients fared is measured for all together.
+            // Availability is measured across all workloads, so drop the per-bucket verdict.
             let found = found.into_iter().filter(|verdict| verdict.checker != "progress");
             verdicts.extend(found.map(|verdict| (field.bucket, verdict)));
             all.push(entries);

@@ -1,4 +1,4 @@
-//! What a cluster stores before its members change, and has to have afterwards.
+//! Preloaded data, which is written before the membership changes and verified afterwards.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,24 +9,24 @@ use futures_util::future::join_all;
 use crate::client::{Client, Outcome};
 use crate::content::Written;
 
-/// The bucket of it.
+/// The bucket of the preloaded objects.
 pub(super) const BUCKET: &str = "stock";
 
-/// The length of small objects.
+/// Size of a small object in bytes.
 const SMALL: usize = 1_000;
 
-/// The length of large ones.
+/// Size of a large object in bytes.
 const LARGE: usize = 8 << 20;
 
-/// Objects that are written or read at a time.
+/// Number of concurrent reads or writes.
 const AT_ONCE: usize = 8;
 
-/// Objects that are written once.
+/// The amount of data to preload. Each object is written once.
 #[derive(Clone, Copy, Debug)]
 pub struct Stock {
-    /// How many small ones.
+    /// Number of small objects.
     pub objects: u64,
-    /// How many MiB of large ones.
+    /// Total size of the large objects in MiB.
     pub mebibytes: u64,
 }
 
@@ -43,17 +43,17 @@ impl Stock {
         )
     }
 
-    /// Writes all of it through these nodes.
+    /// Writes all objects through `nodes`.
     ///
     /// # Errors
-    /// If a write is refused.
+    /// Returns an error if a write does not succeed.
     pub(super) async fn fill(&self, client: &Client, nodes: &[SocketAddr]) -> anyhow::Result<()> {
         let next = AtomicU64::new(0);
         let writers = (0..AT_ONCE).map(|_| async {
             while let Some((node, (path, written))) = self.take(&next, nodes) {
                 match client.put(node, &path, written.bytes()).await {
                     Outcome::Ok(_) => {}
-                    Outcome::Fail(why) | Outcome::Info(why) => bail!("{path} is not stored: {why}"),
+                    Outcome::Fail(why) | Outcome::Info(why) => bail!("cannot store {path}: {why}"),
                 }
             }
             Ok(())
@@ -61,7 +61,8 @@ impl Stock {
         join_all(writers).await.into_iter().collect()
     }
 
-    /// Reads all of it, each object through one of these nodes; what is missing or wrong.
+    /// Reads each object through one of `nodes` and returns a message for each missing or corrupt
+    /// object.
     pub(super) async fn read(&self, client: &Client, nodes: &[SocketAddr]) -> Vec<String> {
         let next = AtomicU64::new(0);
         let readers = (0..AT_ONCE).map(|_| async {
@@ -69,8 +70,8 @@ impl Stock {
             while let Some((node, (path, written))) = self.take(&next, nodes) {
                 match client.get(node, &path).await {
                     Outcome::Ok(Some(bytes)) if bytes == written.bytes() => {}
-                    Outcome::Ok(Some(_)) => wrong.push(format!("{path} has other bytes")),
-                    Outcome::Ok(None) => wrong.push(format!("{path} is gone")),
+                    Outcome::Ok(Some(_)) => wrong.push(format!("{path} has the wrong content")),
+                    Outcome::Ok(None) => wrong.push(format!("{path} is missing")),
                     Outcome::Fail(why) | Outcome::Info(why) => wrong.push(format!("{path}: {why}")),
                 }
             }

@@ -1,4 +1,4 @@
-//! Doing what a schedule says.
+//! The executor that injects and heals the faults of a schedule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::history::Phase;
 use crate::operator::Operator;
 use crate::workload::Ground;
 
-/// How many faults hold a node down, and how many hold it still.
+/// The number of active faults that keep a node killed (`down`) or paused (`still`).
 #[derive(Clone, Copy, Default)]
 struct Held {
     down: u32,
@@ -28,41 +28,42 @@ struct Held {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Begin,
-    /// A flapping node is cut off, or heard again.
+    /// Disconnects or reconnects a flapping node.
     Toggle {
         cut: u8,
     },
     End,
 }
 
-/// A reading of a clock is a proof from here on: those of true clocks stay below.
+/// Minimum measured offset in milliseconds that confirms a clock fault. Measurements of correct
+/// clocks stay below it.
 const OFF_MS: u64 = 100;
 
-/// A fault that has begun.
+/// An active fault.
 struct Begun {
     effect: Effect,
-    /// What had become of packets on its links.
+    /// The packet counters of the fault's links when the fault started.
     packets: Figures,
-    /// Comes when the operator is done, if it is about members.
+    /// Receives the operator's result if the fault is a membership change.
     errand: Option<oneshot::Receiver<Came>>,
 }
 
-/// What came of a schedule.
+/// The result of a schedule.
 #[derive(Clone, Debug, Default)]
 pub struct Done {
-    /// What each fault did.
+    /// The observed effect of each fault.
     pub effects: Vec<Effect>,
-    /// The nodes that ended without being asked to, and how.
+    /// One message for each node that exited unexpectedly.
     pub fallen: Vec<String>,
 }
 
-/// What does the faults of a schedule.
+/// The executor of a fault schedule.
 pub struct Nemesis<'a> {
     pub(super) arena: &'a mut Arena,
     pub(super) ground: &'a Ground,
     pub(super) operator: Arc<Operator>,
     pub(super) clock: Arc<OsClock>,
-    /// The machine that was killed for good.
+    /// The node that was killed permanently.
     pub(super) gone: Option<usize>,
     held: BTreeMap<usize, Held>,
     begun: BTreeMap<usize, Begun>,
@@ -70,7 +71,7 @@ pub struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    /// A nemesis of this arena.
+    /// Creates a nemesis for this testbed.
     #[must_use]
     pub fn new(
         arena: &'a mut Arena,
@@ -82,17 +83,17 @@ impl<'a> Nemesis<'a> {
         Self { arena, ground, operator, clock, gone: None, held, begun, done }
     }
 
-    /// Does all faults at their times.
+    /// Injects and heals all faults at their scheduled times.
     ///
     /// # Errors
-    /// If a fault cannot be done or undone.
+    /// Returns an error if a fault cannot be injected or healed.
     pub async fn run(mut self, schedule: &Schedule) -> anyhow::Result<Done> {
         let began = self.clock.monotonic();
         for (at, place, step) in steps(schedule) {
             self.clock.sleep_until(began + at).await;
             let event = &schedule.events[place];
             let taken = self.take(place, event, step).await;
-            taken.with_context(|| format!("the fault {} failed", event.fault))?;
+            taken.with_context(|| format!("cannot inject or heal fault {}", event.fault))?;
             self.raise_fallen()?;
         }
         Ok(self.done)
@@ -137,7 +138,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// The links that a fault is about.
+    /// Returns the links that a fault affects.
     fn links(&self, fault: &Fault) -> Vec<(usize, usize)> {
         match fault {
             Fault::Cut { links, .. } | Fault::Links { links, .. } => links.clone(),
@@ -154,7 +155,7 @@ impl<'a> Nemesis<'a> {
         match fault {
             Fault::Cut { links, .. } => self.arena.switch().cut(links),
             Fault::Links { links, quality, .. } => self.arena.switch().set_quality(links, *quality),
-            // Its toggles do it, and the operator.
+            // The toggle steps and the operator perform these faults.
             Fault::Flap { .. } | Fault::Members { .. } => {}
             Fault::Kill { nodes } => effect.count = self.kill(nodes)?,
             Fault::Pause { nodes } => nodes.iter().try_for_each(|node| self.hold_still(*node))?,
@@ -189,7 +190,8 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// All stop at one moment; what was not synced then is lost.
+    /// Pauses all `nodes` first so that they stop together, then discards their unsynced data and
+    /// kills them.
     fn power_off(&mut self, nodes: &[usize], effect: &mut Effect) -> anyhow::Result<()> {
         for node in nodes {
             if self.held(*node).down == 0 {
@@ -205,7 +207,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Looks whether a fault took effect, while it lasts.
+    /// Measures the effect of a fault while it is still active.
     async fn observe(
         &mut self,
         fault: &Fault,
@@ -286,10 +288,11 @@ impl<'a> Nemesis<'a> {
     }
 
     fn disk(&self, node: usize) -> anyhow::Result<&crate::arena::Disk> {
-        self.arena.disk(node).with_context(|| format!("node {node} has no disk of its own"))
+        self.arena.disk(node).with_context(|| format!("node {node} has no virtual disk"))
     }
 
-    /// Kills nodes, with nothing but the system calls between the first and the last. How many.
+    /// Kills `nodes` as close to simultaneously as possible, and returns the number of processes
+    /// killed.
     pub(super) fn kill(&mut self, nodes: &[usize]) -> anyhow::Result<u64> {
         for node in nodes {
             self.held.entry(*node).or_default().down += 1;
@@ -297,7 +300,7 @@ impl<'a> Nemesis<'a> {
         Ok(self.arena.cluster_mut().kill_several(nodes)? as u64)
     }
 
-    /// Starts a node unless another fault holds it down.
+    /// Starts a node unless another fault keeps it down.
     pub(super) fn start(&mut self, node: usize) -> anyhow::Result<()> {
         let held = self.held.entry(node).or_default();
         held.down = held.down.saturating_sub(1);
@@ -316,7 +319,7 @@ impl<'a> Nemesis<'a> {
         if free { self.arena.cluster_mut().resume(node) } else { Ok(()) }
     }
 
-    /// Starts nodes again that ended by themselves, and remembers that they did.
+    /// Records and restarts the nodes that exited unexpectedly.
     fn raise_fallen(&mut self) -> anyhow::Result<()> {
         let fallen = self.arena.cluster_mut().take_fallen();
         for (node, how) in fallen {
@@ -333,8 +336,8 @@ fn note_damage(effect: &mut Effect, damage: Damage) {
     effect.note("bytes of all files", damage.of_bytes);
 }
 
-/// How far off a clock is that others read so, if that is what it was set to; a clock that runs
-/// too fast or too slow is off by anything.
+/// Returns the largest measured offset that confirms a clock fault, or 0. For a jump, a reading
+/// must be close to `expected_ms`. For drift, any reading of at least [`OFF_MS`] counts.
 fn off_by(readings: &[i64], expected_ms: Option<i64>) -> u64 {
     let is_off = |reading: &i64| match expected_ms {
         Some(expected) => reading.abs_diff(expected) <= expected.unsigned_abs() / 2,
@@ -358,7 +361,7 @@ fn steps(schedule: &Schedule) -> Vec<(Duration, usize, Step)> {
         }
         steps.push((end, place, Step::End));
     }
-    // Steps of one moment stay in the order in which they were made.
+    // The sort is stable, so simultaneous steps stay in creation order.
     steps.sort_by_key(|(at, _, _)| *at);
     steps
 }

@@ -1,4 +1,4 @@
-//! Damage to a node's segment files.
+//! Corruption of a node's segment files by bit flips and truncation.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions, metadata, read_dir};
@@ -7,24 +7,24 @@ use std::path::{Path, PathBuf};
 
 use crate::content::mix;
 
-/// At most so much is cut from a file.
+/// Maximum number of bytes to truncate from one file.
 const CUT_MAX: u64 = 64 * 1024;
 
-/// What was damaged.
+/// A summary of the injected corruption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Damage {
-    /// Bits that are flipped, or bytes that are gone.
+    /// Number of bits flipped or bytes removed.
     pub count: u64,
-    /// In so many files.
+    /// Number of files affected.
     pub files: usize,
-    /// Bytes that there were before, in all files.
+    /// Total size of all files before the corruption, in bytes.
     pub of_bytes: u64,
 }
 
-/// Flips this many bits at places that follow from the seed, no two of them in one byte.
+/// Flips up to `flips` bits at positions derived from the seed, with at most one flip per byte.
 ///
 /// # Errors
-/// If files cannot be read or written, or do not keep what was written.
+/// Returns an error if a file cannot be read or written, or if a flip does not persist.
 pub(super) fn flip_bits(folder: &Path, flips: u32, seed: u64) -> std::io::Result<Damage> {
     let files = files(folder)?;
     let of_bytes: u64 = files.iter().map(|(_, length)| length).sum();
@@ -63,15 +63,14 @@ fn flip(path: &Path, place: u64, bit: u8) -> std::io::Result<()> {
     file.read_exact_at(&mut after, place)?;
     match after[0] ^ before[0] == bit {
         true => Ok(()),
-        false => Err(std::io::Error::other("a flipped bit is as it was")),
+        false => Err(std::io::Error::other("the bit flip did not persist")),
     }
 }
 
-/// Cuts the ends off files, by lengths that follow from the seed: of every second one, and of the
-/// longest.
+/// Truncates the longest file and about half of the other files by lengths derived from the seed.
 ///
 /// # Errors
-/// If files cannot be written.
+/// Returns an error if a file cannot be written.
 pub(super) fn truncate(folder: &Path, seed: u64) -> std::io::Result<Damage> {
     let files = files(folder)?;
     let of_bytes: u64 = files.iter().map(|(_, length)| length).sum();
@@ -93,16 +92,16 @@ pub(super) fn truncate(folder: &Path, seed: u64) -> std::io::Result<Damage> {
     Ok(damage)
 }
 
-/// How many bytes all files under a folder have, and how many there are of them.
+/// Returns the total size in bytes and the number of the non-empty files under a directory.
 ///
 /// # Errors
-/// If the folder cannot be read.
+/// Returns an error if the directory cannot be read.
 pub(super) fn measure(folder: &Path) -> std::io::Result<(u64, usize)> {
     let files = files(folder)?;
     Ok((files.iter().map(|(_, length)| length).sum(), files.len()))
 }
 
-/// All files under a folder that are not empty, in order, with their lengths.
+/// Returns the sorted paths and lengths of all non-empty files under a directory.
 fn files(folder: &Path) -> std::io::Result<Vec<(PathBuf, u64)>> {
     let mut found = Vec::new();
     let mut folders = vec![folder.to_owned()];

@@ -1,5 +1,5 @@
-//! What faults did, as far as it can be proven: a fault of which nothing was seen proves nothing
-//! of who survived it (pure).
+//! The measured effects of faults. Surviving a fault proves nothing unless the fault had an
+//! observable effect. This module performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,23 @@ use serde_json::{Map, Value, json};
 
 use super::fault::{Fault, Kind};
 
-/// What one fault did.
+/// The measured effect of one fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Effect {
-    /// Its name in histories.
+    /// The name of the fault in histories.
     pub name: String,
-    /// The fault, for people.
+    /// A human-readable description of the fault.
     pub fault: String,
-    /// What is counted.
+    /// The quantity that `count` measures.
     pub what: &'static str,
-    /// How much of it; nothing if the fault did nothing.
+    /// The measured amount, which is 0 if the fault had no effect.
     pub count: u64,
-    /// What else is known.
+    /// Additional measurements.
     pub about: Map<String, Value>,
 }
 
 impl Effect {
-    /// Nothing yet.
+    /// Creates an empty effect for `fault`.
     #[must_use]
     pub fn of(fault: &Fault) -> Self {
         Self {
@@ -35,18 +35,18 @@ impl Effect {
         }
     }
 
-    /// Notes what else is known.
+    /// Records an additional measurement.
     pub fn note(&mut self, what: &str, value: impl Into<Value>) {
         self.about.insert(what.to_owned(), value.into());
     }
 
-    /// Whether the fault did anything.
+    /// Returns whether the fault had an effect.
     #[must_use]
     pub const fn took(&self) -> bool {
         self.count > 0
     }
 
-    /// As it stands in the history, in the line that ends the fault.
+    /// Returns the details for the history entry that ends the fault.
     #[must_use]
     pub fn detail(&self) -> Value {
         let mut effect = self.about.clone();
@@ -55,7 +55,8 @@ impl Effect {
     }
 }
 
-/// What shows that a fault took effect.
+/// Returns the name of the quantity that confirms a fault. The name is stored as a JSON key in
+/// histories.
 const fn counted(fault: &Fault) -> &'static str {
     match fault {
         Fault::Cut { .. } | Fault::Flap { .. } => "packets dropped",
@@ -73,8 +74,8 @@ const fn counted(fault: &Fault) -> &'static str {
     }
 }
 
-/// What there is to say of all faults of a run: a line for each kind, and one for each fault that
-/// did nothing.
+/// Summarizes the faults of a run, with one line per fault kind and one line per fault that had no
+/// effect.
 #[must_use]
 pub fn tell(effects: &[Effect]) -> Vec<String> {
     let mut kinds: BTreeMap<&str, (&str, usize, usize, u64)> = BTreeMap::new();
@@ -85,11 +86,11 @@ pub fn tell(effects: &[Effect]) -> Vec<String> {
         kind.3 += effect.count;
     }
     let kinds = kinds.into_iter().map(|(name, (what, took, all, count))| match took {
-        0 => format!("fault {name}: NONE of {all} took effect, this run says nothing of it"),
-        _ => format!("fault {name}: {took} of {all} took effect, {count} {what}"),
+        0 => format!("fault {name}: NONE of {all} took effect, so this run did not test it"),
+        _ => format!("fault {name}: {took} of {all} took effect ({what}: {count})"),
     });
     let idle = effects.iter().filter(|effect| !effect.took());
-    kinds.chain(idle.map(|effect| format!("fault that did NOTHING: {}", effect.fault))).collect()
+    kinds.chain(idle.map(|effect| format!("fault with NO EFFECT: {}", effect.fault))).collect()
 }
 
 #[cfg(test)]
@@ -107,7 +108,7 @@ mod tests {
 
         assert_eq!(
             lines,
-            ["fault wipe: 1 of 2 took effect, 40 bytes removed", "fault that did NOTHING: wipe n3"]
+            ["fault wipe: 1 of 2 took effect (bytes removed: 40)", "fault with NO EFFECT: wipe n3"]
         );
         assert!(one.took() && !other.took());
         assert_eq!(one.detail()["effect"]["bytes removed"], 40);
@@ -121,6 +122,6 @@ mod tests {
 
         let lines = tell(&[clock.clone(), clock]);
 
-        assert_eq!(lines[0], "fault clock: NONE of 2 took effect, this run says nothing of it");
+        assert_eq!(lines[0], "fault clock: NONE of 2 took effect, so this run did not test it");
     }
 }

@@ -1,4 +1,4 @@
-//! What can go wrong.
+//! The fault kinds and their parameters.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,22 +9,22 @@ use serde_json::{Value, json};
 
 use crate::arena::Quality;
 
-/// A kind of fault, from which a schedule draws faults.
+/// A kind of fault, from which a schedule generates concrete faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Two halves that do not hear each other.
+    /// A network partition into two halves.
     Halves,
-    /// Each node hears a majority, no two of them the same.
+    /// A ring topology in which each node reaches a different majority.
     Ring,
-    /// Two halves that share one node.
+    /// A network partition into two halves that share one node.
     Bridge,
-    /// Some hear others that do not hear them.
+    /// An asymmetric network partition that drops packets in one direction.
     OneWay,
-    /// One node is cut off and not, several times a second.
+    /// One node is rapidly disconnected and reconnected.
     Flap,
-    /// Links lose, double, reorder and damage packets.
+    /// Links lose, duplicate, reorder and corrupt packets.
     Loss,
-    /// Links take long, and not always equally long.
+    /// Links add latency and jitter.
     Delay,
     /// Links drop every TCP packet and pass UDP.
     TcpBlackhole,
@@ -36,29 +36,29 @@ pub enum Kind {
     KillAll,
     /// SIGSTOP of one or two nodes.
     Pause,
-    /// One node's power goes: what it had not synced is lost.
+    /// A power failure on one node, which loses its unsynced data.
     Power,
-    /// The power of all nodes goes.
+    /// A power failure on all nodes.
     PowerAll,
     /// One node's clock jumps or drifts.
     Clock,
-    /// Bits of one node's segment files flip while it is down.
+    /// Bits are flipped in one node's segment files while the node is down.
     BitFlips,
-    /// One node's segment files lose their ends while it is down.
+    /// One node's segment files are truncated while the node is down.
     Truncate,
     /// One node's disk is full.
     FullDisk,
-    /// One node's folder is emptied while it is down.
+    /// One node's data directory is deleted while the node is down.
     Wipe,
-    /// A machine becomes a member.
+    /// A spare node is added to the cluster.
     Add,
-    /// A member that is up leaves.
+    /// A live member is removed.
     Remove,
-    /// A machine takes the place of a member that is up.
+    /// A spare node replaces a live member.
     Replace,
-    /// A member is killed and given up; a machine takes its place if there is one.
+    /// A member is killed permanently and removed. A spare node replaces it if one is available.
     Lose,
-    /// A plan is cancelled while it is carried out.
+    /// A layout plan is cancelled while it is in progress.
     Cancel,
 }
 
@@ -91,19 +91,19 @@ const NAMES: [(Kind, &str); 24] = [
 ];
 
 impl Kind {
-    /// All of them.
+    /// Returns all fault kinds.
     #[must_use]
     pub fn all() -> Vec<Self> {
         NAMES.iter().map(|(kind, _)| *kind).collect()
     }
 
-    /// Whether it takes away stored data, of one node.
+    /// Returns whether the fault destroys stored data on one node.
     #[must_use]
     pub const fn destroys(self) -> bool {
         matches!(self, Self::BitFlips | Self::Truncate | Self::Wipe | Self::Lose)
     }
 
-    /// Whether it changes who the members are.
+    /// Returns whether the fault changes the cluster membership.
     #[must_use]
     pub const fn changes_members(self) -> bool {
         matches!(self, Self::Add | Self::Remove | Self::Replace | Self::Lose | Self::Cancel)
@@ -125,101 +125,103 @@ impl FromStr for Kind {
             Some((kind, _)) => Ok(*kind),
             None => {
                 let known: Vec<&str> = NAMES.iter().map(|(_, name)| *name).collect();
-                bail!("'{text}' is no nemesis: use {}", known.join(", "))
+                bail!("unknown fault '{text}'; use one of {}", known.join(", "))
             }
         }
     }
 }
 
-/// One fault.
+/// A concrete fault with its parameters.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fault {
-    /// Nothing goes over these directed links.
+    /// All packets on these directed links are dropped.
     Cut {
-        /// Which shape this is.
+        /// The shape of the network partition.
         kind: Kind,
-        /// From, to.
+        /// The links as (source, destination) pairs.
         links: Vec<(usize, usize)>,
     },
-    /// A node is cut off for as long as it then is not, again and again.
+    /// A node is alternately disconnected and connected for equal periods.
     Flap {
-        /// Which.
+        /// The affected node.
         node: usize,
-        /// For so long.
+        /// The duration of each disconnected or connected period.
         period: Duration,
     },
-    /// These directed links are bad.
+    /// These directed links are degraded.
     Links {
-        /// In which way.
+        /// The kind of degradation.
         kind: Kind,
-        /// From, to.
+        /// The links as (source, destination) pairs.
         links: Vec<(usize, usize)>,
-        /// How bad.
+        /// The fault rates and delays of the links.
         quality: Quality,
     },
-    /// Nodes are killed, and started again at the end.
+    /// Nodes are killed, and are restarted when the fault ends.
     Kill {
-        /// Which.
+        /// The affected nodes.
         nodes: Vec<usize>,
     },
-    /// Nodes stop in their tracks.
+    /// Nodes are suspended with SIGSTOP.
     Pause {
-        /// Which.
+        /// The affected nodes.
         nodes: Vec<usize>,
     },
-    /// Nodes lose their power, and get it back at the end.
+    /// Nodes lose power until the fault ends.
     Power {
-        /// Which.
+        /// The affected nodes.
         nodes: Vec<usize>,
     },
-    /// A node's clock is off.
+    /// A node's clock jumps or drifts.
     Clock {
-        /// Which.
+        /// The affected node.
         node: usize,
-        /// By so much from the beginning.
+        /// The initial offset in milliseconds.
         offset_ms: i64,
-        /// So many percent of a second pass in each.
+        /// The clock rate as a percentage of real time.
         rate_percent: u32,
     },
-    /// A node is killed, its segment files are damaged, it is started at once.
+    /// A node is killed, bits in its segment files are flipped, and the node is restarted
+    /// immediately.
     BitFlips {
-        /// Which.
+        /// The affected node.
         node: usize,
-        /// So many.
+        /// The number of bits to flip.
         flips: u32,
-        /// What the places follow from.
+        /// The seed that selects the bits.
         seed: u64,
     },
-    /// A node is killed, its segment files are cut, it is started at once.
+    /// A node is killed, its segment files are truncated, and the node is restarted immediately.
     Truncate {
-        /// Which.
+        /// The affected node.
         node: usize,
-        /// What the lengths follow from.
+        /// The seed that selects the lengths.
         seed: u64,
     },
-    /// A node's disk has no room left.
+    /// A node's disk has no free space.
     FullDisk {
-        /// Which.
+        /// The affected node.
         node: usize,
     },
-    /// A node is killed, its folder is emptied, and it is started again at the end.
+    /// A node is killed and its data directory is deleted. The node is restarted when the fault
+    /// ends.
     Wipe {
-        /// Which.
+        /// The affected node.
         node: usize,
     },
-    /// An operator changes the members. Which come and go depends on who is a member then.
+    /// An operator changes the membership. The nodes are chosen from the layout at that time.
     Members {
-        /// In which way.
+        /// The kind of membership change.
         kind: Kind,
-        /// The member that is killed for good, if one is.
+        /// The member that is killed permanently, if any.
         lost: Option<usize>,
-        /// What the choice of the others follows from.
+        /// The seed that selects the other nodes.
         seed: u64,
     },
 }
 
 impl Fault {
-    /// Its name in histories.
+    /// Returns the name used in histories.
     #[must_use]
     pub fn name(&self) -> String {
         let kind = match self {
@@ -237,7 +239,7 @@ impl Fault {
         kind.to_string()
     }
 
-    /// The node that it strikes, if it is one.
+    /// Returns the affected node if the fault targets exactly one node.
     #[must_use]
     pub fn node(&self) -> Option<usize> {
         match self {
@@ -255,7 +257,7 @@ impl Fault {
         }
     }
 
-    /// What else there is to say of it.
+    /// Returns the fault's parameters as JSON.
     #[must_use]
     pub fn detail(&self) -> Value {
         match self {

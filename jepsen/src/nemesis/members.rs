@@ -1,4 +1,4 @@
-//! Members that come and go while other faults strike: what an operator does next.
+//! Membership changes that the operator performs concurrently with other faults.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,45 +14,46 @@ use super::schedule::Event;
 use crate::content::mix;
 use crate::operator::{Operator, name_of, who_is_member, who_stays};
 
-/// So many members stay: as many as there are copies.
+/// Minimum number of members, which equals the replication factor.
 const MEMBERS_MIN: usize = 3;
 
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Nothing is begun so shortly before the end: an answer takes its time.
+/// No attempt starts within this time of the fault's end, because a request needs time to complete.
 const LAST_CALL: Duration = Duration::from_secs(2);
 
-/// A plan that is to be cancelled is carried out for less than this.
+/// Maximum time in milliseconds that a plan runs before it is cancelled.
 const CANCELLED_WITHIN_MS: u64 = 3_000;
 
-/// How a plan says that a node is given up.
+/// The plan warnings for a node that is removed while it is down, from current and from older
+/// binaries. The node name precedes the text.
 const GIVEN_UP: &str = " is down: what it alone had is lost";
 
-/// What an operator is to do.
+/// A membership change for the operator to perform.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Errand {
     pub(super) kind: Kind,
-    /// The machine that was killed for good, if one was: no other may be given up.
+    /// The node that was killed permanently, if any. No other node may be removed while it is down.
     pub(super) gone: Option<usize>,
-    /// What the choice of nodes follows from.
+    /// The seed that selects the nodes.
     pub(super) seed: u64,
-    /// Nothing is begun later.
+    /// The deadline for starting an attempt.
     pub(super) until: Monotonic,
 }
 
-/// What came of it.
+/// The result of a membership change.
 #[derive(Debug, Default)]
 pub(super) struct Came {
-    /// What was committed or cancelled.
+    /// Descriptions of the changes that were committed or cancelled.
     pub(super) done: Vec<String>,
-    /// Why the last try failed.
+    /// The error of the last attempt, if it failed.
     pub(super) refused: Option<String>,
-    /// The latest layout that any node told at the end.
+    /// The newest layout that any node reported at the end.
     pub(super) layout: Option<LayoutInfo>,
 }
 
 impl Errand {
-    /// Does it through one node after the other, until one of them has done it.
+    /// Retries the change through randomly chosen members until it succeeds or the deadline passes.
     pub(super) async fn run(mut self, operator: Arc<Operator>, clock: Arc<OsClock>) -> Came {
         let mut came = Came::default();
         while clock.monotonic() < self.until {
@@ -80,13 +81,14 @@ impl Errand {
     ) -> Result<(), String> {
         let mut through = who_stays(layout);
         through.retain(|node| Some(*node) != self.gone);
-        let through = pick(&through, self.seed >> 8).ok_or("there is no member")?;
+        let through = pick(&through, self.seed >> 8).ok_or("no member is available")?;
         if self.kind != Kind::Cancel || !layout.is_moving {
-            let wish = self.wish(layout, operator.machines()).ok_or("there is nothing to do")?;
+            let wish =
+                self.wish(layout, operator.machines()).ok_or("no membership change is possible")?;
             let told = describe(&wish);
             let plan = operator.stage(through, vec![wish]).await?;
             self.check(&plan)?;
-            // Where one node acknowledges a write, giving up the destroyed node always needs force.
+            // If a single node acknowledges writes, removing the lost node always requires force.
             let is_expected = |danger: &String| danger.contains("may lose recent writes");
             let is_forced = self.kind == Kind::Lose
                 && !plan.dangers.is_empty()
@@ -105,22 +107,22 @@ impl Errand {
         Ok(())
     }
 
-    /// Refuses plans that give up nodes which other faults hold down for a while, and waits until the one that is to
-    /// be given up is seen to be down.
+    /// Rejects a plan that would abandon a node that another fault has taken down temporarily. For
+    /// `Kind::Lose`, also rejects the plan until the lost node is detected as down.
     fn check(&self, plan: &PlanReport) -> Result<(), String> {
         let given_up = plan.warnings.iter().filter_map(|line| line.split_once(GIVEN_UP));
         let given_up: Vec<&str> = given_up.map(|(name, _)| name).collect();
         let gone = self.gone.map(name_of);
         match given_up.iter().find(|name| gone.as_deref() != Some(**name)) {
-            Some(other) => Err(format!("{other} seems to be down")),
+            Some(other) => Err(format!("{other} is reported as down")),
             None if self.kind == Kind::Lose && given_up.is_empty() => {
-                Err(format!("{} still seems to be up", gone.unwrap_or_default()))
+                Err(format!("{} is still reported as up", gone.unwrap_or_default()))
             }
             None => Ok(()),
         }
     }
 
-    /// What is wanted of a cluster with these members, on so many machines.
+    /// Chooses the change to stage for this layout and number of machines.
     fn wish(&self, layout: &LayoutInfo, machines: usize) -> Option<Wish> {
         let members = who_stays(layout);
         let is_free = |node: &usize| !members.contains(node) && Some(*node) != self.gone;
@@ -147,7 +149,8 @@ impl Errand {
 }
 
 impl Nemesis<'_> {
-    /// Sends the operator to change the members, if that is what this fault is. Others go on meanwhile.
+    /// Starts the operator in the background if the fault is a membership change. Other faults
+    /// continue in the meantime.
     pub(super) fn send_operator(
         &mut self,
         event: &Event,
@@ -165,15 +168,15 @@ impl Nemesis<'_> {
         let (operator, clock) = (Arc::clone(&self.operator), Arc::clone(&self.clock));
         let (sender, came) = oneshot::channel();
         let work = async move {
-            // Nobody waits for it any more if the run was given up.
+            // The receiver is gone if the run was aborted.
             let _ = sender.send(errand.run(operator, clock).await);
         };
         TokioTasks::current().spawn("operator", Box::pin(work)).detach();
         Ok(Some(came))
     }
 
-    /// Notes what the operator did. Clients ask all members from now on, and those that leave until this is looked at
-    /// the next time: a node that is no member any more has to say so.
+    /// Records the operator's result and directs clients to all members. Leaving members receive
+    /// requests until the next call, which tests that a removed node rejects them.
     pub(super) fn hear_operator(&mut self, came: Came, effect: &mut Effect) -> anyhow::Result<()> {
         effect.count = came.done.len() as u64;
         effect.note("done", came.done.join(", "));
@@ -185,7 +188,7 @@ impl Nemesis<'_> {
         if let Some(gone) = self.gone {
             let stays = who_stays(&layout).contains(&gone);
             if !members.contains(&gone) {
-                // The machine is to be another node.
+                // Wipe the machine so that it restarts as a new node.
                 self.arena.wipe(gone)?;
             }
             if stays || !members.contains(&gone) {

@@ -1,18 +1,18 @@
-//! Sets of kinds of faults by name, letters as in Garage's scenarios (pure).
+//! Fault mixes: named sets of fault kinds. The letters follow Garage's Jepsen scenarios.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::fault::Kind;
 
-/// A set of kinds of faults; none by default.
+/// A set of fault kinds. The default is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mix {
     name: String,
     kinds: Vec<Kind>,
 }
 
-/// What each letter stands for.
+/// The fault kinds that each letter selects.
 const LETTERS: [(char, &[Kind]); 7] = [
     ('c', &[Kind::Clock]),
     ('d', &[Kind::Kill, Kind::KillSeveral, Kind::KillAll, Kind::Pause]),
@@ -24,32 +24,32 @@ const LETTERS: [(char, &[Kind]); 7] = [
 ];
 
 impl Mix {
-    /// The kinds, each once.
+    /// Returns the fault kinds, without duplicates.
     #[must_use]
     pub fn kinds(&self) -> &[Kind] {
         &self.kinds
     }
 
-    /// Whether it has this kind.
+    /// Returns whether the mix contains `kind`.
     #[must_use]
     pub fn has(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
     }
 
-    /// The same without this kind.
+    /// Removes `kind` from the mix.
     #[must_use]
     pub fn without(mut self, kind: Kind) -> Self {
         self.kinds.retain(|other| *other != kind);
         self
     }
 
-    /// Whether members come and go.
+    /// Returns whether the mix contains a membership change.
     #[must_use]
     pub fn changes_members(&self) -> bool {
         self.kinds.iter().any(|kind| kind.changes_members())
     }
 
-    /// Whether it takes away stored data of a node.
+    /// Returns whether the mix contains a fault that destroys stored data.
     #[must_use]
     pub fn destroys(&self) -> bool {
         self.kinds.iter().any(|kind| kind.destroys())
@@ -65,7 +65,7 @@ impl fmt::Display for Mix {
 impl FromStr for Mix {
     type Err = anyhow::Error;
 
-    /// Letters, `scmdp`; or names joined by `+`, `halves+kill`; or `none`.
+    /// Parses letters (`scmdp`), names joined by `+` (`halves+kill`), or `none`.
     fn from_str(text: &str) -> anyhow::Result<Self> {
         let name = text.to_owned();
         if text == "none" {

@@ -1,13 +1,14 @@
-//! Faults as data: a schedule is made from a seed, printed, told to the history, and done.
+//! The nemesis. It generates a fault schedule from a seed, injects the faults, and records them in
+//! the history.
 //!
 //! # Invariants
-//! 1. The same seed, kinds, nodes and span make the same schedule.
-//! 2. What damages stored data strikes one node of a run only, and always the same: what has W
-//!    copies then has W − 1 whole ones.
-//!    A member that is given up while it is down is that node, too.
-//! 3. What a fault did is looked at, not supposed: packets that were dropped, bits that differ,
-//!    processes that the kernel says are stopped, clocks as other nodes read them.
-//! 4. However faults overlap, the end of the last one on a node or a link heals it.
+//! 1. The same seed, fault kinds, node count and duration produce the same schedule.
+//! 2. All faults that destroy data target the same node throughout a run, so data with W replicas
+//!    retains W − 1 intact replicas. A member that is removed while it is down is also that node.
+//! 3. The effect of each fault is measured, not assumed. The nemesis counts dropped packets and
+//!    flipped bits, asks the kernel whether processes are stopped, and reads clock offsets from
+//!    other nodes.
+//! 4. When faults overlap on a node or link, the end of the last fault heals it.
 
 mod act;
 mod damage;

@@ -1,4 +1,4 @@
-//! Which fault when, from a seed (pure).
+//! Deterministic generation of fault schedules from a seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,40 +7,42 @@ use super::fault::{Fault, Kind};
 use crate::arena::Quality;
 use crate::content::mix;
 
-/// A fault with its time.
+/// A scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// It begins so long after the run did.
+    /// The start time, relative to the start of the run.
     pub at: Duration,
-    /// It ends so long after that.
+    /// The duration of the fault.
     pub lasts: Duration,
-    /// What it is.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// The faults of a run, in the order of their beginnings.
+/// The fault schedule of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Schedule {
-    /// All of them.
+    /// The faults, ordered by start time.
     pub events: Vec<Event>,
 }
 
-/// Nothing happens before.
+/// Delay before the first fault.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// So many machines are members from the start at least. Only data of a member is worth destroying.
+/// Minimum number of initial members. Destructive faults target one of them, because only members
+/// store data.
 const FOUNDERS_MIN: usize = 3;
 
-/// Faults and pauses of one lane, in milliseconds: at least, and so much more.
+/// Durations of the faults and of the pauses in a lane, as (minimum, random range) in milliseconds.
 const FAULT_MS: (u64, u64) = (4_000, 6_000);
 const PAUSE_MS: (u64, u64) = (1_500, 3_000);
 
-/// The same of changes of the members: it takes some seconds until a member is seen to be down.
+/// Duration of a membership change, in the same form. It is longer because failure detection takes
+/// several seconds.
 const CHANGE_MS: (u64, u64) = (9_000, 5_000);
 
 impl Schedule {
-    /// Faults of these kinds for `span`. Up to three lanes of faults overlap: one on the network,
-    /// one on nodes, and one of members that come and go.
+    /// Generates faults of these kinds for the duration `span`. Faults run in up to three
+    /// overlapping lanes: network faults, node faults and membership changes.
     #[must_use]
     pub fn draw(kinds: &[Kind], nodes: usize, span: Duration, seed: u64) -> Self {
         let victim = 1 + place(mix(seed ^ 0x51_c7), nodes.min(FOUNDERS_MIN));
@@ -57,7 +59,7 @@ impl Schedule {
     }
 }
 
-/// The lane of a kind of faults: on the network, on nodes, or of members.
+/// Returns the lane of a fault kind: 1 for the network, 2 for nodes, and 3 for membership changes.
 const fn lane_of(kind: Kind) -> u64 {
     match kind {
         Kind::Halves
@@ -91,7 +93,7 @@ impl Lane {
             return events;
         }
         let mut at = QUIET;
-        // Each kind has its turn; the order is drawn.
+        // Every kind is used once, in random order, before any kind repeats.
         let mut turns = Vec::new();
         loop {
             if turns.is_empty() {
@@ -121,7 +123,7 @@ impl Lane {
         1 + place(self.next(), self.nodes)
     }
 
-    /// All nodes in a drawn order.
+    /// Returns all nodes in random order.
     fn shuffled(&mut self) -> Vec<usize> {
         let mut rest: Vec<usize> = (1..=self.nodes).collect();
         let mut order = Vec::new();
@@ -181,8 +183,8 @@ impl Lane {
         }
     }
 
-    /// Jumps of all sizes and both directions: within what the nodes tolerate, beyond it, and by
-    /// minutes; or drift.
+    /// Generates clock drift, or a jump in either direction. A jump is within the nodes' tolerance,
+    /// beyond it, or minutes long.
     fn clock(&mut self) -> Fault {
         let node = self.node();
         let sign = if self.next().is_multiple_of(2) { 1 } else { -1 };
@@ -197,7 +199,7 @@ impl Lane {
         Fault::Clock { node, offset_ms: sign * size, rate_percent }
     }
 
-    /// All links, or those of one node.
+    /// Selects either all links or the links of one node.
     fn bad_links(&mut self) -> Vec<(usize, usize)> {
         let node = self.node();
         let everywhere = self.next().is_multiple_of(2);
@@ -230,17 +232,18 @@ fn pairs(nodes: usize) -> Vec<(usize, usize)> {
     all.filter(|(from, to)| from != to).collect()
 }
 
-/// The links that are cut in this shape; `order` says who has which place in it.
+/// Returns the links to cut for a partition shape. `order` assigns the nodes to positions in the
+/// shape.
 fn cut(kind: Kind, order: &[usize]) -> Vec<(usize, usize)> {
     let nodes = order.len();
     let half = nodes / 2;
     let side = |place: usize| usize::from(place >= half);
-    // In a ring each node hears so many on each side of it that they are a majority with it.
+    // In a ring, each node reaches enough neighbors on each side to form a majority.
     let reach = (nodes / 2).div_ceil(2);
     let is_cut = |from: usize, to: usize| match kind {
         Kind::Halves => side(from) != side(to),
         Kind::OneWay => side(from) == 0 && side(to) == 1,
-        // The last one is on both sides.
+        // The last node belongs to both sides.
         Kind::Bridge => from != nodes - 1 && to != nodes - 1 && side(from) != side(to),
         Kind::Ring => {
             let distance = from.abs_diff(to);

@@ -1,5 +1,5 @@
-//! Counters: objects that are read, and replaced by a greater number if nobody else did so
-//! meanwhile. Each attempt is an operation of its own; one whose condition was not met added nothing.
+//! The counter workload. A client reads an object and conditionally writes the incremented value.
+//! Each attempt is a separate operation, and an attempt whose precondition fails adds nothing.
 
 use serde_json::json;
 
@@ -31,7 +31,7 @@ impl Hand {
         }
     }
 
-    /// A counter and its ETag; no object is a counter that nobody raised.
+    /// Reads a counter and its ETag. A missing object counts as 0.
     async fn read_counter(&mut self, at: Where<'_>) -> Option<(u64, Option<String>)> {
         let mut told = self.operation("read", at);
         self.invoke(&told);
@@ -51,7 +51,8 @@ impl Hand {
         told.value = json!(count);
         self.tell(&told, Kind::Ok, None);
         if count.is_none() {
-            self.ground().violation(format!("{} holds '{text}', which is no counter", at.path()));
+            self.ground()
+                .violation(format!("{} holds '{text}', which is not a valid counter", at.path()));
         }
         Some((count?, etag))
     }
@@ -60,8 +61,8 @@ impl Hand {
         let mut told = self.operation("add", at);
         told.value = 1.into();
         self.invoke(&told);
-        // Two clients that raise to the same number write different bytes: else the ETag of one
-        // would be that of the other.
+        // Include the write number, because two clients that write the same count would otherwise
+        // produce the same ETag.
         let body = format!("{to} by write {}", self.ground().next_write());
         let condition = etag.map_or(Condition::Absent, Condition::Matches);
         let (s3, client) = (self.ground().places[at.node - 1].s3, self.ground().client.clone());

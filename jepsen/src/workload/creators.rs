@@ -1,13 +1,13 @@
-//! Every client tries to create the same new key at the same time, each through a node of its own:
-//! one may win. Nothing is deleted, so who was told that it won twice, or who lost to nobody, breaks
-//! the order of a register.
+//! The creators workload. All clients race to create the same new key through different nodes, and
+//! at most one may win. Keys are never deleted, so two winners, or a loser without a winner,
+//! violate linearizability.
 
 use quorate::env::Clock;
 
 use super::hand::{Hand, Where};
 use crate::content::Sizes;
 
-/// A key is raced for while this lasts, in milliseconds; then the next is.
+/// Duration of the race for one key in milliseconds.
 const RACE_MILLIS: u128 = 300;
 
 fn key(race: u128) -> String {
@@ -26,7 +26,7 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
     hand.get(Where { node, bucket: hand.bucket(), key: &key }, Sizes::Small, None).await;
 }
 
-/// Lists all winners, and reads them.
+/// Lists and reads all created objects.
 pub(super) async fn read_all(hand: &mut Hand, node: usize) {
     let shown =
         hand.list(Where { node, bucket: hand.bucket(), key: "c" }).await.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What all clients of a run share.
+//! The state that all clients of a workload share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,42 +13,42 @@ use crate::client::Client;
 use crate::history::{CONDITION, History, Kind, RACE};
 use crate::place::Place;
 
-/// Violations that are kept; more add nothing.
+/// Maximum number of violations that are recorded.
 const VIOLATIONS_MAX: usize = 100;
 
-/// What all clients of a run share.
+/// The shared state of a workload: its target nodes, history, counters and violations.
 pub struct Ground {
-    /// The bucket that clients work in.
+    /// The bucket that the clients use.
     pub(super) bucket: &'static str,
     pub(super) client: Client,
     pub(super) clock: Arc<OsClock>,
     pub(super) places: Vec<Place>,
-    /// The nodes that clients ask, from 1.
+    /// The 1-based numbers of the nodes that clients send requests to.
     asked: Mutex<Vec<usize>>,
     history: History,
     writes: AtomicU64,
     processes: AtomicU64,
     keepsakes: AtomicU64,
-    /// How many keys of each number were given up.
+    /// The current generation of each key number.
     lives: Mutex<BTreeMap<u64, u64>>,
     stopping: AtomicBool,
     tally: Mutex<Tally>,
     violations: Mutex<Vec<String>>,
 }
 
-/// How requests ended.
+/// Request counts by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Answered.
+    /// Requests with a valid response.
     pub served: u64,
-    /// Not answered, or in doubt.
+    /// Requests that failed or are indeterminate.
     pub refused: u64,
-    /// What one of those was told.
+    /// The error of the most recent unsuccessful request.
     pub example: Option<String>,
 }
 
 impl Ground {
-    /// A ground of the nodes at these places, in the usual bucket.
+    /// Creates a context for these nodes and the default bucket.
     #[must_use]
     pub fn new(
         client: Client,
@@ -59,7 +59,7 @@ impl Ground {
         Self::in_bucket(BUCKET, client, clock, places, history)
     }
 
-    /// The same in another bucket.
+    /// Creates a context for these nodes and `bucket`.
     #[must_use]
     pub fn in_bucket(
         bucket: &'static str,
@@ -85,46 +85,47 @@ impl Ground {
         })
     }
 
-    /// A new client, whose choices follow from `seed` and its number.
+    /// Creates a client whose random choices are derived from `seed` and its process number.
     #[must_use]
     pub fn hand(self: &Arc<Self>, seed: u64) -> Hand {
         Hand::new(Arc::clone(self), self.next_process(), seed)
     }
 
-    /// The number of a process that never was before.
+    /// Allocates a unique process number.
     pub(super) fn next_process(&self) -> u64 {
         self.processes.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The number of a write that never was before.
+    /// Allocates a unique write number.
     pub(super) fn next_write(&self) -> u64 {
         self.writes.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The number of an object that is written once and never was before, below `most`.
+    /// Allocates the number of a new write-once object, or returns `None` if `most` objects exist
+    /// already.
     pub(super) fn next_keepsake(&self, most: u64) -> Option<u64> {
         let next = |number: u64| (number < most).then_some(number + 1);
         self.keepsakes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).ok()
     }
 
-    /// How many objects there are that are written once.
+    /// Returns the number of write-once objects.
     pub(super) fn keepsakes(&self) -> u64 {
         self.keepsakes.load(Ordering::Relaxed)
     }
 
-    /// Which life key `number` is in, from 0.
+    /// Returns the current generation of key `number`, starting at 0.
     pub(super) fn life(&self, number: u64) -> u64 {
         self.lives.lock().get(&number).copied().unwrap_or_default()
     }
 
-    /// Ends a life of key `number`: from now on clients use the next one.
+    /// Retires a generation of key `number`, so that clients use the next generation.
     pub(super) fn give_up(&self, number: u64, life: u64) {
         let mut lives = self.lives.lock();
         let now = lives.entry(number).or_default();
         *now = (*now).max(life + 1);
     }
 
-    /// The history that all operations are told to.
+    /// Returns the history that records all operations.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
@@ -145,35 +146,35 @@ impl Ground {
         }
     }
 
-    /// How requests ended since the last call.
+    /// Returns the request counts since the last call.
     #[must_use]
     pub fn take_tally(&self) -> Tally {
         std::mem::take(&mut self.tally.lock())
     }
 
-    /// The nodes that clients ask, from 1: all, unless others were named.
+    /// Returns the 1-based numbers of the target nodes. All nodes are targets by default.
     #[must_use]
     pub fn nodes(&self) -> Vec<usize> {
         self.asked.lock().clone()
     }
 
-    /// From now on clients ask these nodes.
+    /// Directs subsequent requests to `nodes`.
     pub fn ask(&self, nodes: Vec<usize>) {
         *self.asked.lock() = nodes;
     }
 
-    /// Asks all clients to end after their current operations.
+    /// Stops all clients after their current operations.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Whether clients were asked to end.
+    /// Returns whether the clients should stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
 
-    /// Notes that something that must hold did not.
+    /// Records a violation.
     pub fn violation(&self, what: String) {
         let mut violations = self.violations.lock();
         if violations.len() < VIOLATIONS_MAX {
@@ -181,7 +182,7 @@ impl Ground {
         }
     }
 
-    /// All violations so far.
+    /// Returns the violations recorded so far.
     #[must_use]
     pub fn violations(&self) -> Vec<String> {
         self.violations.lock().clone()

@@ -1,5 +1,5 @@
-//! One client: each request is an operation of the history, and a client whose request ended in
-//! doubt goes on as another process.
+//! A workload client. It records each request as one operation in the history, and continues under
+//! a new process number after an indeterminate operation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::content::{Sizes, mix};
 use crate::history::{Kind, Operation};
 use quorate::client::Condition;
 
-/// What is asked: through which node, for which key of which bucket.
+/// The target of a request: a node, a bucket and a key.
 #[derive(Clone, Copy, Debug)]
 pub struct Where<'a> {
-    /// The node, from 1.
+    /// The 1-based node number.
     pub node: usize,
     /// The bucket.
     pub bucket: &'a str,
@@ -31,23 +31,23 @@ impl Where<'_> {
     }
 }
 
-/// How a write ended.
+/// The outcome of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended<T> {
-    /// It happened.
+    /// The write took effect.
     Ok(T),
-    /// It certainly did not.
+    /// The write definitely did not take effect.
     Fail,
-    /// Nobody knows.
+    /// The outcome is indeterminate.
     Info,
 }
 
-/// What a read of the key-value API found: write numbers, and the context.
+/// The result of a key-value read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KvRead {
-    /// The numbers of the writes that stand side by side, in order.
+    /// The sorted write numbers of the siblings.
     pub numbers: Vec<u64>,
-    /// What was seen.
+    /// The causal context.
     pub context: Option<String>,
 }
 
@@ -64,37 +64,37 @@ impl Hand {
         Self { ground, process, draws }
     }
 
-    /// A number below `bound`.
+    /// Returns a random number below `bound`.
     pub const fn draw(&mut self, bound: u64) -> u64 {
         self.draws = mix(self.draws);
         if bound == 0 { 0 } else { self.draws % bound }
     }
 
-    /// One of these.
+    /// Returns a random element of `from`.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {
         let place = self.draw(from.len() as u64);
         from.get(usize::try_from(place).ok()?).copied()
     }
 
-    /// A pause of less than this.
+    /// Sleeps for a random duration shorter than `below`.
     pub async fn rest(&mut self, below: Duration) {
         let millis = u64::try_from(below.as_millis()).unwrap_or(u64::MAX);
         let pause = Duration::from_millis(self.draw(millis));
         self.ground.clock.sleep(pause).await;
     }
 
-    /// The bucket that it works in.
+    /// Returns the workload's bucket.
     pub(super) fn bucket(&self) -> &'static str {
         self.ground.bucket
     }
 
-    /// What all clients share.
+    /// Returns the state that all clients share.
     #[must_use]
     pub fn ground(&self) -> &Arc<Ground> {
         &self.ground
     }
 
-    /// Stores a new object under a key; its write's number, and its ETag if it was told.
+    /// Stores a new object. Returns the write number and the outcome, which includes any ETag.
     pub async fn put(&mut self, at: Where<'_>, sizes: Sizes) -> (u64, Ended<Option<String>>) {
         let number = self.ground.next_write();
         let written = sizes.of(number);
@@ -108,7 +108,7 @@ impl Hand {
         (number, ended)
     }
 
-    /// Stores a new object under a key if there still is what a read found there.
+    /// Stores a new object if the key still has the value that an earlier read returned.
     pub async fn swap(
         &mut self,
         at: Where<'_>,
@@ -127,7 +127,7 @@ impl Hand {
         self.end(told, outcome, |told, etag| told.etag.clone_from(etag))
     }
 
-    /// Deletes the object under a key if it still is the one that a read found there.
+    /// Deletes an object if it still has the value that an earlier read returned.
     pub async fn remove(
         &mut self,
         at: Where<'_>,
@@ -142,7 +142,7 @@ impl Hand {
         Some(self.end(told, outcome, |_, ()| ()))
     }
 
-    /// Deletes the object under a key.
+    /// Deletes an object.
     pub async fn delete(&mut self, at: Where<'_>) -> Ended<()> {
         let told = self.operation("delete", at);
         self.invoke(&told);
@@ -151,8 +151,8 @@ impl Hand {
         self.end(told, outcome, |_, ()| ())
     }
 
-    /// Reads the object under a key: the number of the write that it holds, if it holds one.
-    /// `None` if it could not be read.
+    /// Reads an object and returns its write number and ETag, which are `None` if the key is
+    /// absent. Returns `None` if the read failed.
     pub async fn get(
         &mut self,
         at: Where<'_>,
@@ -189,7 +189,7 @@ impl Hand {
         }
     }
 
-    /// Writes a new value of a key; its write's number, and what was told.
+    /// Writes a new value to a key. Returns the write number and the outcome.
     pub async fn kv_put(&mut self, at: Where<'_>, context: Option<&str>) -> (u64, Ended<Told>) {
         let number = self.ground.next_write();
         let written = Sizes::Small.of(number);
@@ -208,7 +208,7 @@ impl Hand {
         (number, ended)
     }
 
-    /// Reads a key; `None` if it could not be read.
+    /// Reads a key. Returns `None` if the read failed.
     pub async fn kv_get(&mut self, at: Where<'_>, level: Option<&str>) -> Option<KvRead> {
         let mut told = self.operation("read", at);
         told.mode = level.map(str::to_owned);
@@ -237,7 +237,7 @@ impl Hand {
         }
     }
 
-    /// Deletes what a context covers of a key, or without one what is found there.
+    /// Deletes the values that `context` covers, or all values found if there is no context.
     pub async fn kv_delete(&mut self, at: Where<'_>, context: Option<&str>) -> Ended<Told> {
         let mut told = self.operation("delete", at);
         told.context = context.map(str::to_owned);
@@ -247,7 +247,7 @@ impl Hand {
         self.end(told, outcome, |told, answer| told.context.clone_from(&answer.context))
     }
 
-    /// Lists the keys of a bucket that begin with `at.key`. `None` if that did not succeed.
+    /// Lists the keys that start with `at.key`. Returns `None` if the listing failed.
     pub async fn list(&mut self, at: Where<'_>) -> Option<Vec<String>> {
         let mut told = self.operation("list", at);
         self.invoke(&told);
@@ -272,13 +272,13 @@ impl Hand {
         self.ground.violation(format!("through node {node}, {bucket}/{key} holds {what}"));
     }
 
-    /// The same, asked of any node.
+    /// Returns the same target with a randomly chosen node.
     pub(super) fn elsewhere<'a>(&mut self, at: Where<'a>) -> Where<'a> {
         let nodes = self.ground.nodes();
         Where { node: self.pick(&nodes).unwrap_or(at.node), ..at }
     }
 
-    /// What it is called in the history just now.
+    /// Returns the current process name in the history.
     pub(super) fn process(&self) -> String {
         self.process.to_string()
     }
@@ -303,7 +303,8 @@ impl Hand {
         self.ground.history().append(told, kind, error);
     }
 
-    /// Tells how a write ended. A process whose operation is in doubt does nothing more.
+    /// Records the completion of a write. After an indeterminate outcome, the client switches to a
+    /// new process number.
     pub(super) fn end<T>(
         &mut self,
         mut told: Operation,

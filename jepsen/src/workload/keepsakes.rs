@@ -1,6 +1,5 @@
-//! Objects that are written once, some before all faults and some during them, and read at the
-//! end through every node: what a disk lost or spoiled is found in them, however often other keys
-//! are written over.
+//! Write-once objects. They are written before and during the faults, and read through every node
+//! at the end. They reveal lost or corrupt data that overwrites would hide on other keys.
 
 use std::sync::Arc;
 
@@ -10,20 +9,20 @@ use super::ground::Ground;
 use super::hand::{Hand, Where};
 use crate::content::Sizes;
 
-/// Written before all faults.
+/// Number of objects written before the first fault.
 const FIRST: u64 = 48;
 
-/// Written in all.
+/// Maximum total number of objects.
 const MOST: u64 = 160;
 
-/// So many at a time.
+/// Number of concurrent writers for the initial objects.
 const WRITERS: usize = 6;
 
 fn key(number: u64) -> String {
     format!("once/{number:03}")
 }
 
-/// Writes the first of them.
+/// Writes the initial objects.
 pub(super) async fn write_first(ground: &Arc<Ground>, seed: u64) {
     let writers = (0..WRITERS).map(|_| {
         let mut hand = ground.hand(seed);
@@ -38,7 +37,7 @@ pub(super) async fn write_first(ground: &Arc<Ground>, seed: u64) {
     join_all(writers).await;
 }
 
-/// Writes another one, unless there are enough.
+/// Writes one more object unless the maximum is reached.
 pub(super) async fn write_one(hand: &mut Hand, node: usize) {
     if let Some(number) = hand.ground().next_keepsake(MOST) {
         write(hand, node, number).await;
@@ -49,7 +48,7 @@ async fn write(hand: &mut Hand, node: usize, number: u64) {
     hand.put(Where { node, bucket: hand.bucket(), key: &key(number) }, Sizes::Kept).await;
 }
 
-/// Reads all of them through this node, at the bucket's level and at another, if one is named.
+/// Reads all objects through `node` at the bucket's level, and also at level `other` if it is set.
 pub(super) async fn read_all(hand: &mut Hand, node: usize, other: Option<&str>) {
     for number in 0..hand.ground().keepsakes() {
         let at = Where { node, bucket: hand.bucket(), key: &key(number) };

@@ -1,5 +1,5 @@
-//! Few keys of the key-value API that have one value each. All clients read, write, create, replace and
-//! delete them; a context is what they build on: registers with compare-and-swap.
+//! The key-value register workload. All clients read, write, create, replace and delete a few
+//! single-value keys. The causal context serves as the compare-and-swap precondition.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -10,17 +10,18 @@ use crate::content::Sizes;
 use crate::history::Kind;
 use quorate::client::Base;
 
-/// Few, so that contexts are raced for.
+/// The number of keys is small so that conditional writes contend.
 const KEYS: u64 = 8;
 
-/// The only level that such keys have.
+/// The only consistency level of single-value keys.
 const LEVEL: &str = "strong";
 
 fn key(number: u64) -> String {
     format!("v{number}")
 }
 
-/// What a client knows to stand under a key: a write, and the context that names it; or nothing.
+/// The last value that a client observed: a write number and its context, or `None` if the key was
+/// absent.
 #[derive(Clone, Debug, Default)]
 struct Standing(Option<(u64, String)>);
 
@@ -42,11 +43,12 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
         35..48 => drop(hand.kv_put(at, None).await),
         48..78 => {
             let Some(found) = hand.read_strong(at).await else { return };
-            // What was read through one node is a condition for another.
+            // Use the context from one node as a precondition on another node.
             let at = hand.elsewhere(at);
             let Some(own) = hand.swap_strong(at, &found).await else { return };
             if hand.draw(2) == 0 {
-                // As who holds a lock keeps it: what the last write returned will do.
+                // Reuse the context of the last write, as a lock holder does when it renews its
+                // lock.
                 let at = hand.elsewhere(at);
                 hand.swap_strong(at, &own).await;
             }
@@ -69,7 +71,7 @@ pub(super) async fn read_all(hand: &mut Hand, node: usize) {
 }
 
 impl Hand {
-    /// Reads a key; `None` if it could not be read.
+    /// Reads a key. Returns `None` if the read failed.
     async fn read_strong(&mut self, at: Where<'_>) -> Option<Standing> {
         let mut told = self.operation("read", at);
         told.mode = Some(LEVEL.to_owned());
@@ -85,7 +87,7 @@ impl Hand {
         let number = match read.values.as_slice() {
             [] => Ok(None),
             [value] => Sizes::Small.recognise(value).map(Some),
-            several => Err(format!("{} values, where there is one", several.len())),
+            several => Err(format!("{} values instead of one", several.len())),
         };
         match number {
             Ok(number) => {
@@ -102,7 +104,8 @@ impl Hand {
         }
     }
 
-    /// Replaces what stands, or creates what does not; what stands then, if that succeeded.
+    /// Replaces the value `found`, or creates the key if it was absent. Returns the new value on
+    /// success.
     async fn swap_strong(&mut self, at: Where<'_>, found: &Standing) -> Option<Standing> {
         let number = self.ground().next_write();
         let written = Sizes::Small.of(number);
@@ -114,13 +117,13 @@ impl Hand {
         let place = (at.bucket, at.key);
         let outcome = client.kv_put(kv, place, written.bytes(), found.base()).await;
         match self.end(told, outcome, |told, answer| told.context.clone_from(&answer.context)) {
-            // Without a context nobody can build on it.
+            // Without a context, the write cannot serve as a precondition.
             Ended::Ok(answer) => Some(Standing(Some((number, answer.context?)))),
             Ended::Fail | Ended::Info => None,
         }
     }
 
-    /// Deletes what stands, if something does.
+    /// Deletes the value `found`, if there is one.
     async fn remove_strong(&mut self, at: Where<'_>, found: &Standing) {
         let Some((number, context)) = &found.0 else { return };
         let mut told = self.operation("cas", at);

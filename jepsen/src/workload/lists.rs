@@ -1,9 +1,11 @@
-//! New objects under keys of their own, few of them deleted again, and lists.
+//! The list workload. Clients write objects under new keys, delete a few of them, and list the
+//! bucket.
 
 use super::hand::{Hand, Where};
 use crate::content::Sizes;
 
-/// Lists show one of so many slices of all keys: a whole list would be the longer the later.
+/// Number of key prefixes. Each listing covers one prefix, because full listings would keep
+/// growing.
 const SLICES: u64 = 16;
 
 pub(super) async fn step(hand: &mut Hand, node: usize) {
@@ -26,7 +28,7 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
     }
 }
 
-/// Lists all through this node, and reads its share of what is there.
+/// Lists the whole bucket through `node` and reads this node's share of the objects.
 pub(super) async fn read_all(hand: &mut Hand, node: usize) {
     let at = Where { node, bucket: hand.bucket(), key: "" };
     let shown = hand.list(at).await.unwrap_or_default();

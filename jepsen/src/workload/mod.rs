@@ -1,4 +1,4 @@
-//! What clients do, and what must hold of what they saw.
+//! Workloads: the operations that clients perform during a run, and their final reads.
 
 mod buckets;
 mod counters;
@@ -26,32 +26,32 @@ use futures_util::future::join_all;
 pub use ground::{Ground, Tally};
 pub use hand::{Ended, Hand, KvRead, Where};
 
-/// A kind of load.
+/// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Workload {
-    /// Reads and writes of few objects in a `strict` bucket.
+    /// Reads and writes of a few objects in a `strict` bucket.
     Register,
-    /// Reads, writes, deletions, and replacements if unchanged of few objects in a `strong` bucket.
+    /// Reads, writes, deletes and compare-and-swaps of a few objects in a `strong` bucket.
     CasRegister,
     /// Races to create new objects in a `strong` bucket.
     Creators,
-    /// Objects of a `strong` bucket that are read and replaced by a greater number.
+    /// Counters in a `strong` bucket, incremented with a read and a conditional write.
     Counter,
-    /// The same with deletions.
+    /// The register workload with deletes.
     DeleteRecreate,
-    /// The same in an `eventual` bucket.
+    /// The register workload with deletes in an `eventual` (last-write-wins) bucket.
     Lww,
-    /// New objects, and lists.
+    /// Writes of new objects, and listings.
     List,
-    /// A set: each element is an object, a read lists them all.
+    /// Sets in which each element is an object and a read is a listing.
     Set,
-    /// Objects that are uploaded in parts.
+    /// Multipart uploads.
     Multipart,
-    /// Values side by side, through the key-value API.
+    /// Concurrent values (siblings) in the key-value API.
     Siblings,
-    /// Keys of the key-value API that have one value each.
+    /// Single-value keys in the key-value API.
     KvRegister,
-    /// Objects whose versions are kept, and deleted one by one.
+    /// Versioned objects whose versions are deleted individually.
     Versions,
 }
 
@@ -70,8 +70,8 @@ const NAMES: [(Workload, &str); 12] = [
     (Workload::Versions, "versions"),
 ];
 
-/// What Garage's tests call the same loads. Theirs differ in what is checked of them, and
-/// everything that can be is checked here.
+/// Aliases from Garage's Jepsen tests. Garage's variants differ only in their checkers, and this
+/// suite runs all applicable checkers.
 const OTHER_NAMES: [(Workload, &str); 4] = [
     (Workload::Register, "reg1"),
     (Workload::Register, "reg2"),
@@ -82,17 +82,18 @@ const OTHER_NAMES: [(Workload, &str); 4] = [
 /// The bucket of every run.
 pub const BUCKET: &str = "jepsen";
 
-/// A client rests for less than this between two steps.
+/// Upper limit of a client's random pause between two steps.
 const PAUSE: Duration = Duration::from_millis(30);
 
 impl Workload {
-    /// All of them.
+    /// Returns all workloads.
     #[must_use]
     pub fn all() -> Vec<Self> {
         NAMES.iter().map(|(workload, _)| *workload).collect()
     }
 
-    /// The level of its bucket, which says what it is held to.
+    /// Returns the consistency level of the workload's bucket, which determines the guarantees to
+    /// check.
     #[must_use]
     pub const fn level(self) -> &'static str {
         match self {
@@ -103,24 +104,25 @@ impl Workload {
         }
     }
 
-    /// Whether the keys of its bucket have one value each in the key-value API.
+    /// Returns whether the workload's bucket has single-value keys in the key-value API.
     #[must_use]
     pub const fn has_strong_keys(self) -> bool {
         matches!(self, Self::KvRegister)
     }
 
-    /// Whether its bucket keeps versions of objects.
+    /// Returns whether the workload's bucket is versioned.
     #[must_use]
     pub const fn keeps_versions(self) -> bool {
         matches!(self, Self::Versions)
     }
 
-    /// A level that asks all replicas, if its bucket has one: at `strong` rounds decide.
+    /// Returns the level that reads all replicas, or `None` for a `strong` bucket, which uses
+    /// Paxos.
     fn of_all_replicas(self) -> Option<&'static str> {
         (self.level() != "strong").then_some("all")
     }
 
-    /// How many copies of a write are on stable storage when it is acknowledged.
+    /// Returns the number of replicas that have durably stored a write when it is acknowledged.
     #[must_use]
     pub const fn copies(self) -> usize {
         match self {
@@ -129,25 +131,25 @@ impl Workload {
         }
     }
 
-    /// Whether it has objects beside its own that are written once: its history is one of
-    /// registers.
+    /// Returns whether the workload also stores write-once objects. This requires a register
+    /// history.
     const fn has_keepsakes(self) -> bool {
         !matches!(self, Self::Set | Self::Siblings | Self::Counter | Self::Versions)
     }
 
-    /// Writes what is there before all faults.
+    /// Writes the initial data before any fault starts.
     pub async fn prepare(self, ground: &Arc<Ground>, seed: u64) {
         if self.has_keepsakes() {
             keepsakes::write_first(ground, seed).await;
         }
     }
 
-    /// One client's work until all are asked to stop.
+    /// Runs one client until the workload is stopped.
     pub async fn work(self, mut hand: Hand) {
         while !hand.ground().is_stopping() {
             let nodes = hand.ground().nodes();
             let Some(node) = hand.pick(&nodes) else {
-                // It has nobody to ask for a while.
+                // No node is currently a valid target.
                 hand.rest(PAUSE).await;
                 continue;
             };
@@ -172,7 +174,8 @@ impl Workload {
         }
     }
 
-    /// Reads everything through every node, once faults are over and replicas have converged.
+    /// Performs the final reads through every node, after faults have ended and replicas have
+    /// converged.
     pub async fn read_finally(self, ground: &Arc<Ground>, seed: u64) {
         let readers = ground.nodes().into_iter().map(|node| async move {
             let mut hand = ground.hand(seed);
@@ -217,7 +220,7 @@ impl FromStr for Workload {
             Some((workload, _)) => Ok(*workload),
             None => {
                 let known: Vec<&str> = NAMES.iter().map(|(_, name)| *name).collect();
-                bail!("'{text}' is no workload: use {}", known.join(", "))
+                bail!("unknown workload '{text}'; use one of {}", known.join(", "))
             }
         }
     }

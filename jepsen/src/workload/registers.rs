@@ -1,19 +1,19 @@
-//! Reads, writes and deletions of few objects by all clients.
+//! The register workload. All clients read, write and delete a few objects.
 //!
-//! A deletion in doubt may take effect at any later time, so it would explain every loss of its key from
-//! then on. Clients leave such a key for a new one.
+//! An indeterminate delete may take effect at any later time, so it would mask every later loss of
+//! its key. Clients therefore switch to a new key after such a delete.
 
 use super::hand::{Ended, Hand, Where};
 use crate::content::Sizes;
 
-/// Few, so that each is written often and at the same time by several.
+/// The number of keys is small so that writes are frequent and concurrent.
 const KEYS: u64 = 8;
 
 fn key(number: u64, life: u64) -> String {
     format!("r{number}-{life}")
 }
 
-/// One operation; so many of a hundred are deletions.
+/// Performs one operation. `deletions` is the percentage of deletes.
 pub(super) async fn step(hand: &mut Hand, node: usize, deletions: u64) {
     let number = hand.draw(KEYS);
     let life = hand.ground().life(number);
@@ -36,7 +36,7 @@ pub(super) async fn read_all(hand: &mut Hand, node: usize) {
         for life in 0..=hand.ground().life(number) {
             let key = key(number, life);
             let at = Where { node, bucket: hand.bucket(), key: &key };
-            // At one replica, the nearest, and at all of them.
+            // Read at the bucket's level, and then from all replicas.
             hand.get(at, Sizes::Mixed, None).await;
             hand.get(at, Sizes::Mixed, Some("all")).await;
         }
@@ -60,7 +60,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_key_whose_deletion_is_in_doubt_is_left_for_a_new_one() {
-        // It takes connections, and answers nobody.
+        // This listener accepts connections but never responds.
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut places = Place::on_loopback(Path::new("/nowhere"), 1).unwrap();
         places[0].s3 = silent.local_addr().unwrap();
@@ -76,7 +76,7 @@ mod tests {
 
         let given_up: u64 = (0..KEYS).map(|number| ground.life(number)).sum();
         assert!((5..=40).contains(&given_up), "{given_up}");
-        // Two clients may have had the same doubts.
+        // Two clients may retire the same generation.
         let life = ground.life(0);
         ground.give_up(0, life);
         ground.give_up(0, life);

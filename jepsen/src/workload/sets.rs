@@ -1,5 +1,4 @@
-//! A set in a bucket: to add an element is to store an object under a key of its own, to read
-//! the set is to list the bucket.
+//! The set workload. An add stores an object under a new key, and a read lists the set's prefix.
 
 use serde_json::json;
 
@@ -8,7 +7,7 @@ use crate::client::Outcome;
 use crate::content::Sizes;
 use crate::history::Kind;
 
-/// Elements are spread over so many sets: a whole list would be the longer the later.
+/// Number of sets. Spreading the elements limits the length of each listing.
 const SETS: u64 = 8;
 
 impl Hand {

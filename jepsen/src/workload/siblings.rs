@@ -1,11 +1,11 @@
-//! Values side by side: writes that replace what was read, blind ones, and deletions of what was
-//! read.
+//! The siblings workload. Clients perform read-modify-writes, blind writes, and deletes with a
+//! context.
 
 use super::hand::{Hand, Where};
 
 const KEYS: u64 = 8;
 
-/// A writer that finds so many values makes one of them; more than 16 are refused.
+/// A writer that reads this many siblings merges them. The store rejects more than 16.
 const MANY: usize = 6;
 
 fn key(number: u64) -> String {

@@ -1,10 +1,10 @@
-//! Few objects of a strong bucket that all clients read, write, create, replace if unchanged and
-//! delete: registers with compare-and-swap.
+//! The compare-and-swap register workload. All clients read, write, create, conditionally replace
+//! and delete a few objects in a `strong` bucket.
 
 use super::hand::{Hand, Where};
 use crate::content::Sizes;
 
-/// Few, so that most conditions are raced for.
+/// The number of keys is small so that most conditional writes contend.
 const KEYS: u64 = 5;
 
 fn key(number: u64) -> String {
@@ -19,7 +19,7 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
         35..48 => drop(hand.put(at, Sizes::Kept).await),
         48..78 => {
             let Some(found) = hand.get(at, Sizes::Kept, None).await else { return };
-            // What was read through one node is a condition for another.
+            // Use the ETag from one node as a precondition on another node.
             let nodes = hand.ground().nodes();
             let node = hand.pick(&nodes).unwrap_or(node);
             hand.swap(Where { node, ..at }, Sizes::Kept, &found).await;

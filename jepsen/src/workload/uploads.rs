@@ -1,5 +1,5 @@
-//! Objects of few keys that are uploaded in parts, completed by one client or by two at once,
-//! given up, or written as a whole.
+//! The multipart workload. Clients upload a few keys in parts, and then complete the upload once or
+//! twice, or abort it. Some writes are plain PUTs.
 
 use super::hand::{Ended, Hand, Where};
 use crate::content::{PART_BYTES, Sizes};
@@ -34,7 +34,7 @@ impl Hand {
         }
     }
 
-    /// Each request goes through a node of its own.
+    /// Performs a multipart upload, sending each request to a random node.
     async fn upload(&mut self, at: Where<'_>) {
         let client = self.ground().client.clone();
         let path = at.path();
@@ -67,7 +67,8 @@ impl Hand {
         told.value = number.into();
         told.bytes = Some(body.len());
         let ended = self.complete(told, at, (&upload, &etags)).await;
-        // As a client does that had no answer, or did not believe it. It must change nothing.
+        // Repeat the completion, as a client does after a lost response. The repetition must change
+        // nothing.
         if !matches!(ended, Ended::Fail) && self.draw(4) == 0 {
             let told = self.operation("mpu-complete-again", at);
             let again = self.complete(told, at, (&upload, &etags)).await;
@@ -75,7 +76,9 @@ impl Hand {
                 && one != other
             {
                 let ground = self.ground();
-                ground.violation(format!("{upload} was completed as {one:?} and as {other:?}"));
+                ground.violation(format!(
+                    "upload {upload} was completed with two different ETags: {one:?} and {other:?}"
+                ));
             }
         }
     }

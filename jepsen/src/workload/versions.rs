@@ -1,5 +1,5 @@
-//! Objects of a bucket that keeps versions: written over, hidden by delete markers, and deleted version
-//! by version, current ones above all.
+//! The versions workload. Clients overwrite objects in a versioned bucket, create delete markers,
+//! and delete individual versions, especially current versions.
 
 use serde_json::json;
 
@@ -8,7 +8,8 @@ use crate::client::Outcome;
 use crate::content::Sizes;
 use crate::history::Kind;
 
-/// More than clients: each write of a key makes room for the next one first.
+/// There are more keys than clients, because each write of a key must first archive the current
+/// version.
 const KEYS: u64 = 16;
 
 fn key(number: u64) -> String {
@@ -22,7 +23,7 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
         0..25 => hand.read_current(at).await,
         25..35 => {
             let marker = hand.hide(at).await;
-            // Without its delete marker an object is back.
+            // Removing the delete marker restores the object.
             if let Some(marker) = marker.filter(|_| hand.draw(2) == 0) {
                 let at = hand.elsewhere(at);
                 hand.delete_version(at, &marker).await;
@@ -45,8 +46,8 @@ pub(super) async fn step(hand: &mut Hand, node: usize) {
     }
 }
 
-/// Lists the versions of each key, reads the key, and lists them again: if both lists are alike, the read
-/// was of that state.
+/// Lists the versions of each key, reads the key, and lists the versions again. If both listings
+/// are equal, the read must match them.
 pub(super) async fn read_all(hand: &mut Hand, node: usize) {
     for number in 0..KEYS {
         let key = key(number);
@@ -58,7 +59,7 @@ pub(super) async fn read_all(hand: &mut Hand, node: usize) {
 }
 
 impl Hand {
-    /// Stores an object; the id of its version.
+    /// Stores an object and returns its version ID.
     async fn put_version(&mut self, at: Where<'_>) -> Option<String> {
         let number = self.ground().next_write();
         let written = Sizes::Kept.of(number);
@@ -74,7 +75,7 @@ impl Hand {
         }
     }
 
-    /// Puts a delete marker on top of a key's versions; its id.
+    /// Creates a delete marker and returns its version ID.
     async fn hide(&mut self, at: Where<'_>) -> Option<String> {
         let told = self.operation("delete", at);
         self.invoke(&told);
