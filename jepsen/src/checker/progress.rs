@@ -68,7 +68,7 @@ pub fn faults(entries: &[Entry]) -> Vec<Fault> {
 /// A node that lost its data directory creates a new voter configuration to regain its vote, some
 /// time after it restarts. A write in flight at that moment may have reached only this node, so its
 /// outcome is indeterminate.
-const RE_ENTRY: &str = "votes in a later electorate";
+const RE_ENTRY: [&str; 2] = ["votes in a newer voter configuration", "votes in a later electorate"];
 
 /// Returns the final members if the history records them. Other nodes do not have to serve
 /// requests.
@@ -102,7 +102,7 @@ pub fn check(entries: &[Entry], within: Duration) -> anyhow::Result<Verdict> {
             *served.entry(call.begin.node.unwrap_or(0)).or_default() += 1;
         } else {
             let error = call.end.and_then(|end| end.error.as_deref()).unwrap_or("no response");
-            if error.contains(RE_ENTRY) {
+            if RE_ENTRY.iter().any(|text| error.contains(text)) {
                 overtaken += 1;
                 continue;
             }

@@ -27,7 +27,8 @@ const CANCELLED_WITHIN_MS: u64 = 3_000;
 
 /// The plan warnings for a node that is removed while it is down, from current and from older
 /// binaries. The node name precedes the text.
-const GIVEN_UP: &str = " is down: what it alone had is lost";
+const GIVEN_UP: [&str; 2] =
+    [" is down; the plan will not wait for it", " is down: what it alone had is lost"];
 
 /// A membership change for the operator to perform.
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +111,10 @@ impl Errand {
     /// Rejects a plan that would abandon a node that another fault has taken down temporarily. For
     /// `Kind::Lose`, also rejects the plan until the lost node is detected as down.
     fn check(&self, plan: &PlanReport) -> Result<(), String> {
-        let given_up = plan.warnings.iter().filter_map(|line| line.split_once(GIVEN_UP));
+        let given_up = plan
+            .warnings
+            .iter()
+            .filter_map(|line| GIVEN_UP.iter().find_map(|text| line.split_once(*text)));
         let given_up: Vec<&str> = given_up.map(|(name, _)| name).collect();
         let gone = self.gone.map(name_of);
         match given_up.iter().find(|name| gone.as_deref() != Some(**name)) {
@@ -296,7 +300,7 @@ mod tests {
         };
         let errand =
             |kind| Errand { kind, gone: Some(2), seed: 1, until: Monotonic(Duration::ZERO) };
-        let two = "n2 is down: what it alone had is lost, and nothing is awaited of it";
+        let two = "n2 is down; the plan will not wait for it";
         let four = "n4 is down: what it alone had is lost, and nothing is awaited of it";
 
         assert!(errand(Kind::Lose).check(&plan(&[two])).is_ok());
