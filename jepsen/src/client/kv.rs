@@ -15,7 +15,7 @@ use crate::history::{CONDITION, RACE};
 /// The request and response header that carries a causal context.
 const CONTEXT: &str = "x-quorate-context";
 
-/// Error texts for a write to a strong key that repeatedly lost races with other writes. The
+/// Error text of a write to a strong key that repeatedly lost races with other writes. The
 /// precondition was not evaluated, and nothing was changed.
 const OVERTAKEN: &str = "always ahead";
 
