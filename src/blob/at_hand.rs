@@ -5,22 +5,25 @@
 //! finds out why.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, stream};
 
 use crate::store::InMemory;
 
-use super::reader::{Placed, Progress};
-use super::service::{BlobError, Blobs, SHARE};
+use super::context::BlobContext;
+use super::error::BlobError;
+use super::extent::SHARE;
+use super::sink::{Placed, Progress};
 
 /// Others may have the thread after so many chunks: who gathers a range never waits.
 const TURN_CHUNKS: u64 = 4;
 
 /// A download, as far as it has come.
 struct AtHand {
-    blobs: Blobs,
+    context: Arc<BlobContext>,
     extents: Vec<Placed>,
     /// The bytes that are still to come.
     range: Range<u64>,
@@ -53,7 +56,7 @@ impl AtHand {
                 // A fragment is not the extent's bytes.
                 let copied = extent.code.is_none().then_some(extent.id)?;
                 let inside = self.range.start - self.start..self.range.end.min(end) - self.start;
-                let in_memory = self.blobs.segments.in_memory(copied, SHARE)?;
+                let in_memory = self.context.segments.in_memory(copied, SHARE)?;
                 return Some((in_memory, Progress::new(extent, inside)));
             }
             (self.place, self.start) = (self.place + 1, end);
@@ -62,30 +65,26 @@ impl AtHand {
     }
 }
 
-impl Blobs {
-    /// The bytes of `range` of a body that consists of `extents`, each of which has `n` owners.
-    pub(super) fn read_placed(
-        &self,
-        extents: Vec<Placed>,
-        n: usize,
-        range: Range<u64>,
-    ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let blobs = self.clone();
-        let at_hand =
-            AtHand { blobs, extents, range, place: 0, start: 0, reading: None, chunks_read: 0 };
-        let parts = stream::unfold(Some(at_hand), move |at_hand| async move {
-            let mut at_hand = at_hand.filter(|at_hand| !at_hand.range.is_empty())?;
-            if at_hand.chunks_read > 0 && at_hand.chunks_read.is_multiple_of(TURN_CHUNKS) {
-                tokio::task::yield_now().await;
-            }
-            Some(match at_hand.next() {
-                Some(bytes) => (stream::iter([Ok(bytes)]).left_stream(), Some(at_hand)),
-                None => {
-                    let AtHand { blobs, extents, range, .. } = at_hand;
-                    (blobs.read_ahead(extents, n, range).right_stream(), None)
-                }
-            })
-        });
-        parts.flatten().boxed()
-    }
+/// Streams `range` of a body from the page cache. At the first miss, `fallback` is called to read the rest.
+pub(super) fn read_cached(
+    context: Arc<BlobContext>,
+    extents: Vec<Placed>,
+    range: Range<u64>,
+    fallback: impl FnOnce(Vec<Placed>, Range<u64>) -> BoxStream<'static, Result<Bytes, BlobError>>
+    + Send
+    + 'static,
+) -> BoxStream<'static, Result<Bytes, BlobError>> {
+    let at_hand =
+        AtHand { context, extents, range, place: 0, start: 0, reading: None, chunks_read: 0 };
+    let parts = stream::unfold(Some((at_hand, fallback)), |state| async move {
+        let (mut at_hand, fallback) = state.filter(|(at_hand, _)| !at_hand.range.is_empty())?;
+        if at_hand.chunks_read > 0 && at_hand.chunks_read.is_multiple_of(TURN_CHUNKS) {
+            tokio::task::yield_now().await;
+        }
+        Some(match at_hand.next() {
+            Some(bytes) => (stream::iter([Ok(bytes)]).left_stream(), Some((at_hand, fallback))),
+            None => (fallback(at_hand.extents, at_hand.range).right_stream(), None),
+        })
+    });
+    parts.flatten().boxed()
 }

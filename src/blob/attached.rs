@@ -3,11 +3,13 @@
 //! They are spread as records are ([`Spreading`]). At strict levels an owner that is away, refuses, or is silent is
 //! done without while enough are left. An owner that lacks a body is told of it by repair, soon.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
 
 use crate::codec::{Crc32c, encode_format, encode_message};
 use crate::env::deadline_in;
@@ -16,17 +18,18 @@ use crate::net::Message;
 use crate::replication::{Answered, Cargo, Spreading, WriteAnswer};
 use crate::types::{ExtentId, NodeId};
 
-use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes};
-use super::lane::{LaneError, STALL_MAX, lane_result};
-use super::service::{BLOB_SERVICE, BlobError, Blobs, SHARE, too_few};
-use super::wire::BlobRequest;
+use super::context::BlobContext;
+use super::error::BlobError;
+use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, SHARE};
+use super::lane::{LaneError, lane_result, too_few};
+use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long an owner may be silent before somebody stands in for it.
 const SILENT_MAX: Duration = Duration::from_millis(500);
 
 /// One body that is brought to its owners.
 struct SmallBody {
-    blobs: Blobs,
+    context: Arc<BlobContext>,
     id: ExtentId,
     bytes: NewBytes,
     body: Bytes,
@@ -44,20 +47,20 @@ impl Cargo for SmallBody {
         instead_of: Option<NodeId>,
     ) -> BoxFuture<'static, Answered<LaneError>> {
         let (length, routing) = (self.body.len() as u64, &self.bytes.object.routing);
-        let record = self.blobs.record(length, routing, &self.bytes);
+        let record = self.context.record(length, routing, &self.bytes);
         let record = encode_format(&ExtentRecord { hinted_for: instead_of, ..record });
-        let (blobs, extent, body) = (self.blobs.clone(), self.id, self.body.clone());
+        let (context, extent, body) = (Arc::clone(&self.context), self.id, self.body.clone());
         let checksums = self.checksums.clone();
         async move {
             let kept = match record {
                 Err(error) => Err(LaneError::Failed(error.to_string())),
-                Ok(record) if node == blobs.me() => {
-                    blobs.keep_whole(extent, &checksums, &body, record.into()).await
+                Ok(record) if node == context.me() => {
+                    keep_whole(&context, extent, &checksums, &body, record.into()).await
                 }
                 Ok(record) => {
                     let record = record.into();
                     let request = BlobRequest::PutWhole { extent, checksums, record };
-                    blobs.send_whole(node, request, body).await
+                    send_whole(&context, node, request, body).await
                 }
             };
             let answer = match &kept {
@@ -72,63 +75,66 @@ impl Cargo for SmallBody {
     }
 }
 
-impl Blobs {
-    /// Writes a small body to the owners of its object.
-    ///
-    /// # Errors
-    /// [`BlobError`] if fewer of them took it than the level asks for.
-    pub async fn put_attached(&self, bytes: NewBytes, body: Bytes) -> Result<ExtentRef, BlobError> {
-        let plan = self.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
-        let id = ExtentId::from_bytes(self.coordinator.site().entropy.next_id());
-        let length = body.len() as u64;
-        let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
-        let body = SmallBody { blobs: self.clone(), id, bytes, body, checksums };
-        let mut spreading = Spreading::begin(&self.coordinator, &plan, body, SILENT_MAX);
-        if !is_planted(Mutation::HeadBeforeBytes) && !spreading.reached().await {
-            let refused = spreading.refused();
-            let errors = refused.answers.into_iter().filter_map(|told| told.remark).collect();
-            return Err(too_few(&plan, plan.writes(), errors));
-        }
-        // Each late owner's message holds the whole body.
-        spreading.go_on_behind(&self.late);
-        Ok(ExtentRef { id, length, code: None })
+/// Writes a small body to the owners of its object.
+///
+/// # Errors
+/// [`BlobError`] if fewer of them took it than the level asks for.
+pub(super) async fn put_attached(
+    context: &Arc<BlobContext>,
+    late: &Arc<Semaphore>,
+    bytes: NewBytes,
+    body: Bytes,
+) -> Result<ExtentRef, BlobError> {
+    let plan = context.plan_at(&bytes.object.routing, bytes.n, bytes.level)?;
+    let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
+    let length = body.len() as u64;
+    let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
+    let body = SmallBody { context: Arc::clone(context), id, bytes, body, checksums };
+    let mut spreading = Spreading::begin(&context.coordinator, &plan, body, SILENT_MAX);
+    if !is_planted(Mutation::HeadBeforeBytes) && !spreading.reached().await {
+        let refused = spreading.refused();
+        let errors = refused.answers.into_iter().filter_map(|told| told.remark).collect();
+        return Err(too_few(&plan, plan.writes(), errors));
     }
+    // Each late owner's message holds the whole body.
+    spreading.go_on_behind(late);
+    Ok(ExtentRef { id, length, code: None })
+}
 
-    pub(super) async fn keep_whole(
-        &self,
-        extent: ExtentId,
-        checksums: &[Crc32c],
-        body: &Bytes,
-        record: Bytes,
-    ) -> Result<(), LaneError> {
-        let chunks: Vec<(Crc32c, Bytes)> = checksums
-            .iter()
-            .enumerate()
-            .map(|(index, crc)| {
-                let start = index * CHUNK_BYTES;
-                (*crc, body.slice(start..body.len().min(start + CHUNK_BYTES)))
-            })
-            .collect();
-        Ok(self.segments.put_whole(extent, SHARE, chunks, record).await?)
-    }
+pub(super) async fn keep_whole(
+    context: &BlobContext,
+    extent: ExtentId,
+    checksums: &[Crc32c],
+    body: &Bytes,
+    record: Bytes,
+) -> Result<(), LaneError> {
+    let chunks: Vec<(Crc32c, Bytes)> = checksums
+        .iter()
+        .enumerate()
+        .map(|(index, crc)| {
+            let start = index * CHUNK_BYTES;
+            (*crc, body.slice(start..body.len().min(start + CHUNK_BYTES)))
+        })
+        .collect();
+    Ok(context.segments.put_whole(extent, SHARE, chunks, record).await?)
+}
 
-    async fn send_whole(
-        &self,
-        node: NodeId,
-        request: BlobRequest,
-        body: Bytes,
-    ) -> Result<(), LaneError> {
-        let failed = |reason: String| LaneError::Failed(reason);
-        let header = encode_message(&request).map_err(|error| failed(error.to_string()))?;
-        let site = self.coordinator.site();
-        let deadline = deadline_in(&*site.clock, STALL_MAX * 2);
-        let message = Message { body: header.into(), attachment: body };
-        let answer = self
-            .coordinator
-            .transport()
-            .call(node, BLOB_SERVICE, message, deadline)
-            .await
-            .map_err(|error| failed(error.to_string()))?;
-        lane_result(&answer.body)
-    }
+async fn send_whole(
+    context: &BlobContext,
+    node: NodeId,
+    request: BlobRequest,
+    body: Bytes,
+) -> Result<(), LaneError> {
+    let failed = |reason: String| LaneError::Failed(reason);
+    let header = encode_message(&request).map_err(|error| failed(error.to_string()))?;
+    let site = context.coordinator.site();
+    let deadline = deadline_in(&*site.clock, STALL_MAX * 2);
+    let message = Message { body: header.into(), attachment: body };
+    let answer = context
+        .coordinator
+        .transport()
+        .call(node, BLOB_SERVICE, message, deadline)
+        .await
+        .map_err(|error| failed(error.to_string()))?;
+    lane_result(&answer.body)
 }

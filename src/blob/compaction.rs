@@ -6,6 +6,7 @@
 //! - *The disk is nearly full.* Segments with fewer dead bytes are worth it then.
 //! - *A chunk that should be moved is damaged.* Its segment stays, and the extent is fetched anew.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -13,7 +14,8 @@ use futures_util::FutureExt;
 use crate::env::{Next, Step, Worker, blocking};
 use crate::store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
 
-use super::service::Blobs;
+use super::context::BlobContext;
+use super::registrar::ExtentRegistrar;
 
 /// Between two looks when nothing is worth it.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
@@ -30,21 +32,31 @@ const URGENT_PERCENT: u64 = 50;
 /// Dead bytes of a segment then, in percent.
 const DEAD_PERCENT_TIGHT: u8 = 15;
 
-impl Blobs {
+/// Schedules compaction of this node's segment logs.
+pub(super) struct Compactor {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+}
+
+impl Compactor {
+    pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
+        Self { context: Arc::clone(context), registrar: registrar.clone() }
+    }
+
     /// Compacts what is worth it.
-    pub(super) fn compactor(&self) -> Worker {
-        let step: Step<Self> = |blobs| blobs.compact_next().boxed();
-        Worker::new("compaction", Next::now(), self.clone(), step)
+    pub(super) fn worker(self) -> Worker {
+        let step: Step<Self> = |compactor| compactor.compact_next().boxed();
+        Worker::new("compaction", Next::now(), self, step)
     }
 
     /// Does one step on each disk.
     async fn compact_next(&self) -> Option<Next> {
         let (mut pause, mut outcome) = (LOOK_AGAIN, Ok(()));
-        for log in self.segments.logs() {
+        for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
                 Ok(wanted) => pause = pause.min(wanted),
                 // The other disks go on.
-                Err(_) if self.segments.are_several() && log.stopped().is_some() => {}
+                Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
                 Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
                     tracing::error!(%error, "no compaction any more");
                     return None;
@@ -62,33 +74,35 @@ impl Blobs {
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
-        if used >= TIGHT_PERCENT || (used >= URGENT_PERCENT && self.segments.is_reclaim_urgent()) {
+        if used >= TIGHT_PERCENT
+            || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
+        {
             limits.dead_percent_min = DEAD_PERCENT_TIGHT;
         }
         let report = log.compact(limits).await?;
         for (extent, _) in &report.damaged {
-            self.doubt(*extent);
+            self.registrar.doubt(*extent);
         }
         match report.step {
             CompactionStep::Idle | CompactionStep::Kept => Ok(LOOK_AGAIN),
             CompactionStep::Copied | CompactionStep::Removed => {
                 tracing::info!(?report, "segments are compacted");
-                Ok(self.pause_after(report.copied_bytes, BYTES_PER_SECOND))
+                Ok(self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND))
             }
         }
     }
+}
 
-    /// How much is used of the disks together, or of what the node may hold if that is more, in percent.
-    ///
-    /// # Errors
-    /// If the system does not tell.
-    pub async fn used_percent(&self) -> Result<u64, StoreError> {
-        let segments = self.segments.clone();
-        let space = blocking(&self.coordinator.site().tasks, move || segments.space()).await;
-        let of_disks = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
-        let limited = self.segments.capacity_use();
-        Ok(of_disks.max(limited.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))
-    }
+/// How much is used of the disks together, or of what the node may hold if that is more, in percent.
+///
+/// # Errors
+/// If the system does not tell.
+pub(super) async fn node_used_percent(context: &BlobContext) -> Result<u64, StoreError> {
+    let segments = context.segments.clone();
+    let space = blocking(&context.coordinator.site().tasks, move || segments.space()).await;
+    let of_disks = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
+    let limited = context.segments.capacity_use();
+    Ok(of_disks.max(limited.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))
 }
 
 fn used_percent(space: DiskSpace) -> u64 {

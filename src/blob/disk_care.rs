@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -28,8 +28,9 @@ use crate::replication::ReplicationError;
 use crate::store::{DiskToEmpty, Family, HeldExtent, StoreError};
 use crate::types::{DiskId, ExtentId};
 
-use super::extent::ExtentRecord;
-use super::service::{Blobs, SHARE};
+use super::context::BlobContext;
+use super::extent::{ExtentRecord, SHARE};
+use super::registrar::ExtentRegistrar;
 use super::wanted::record_key;
 
 static MOVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
@@ -73,12 +74,23 @@ struct Pass {
 
 type Passes = BTreeMap<DiskToEmpty, Pass>;
 
-impl Blobs {
+/// Detects failed disks, and drains disks that are offline or retiring.
+#[derive(Clone)]
+pub(super) struct DiskRecovery {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+}
+
+impl DiskRecovery {
+    pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
+        Self { context: Arc::clone(context), registrar: registrar.clone() }
+    }
+
     /// Probes the disks, and empties those that are out or retire.
-    pub(super) fn disk_carers(&self) -> [Worker; 2] {
-        let probing: Step<Self> = |blobs| blobs.probe_disks().map(Some).boxed();
+    pub(super) fn workers(&self) -> [Worker; 2] {
+        let probing: Step<Self> = |recovery| recovery.probe_disks().map(Some).boxed();
         let emptying: Step<(Self, Passes)> =
-            |(blobs, passes)| blobs.empty_disks(passes).map(Some).boxed();
+            |(recovery, passes)| recovery.empty_disks(passes).map(Some).boxed();
         [
             Worker::new("disk probe", Next::now(), self.clone(), probing),
             Worker::new("disk emptying", Next::now(), (self.clone(), Passes::new()), emptying)
@@ -87,39 +99,43 @@ impl Blobs {
     }
 
     async fn probe_disks(&self) -> Next {
-        join_all(self.segments.to_probe().into_iter().map(|disk| self.probe_disk(disk))).await;
-        Next::called(&self.segments.troubled()).within(PROBE_EVERY).gathering(PROBE_PAUSE_MIN)
+        join_all(self.context.segments.to_probe().into_iter().map(|disk| self.probe_disk(disk)))
+            .await;
+        Next::called(&self.context.segments.troubled())
+            .within(PROBE_EVERY)
+            .gathering(PROBE_PAUSE_MIN)
     }
 
     async fn probe_disk(&self, disk: DiskId) {
-        let (clock, mut probing) = (self.clock(), pin!(self.segments.probe(disk)));
+        let (clock, mut probing) = (self.context.clock(), pin!(self.context.segments.probe(disk)));
         for _ in 0..PROBE_SECONDS_MAX {
             let deadline = deadline_in(&*clock, Duration::from_secs(1));
             if timeout_at(&*clock, deadline, &mut probing).await.is_some() {
                 return;
             }
         }
-        self.segments.fail(disk, format!("it has not answered for {PROBE_SECONDS_MAX} s"));
+        self.context.segments.fail(disk, format!("it has not answered for {PROBE_SECONDS_MAX} s"));
     }
 
     /// Does a little for each disk, so that a long move keeps no failed disk waiting.
     async fn empty_disks(&self, passes: &mut Passes) -> Next {
-        let disks = self.segments.to_empty();
+        let disks = self.context.segments.to_empty();
         passes.retain(|disk, _| disks.contains(disk));
         let is_flagged = |disk| passes.get(disk).is_some_and(|pass| pass.is_flagged);
         let unflagged = disks.iter().filter(|disk| disk.is_out && !is_flagged(disk)).count();
-        let noted = self.segments.note_unflagged(unflagged).await;
+        let noted = self.context.segments.note_unflagged(unflagged).await;
         let (mut pause, mut outcome) = (LOOK_AGAIN, noted.map_err(ReplicationError::from));
         for disk in disks {
             let pass = passes.entry(disk).or_default();
-            if pass.due.is_some_and(|due| due > self.clock().monotonic()) {
+            if pass.due.is_some_and(|due| due > self.context.clock().monotonic()) {
                 continue;
             }
             match self.go_on(disk, pass).await {
                 Ok(wanted) => pause = pause.min(wanted),
                 Err(error) => {
                     tracing::warn!(disk = %disk.disk, %error, "a disk is not emptied for now");
-                    pass.due = Some(deadline_in(&*self.clock(), LOOK_AGAIN * PAUSES_PER_COUNT));
+                    pass.due =
+                        Some(deadline_in(&*self.context.clock(), LOOK_AGAIN * PAUSES_PER_COUNT));
                     outcome = Err(error);
                 }
             }
@@ -132,13 +148,15 @@ impl Blobs {
         let after = pass.after.map(|extent| (extent, SHARE));
         let page = match (pass.is_flagged, of.is_out) {
             (true, _) => Vec::new(),
-            (false, true) => self.segments.held_on(of.disk, after, FLAGGED_AT_ONCE).await?,
-            (false, false) => few(self.segments.held_on(of.disk, after, MOVED_AT_ONCE).await?),
+            (false, true) => self.context.segments.held_on(of.disk, after, FLAGGED_AT_ONCE).await?,
+            (false, false) => {
+                few(self.context.segments.held_on(of.disk, after, MOVED_AT_ONCE).await?)
+            }
         };
         let Some(last) = page.last().map(|held| held.extent) else {
-            let clock = self.clock();
+            let clock = self.context.clock();
             let begun = clock.monotonic();
-            self.segments.settle(of.disk).await?;
+            self.context.segments.settle(of.disk).await?;
             let pause = LOOK_AGAIN.max(clock.monotonic().since(begun) * PAUSES_PER_COUNT);
             *pass =
                 Pass { after: None, is_flagged: of.is_out, due: Some(deadline_in(&*clock, pause)) };
@@ -147,10 +165,14 @@ impl Blobs {
         let moved = join_all(page.iter().map(|held| self.take_off_or_pass(held.extent, of))).await;
         let bytes = moved.into_iter().sum::<Result<u64, _>>()?;
         pass.after = Some(last);
-        Ok(if of.is_out { Duration::ZERO } else { self.pause_after(bytes, BYTES_PER_SECOND) })
+        Ok(if of.is_out {
+            Duration::ZERO
+        } else {
+            self.context.pause_after(bytes, BYTES_PER_SECOND)
+        })
     }
 
-    /// As [`Blobs::take_off`], but what is wrong with one extent alone keeps no other waiting.
+    /// As [`Self::take_off`], but what is wrong with one extent alone keeps no other waiting.
     async fn take_off_or_pass(
         &self,
         extent: ExtentId,
@@ -167,25 +189,25 @@ impl Blobs {
 
     /// Moves an extent to another disk, or has it fetched; tells how many bytes were moved.
     async fn take_off(&self, extent: ExtentId, of: DiskToEmpty) -> Result<u64, ReplicationError> {
-        let Some(record) = self.sealed_record(extent)? else {
+        let Some(record) = self.context.sealed_record(extent)? else {
             // What a crash left of an upload. If a row wants it, that is flagged already.
-            self.segments.forget_unsealed(extent, SHARE).await?;
+            self.context.segments.forget_unsealed(extent, SHARE).await?;
             return Ok(0);
         };
         if of.is_out {
             probe::sometimes("an extent of a disk that is out is flagged");
             if !is_planted(Mutation::LostDiskUnflagged) {
-                self.look_again(extent, record.routing.into()).await?;
+                self.registrar.look_again(extent, record.routing.into()).await?;
             }
             return Ok(0);
         }
-        if self.companion.is_doubted(extent) {
+        if self.context.companion.is_doubted(extent) {
             // The fetcher seals it on another disk, if anybody has a good copy.
             return Ok(0);
         }
         match self.move_extent(extent).await {
             Err(ReplicationError::Store(StoreError::Damaged { .. })) => {
-                self.doubt(extent);
+                self.registrar.doubt(extent);
                 Ok(0)
             }
             moved => moved,
@@ -193,8 +215,8 @@ impl Blobs {
     }
 
     async fn move_extent(&self, extent: ExtentId) -> Result<u64, ReplicationError> {
-        let rows = self.coordinator.replica().rows();
-        let Some(found) = self.segments.find(extent, SHARE)? else { return Ok(0) };
+        let rows = self.context.coordinator.replica().rows();
+        let Some(found) = self.context.segments.find(extent, SHARE)? else { return Ok(0) };
         let sealed = decode_format::<ExtentRecord>(&found.record)?;
         let record = match sealed.hinted_for {
             None => found.record.clone(),
@@ -204,7 +226,7 @@ impl Blobs {
                 .map_err(|error| ReplicationError::Damaged(error.to_string()))?
                 .into(),
         };
-        if !self.segments.relocate(extent, SHARE, &found, record).await? {
+        if !self.context.segments.relocate(extent, SHARE, &found, record).await? {
             return Ok(0);
         }
         probe::sometimes("an extent is moved to another disk");

@@ -1,20 +1,25 @@
 //! Extents: what heads say of them and what their owners store of them.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
-use crate::codec::Format;
+use crate::codec::{Crc32c, Format};
 use crate::replication::{Level, RowKey, TableId};
 use crate::types::{Code, ExtentId, NodeId};
-
-use super::coded::Coded;
 
 /// Bytes of a chunk: the unit of checksums, of disk records and of memory per transfer.
 pub const CHUNK_BYTES: usize = 256 * 1024;
 
 /// The longest extent.
 pub const EXTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// Chunks read from the disk in one hop.
+pub(super) const HOP_CHUNKS: u32 = 4;
+
+/// The number under which the log keeps what this node has of an extent: a copy, or the one fragment that its record
+/// names.
+pub(super) const SHARE: u8 = 0;
 
 /// An extent as a head names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,4 +159,29 @@ pub(super) fn chunks_of(length: u64) -> u32 {
 #[must_use]
 pub(super) fn chunk_at(at: u64) -> u32 {
     u32::try_from(at / CHUNK_BYTES as u64).unwrap_or(u32::MAX)
+}
+
+/// How an extent's bytes are coded: what all its fragments have in common.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coded {
+    /// The code.
+    #[serde(rename = "c")]
+    pub code: Code,
+    /// The checksums (CRC-32C, little-endian) of all chunks of data, in order.
+    #[serde(rename = "s")]
+    pub checksums: Bytes,
+}
+
+impl Coded {
+    pub(super) fn new(code: Code, checksums: &[Crc32c]) -> Self {
+        let checksums = checksums.iter().flat_map(|crc| crc.0.to_le_bytes()).collect();
+        Self { code, checksums }
+    }
+
+    /// The checksum of a chunk of data.
+    pub(super) fn checksum(&self, chunk: u32) -> Option<Crc32c> {
+        let at = usize::try_from(chunk).ok()?.checked_mul(4)?;
+        let mut bytes = self.checksums.get(at..at.checked_add(4)?)?;
+        Some(Crc32c(bytes.get_u32_le()))
+    }
 }

@@ -11,8 +11,7 @@ use crate::codec::Format;
 use crate::replication::{Record, TableId, Version};
 use crate::types::{ExtentId, NodeId};
 
-use super::coded::Coded;
-use super::extent::{ExtentRecord, ExtentRef, ObjectName, Origin};
+use super::extent::{Coded, ExtentRecord, ExtentRef, ObjectName, Origin};
 
 /// Whether an extent should exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -8,7 +8,7 @@
 //! - *No object refers to the bytes.* They stay queued and do not count as missing: see `stranded`.
 //! - *Nobody ever will*: the only node that had them lost its disks, or its copy rotted before
 //!   another was made. They stay queued until the collector frees them, and keep nobody from
-//!   being rebuilt ([`Blobs::lacks_to_be_had`]).
+//!   being rebuilt ([`ExtentFetcher::has_recoverable_backlog`]).
 //! - *This node dies in the middle.* Chunks without a seal are nothing; the fetch begins anew.
 //! - *The extent goes meanwhile.* Its row says so when the bytes are sealed, and they are
 //!   forgotten again.
@@ -23,24 +23,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::codec::{decode_format, encode_format};
-use crate::env::probe;
-use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, timeout_at};
+use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, probe, timeout_at};
 use crate::membership::Liveness;
 use crate::replication::{BytesHere, Keepers, ReplicationError, Want};
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, lacks_unflagged};
 use crate::types::{ByteCount, ExtentId};
 
-use super::extent::{chunks_of, extent_row};
+use super::coded::FragmentRebuilder;
+use super::context::{BlobContext, Unfetched};
+use super::error::BlobError;
+use super::extent::{SHARE, chunks_of};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::fetch_pace::FetchPace;
-use super::reader::{Placed, Sink};
-use super::service::{BlobError, Blobs, SHARE};
+use super::reader::BlobReader;
+use super::registrar::ExtentRegistrar;
+use super::sink::{Placed, Sink};
 use super::stranded::Blocked;
 use super::wanted::{Wanted, queue_from};
 
@@ -118,15 +120,6 @@ enum Fetched {
     Not(Unfetched),
 }
 
-/// Why bytes did not come.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unfetched {
-    /// Nobody had a good copy within reach.
-    Failed,
-    /// Everybody was asked, and nobody has a good copy.
-    Nowhere,
-}
-
 /// How fetching goes on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fetches {
@@ -136,35 +129,64 @@ pub struct Fetches {
     pub bytes: u64,
 }
 
-impl Blobs {
+/// Repairs the extents in the fetch queue from other nodes. Cloning is cheap.
+#[derive(Clone)]
+pub struct ExtentFetcher {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+    reader: BlobReader,
+    rebuilder: FragmentRebuilder,
+    fetch_rate: Option<ByteCount>,
+    /// Shared by the fetches that are under way.
+    fetching: Arc<tokio::sync::RwLock<()>>,
+}
+
+impl ExtentFetcher {
+    pub(super) fn new(
+        context: &Arc<BlobContext>,
+        registrar: &ExtentRegistrar,
+        reader: &BlobReader,
+        rebuilder: &FragmentRebuilder,
+        fetch_rate: Option<ByteCount>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            registrar: registrar.clone(),
+            reader: reader.clone(),
+            rebuilder: rebuilder.clone(),
+            fetch_rate,
+            fetching: Arc::default(),
+        }
+    }
+
     /// How fetching goes.
     #[must_use]
-    pub fn fetches(&self) -> Fetches {
+    pub fn stats(&self) -> Fetches {
         let missing = u64::try_from(MISSING.get()).unwrap_or(0);
         Fetches { missing, bytes: FETCHED_BYTES.get() }
     }
 
     /// How long this node takes at least to fetch so many bytes while the cluster has clients.
     #[must_use]
-    pub fn time_to_fetch(&self, bytes: ByteCount) -> Duration {
-        FetchPace { limit: self.settings.fetch_rate, has_clients: true }.least_time(bytes)
+    pub fn min_fetch_time(&self, bytes: ByteCount) -> Duration {
+        FetchPace { limit: self.fetch_rate, has_clients: true }.least_time(bytes)
     }
 
     /// Fetches what is queued.
-    pub(super) fn fetcher(&self) -> Worker {
+    pub(super) fn worker(&self) -> Worker {
         let step: Step<(Self, Laters)> =
-            |(blobs, later)| blobs.fetch_what_is_due(later).map(Some).boxed();
+            |(fetcher, later)| fetcher.fetch_what_is_due(later).map(Some).boxed();
         let state = (self.clone(), Laters::new());
         Worker::new("extent fetcher", self.once_something_is_queued(), state, step)
             .counting("extents", || FETCHED.get())
     }
 
     fn once_something_is_queued(&self) -> Next {
-        Next::called(self.companion.queued()).within(LOOK_AGAIN).gathering(GATHER)
+        Next::called(self.context.companion.queued()).within(LOOK_AGAIN).gathering(GATHER)
     }
 
     async fn fetch_what_is_due(&self, later: &mut Laters) -> Next {
-        let fetched = self.fetch_queued(&self.clock(), later).await;
+        let fetched = self.fetch_queued(&self.context.clock(), later).await;
         if let Err(error) = &fetched {
             tracing::error!(%error, "the queue of fetches cannot be worked on");
         }
@@ -181,7 +203,7 @@ impl Blobs {
         let mut from = is_any.then(Vec::new);
         let mut seen = BTreeMap::new();
         while let Some(start) = from {
-            let rows = self.coordinator.replica().rows();
+            let rows = self.context.coordinator.replica().rows();
             let page = rows.scan_with(move |meta| queue_from(meta, start, PAGE)).await?;
             let now = clock.monotonic();
             let mut due = Vec::new();
@@ -199,25 +221,25 @@ impl Blobs {
         if is_any {
             self.count_missing().await?;
         }
-        self.upkeep.unfetched.lock().retain(|extent, _| seen.contains_key(extent));
+        self.context.unfetched.lock().retain(|extent, _| seen.contains_key(extent));
         *later = seen;
-        self.settle_fragments().await;
+        self.rebuilder.settle_fragments().await;
         Ok(())
     }
 
     fn sources_of(&self, wanted: &Wanted) -> Sources {
-        let Ok(layout) = self.coordinator.layout() else {
+        let Ok(layout) = self.context.coordinator.layout() else {
             return Sources { epoch: Epoch::FIRST, live: 0 };
         };
         let nodes = Keepers::of(&layout, wanted.partition);
-        let is_up = |node| self.coordinator.peers().liveness(node) == Liveness::Up;
+        let is_up = |node| self.context.coordinator.peers().liveness(node) == Liveness::Up;
         let live = nodes.all().iter().fold(0, |bits, node| (bits << 1) | u64::from(is_up(*node)));
         Sources { epoch: nodes.epoch(), live }
     }
 
     /// Counts what is queued, and lets the metric say so.
     async fn count_missing(&self) -> Result<i64, StoreError> {
-        let counted = self.coordinator.replica().rows().scan_with(|meta| {
+        let counted = self.context.coordinator.replica().rows().scan_with(|meta| {
             let mut queued = 0;
             meta.scan(Family::Fetches, &KeyRange::prefix([]), &mut |_, _| {
                 queued += 1;
@@ -225,7 +247,8 @@ impl Blobs {
             })?;
             Ok(queued)
         });
-        let unreferenced = i64::try_from(self.companion.stranded.unreferenced()).unwrap_or(0);
+        let unreferenced =
+            i64::try_from(self.context.companion.stranded.unreferenced()).unwrap_or(0);
         UNREFERENCED.set(unreferenced);
         counted.await.inspect(|queued: &i64| MISSING.set((*queued - unreferenced).max(0)))
     }
@@ -233,15 +256,16 @@ impl Blobs {
     fn note_settled(&self, extent: ExtentId) {
         // More may have been queued since the count: only the next one can say that none is left.
         MISSING.set((MISSING.get() - 1).max(1));
-        self.upkeep.unfetched.lock().remove(&extent);
+        self.context.unfetched.lock().remove(&extent);
     }
 
     /// Notes why an extent did not come after it had `waited` so long, and says how long it waits now.
     fn note_unfetched(&self, extent: ExtentId, why: Unfetched, waited: Duration) -> Duration {
         FAILED.inc();
-        let is_news = self.upkeep.unfetched.lock().insert(extent, why) != Some(why);
+        let is_news = self.context.unfetched.lock().insert(extent, why) != Some(why);
         let wait = (waited * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        let is_lost = why == Unfetched::Nowhere && !self.companion.stranded.is_unreferenced(extent);
+        let is_lost =
+            why == Unfetched::Nowhere && !self.context.companion.stranded.is_unreferenced(extent);
         if is_lost && wait >= OVERDUE && (is_news || waited < OVERDUE) {
             tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
         }
@@ -252,15 +276,18 @@ impl Blobs {
     ///
     /// # Errors
     /// If the queue cannot be read.
-    pub async fn lacks_to_be_had(&self, partition: Partition) -> Result<bool, ReplicationError> {
-        self.lacks_more_than(partition, 0).await
+    pub async fn has_recoverable_backlog(
+        &self,
+        partition: Partition,
+    ) -> Result<bool, ReplicationError> {
+        self.recoverable_backlog_exceeds(partition, 0).await
     }
 
-    /// As [`Blobs::lacks_to_be_had`], if so `few` are no matter.
+    /// As [`ExtentFetcher::has_recoverable_backlog`], if so `few` are no matter.
     ///
     /// # Errors
     /// If storage fails.
-    pub async fn lacks_more_than(
+    pub async fn recoverable_backlog_exceeds(
         &self,
         partition: Partition,
         few: usize,
@@ -272,7 +299,10 @@ impl Blobs {
     ///
     /// # Errors
     /// If storage fails.
-    pub async fn has_yet_to_fetch(&self, partition: Partition) -> Result<bool, ReplicationError> {
+    pub async fn has_untried_fetches(
+        &self,
+        partition: Partition,
+    ) -> Result<bool, ReplicationError> {
         self.lacks(partition, 0, |why| why.is_none()).await
     }
 
@@ -283,15 +313,16 @@ impl Blobs {
         few: usize,
         counts: fn(Option<Unfetched>) -> bool,
     ) -> Result<bool, ReplicationError> {
-        let (upkeep, companion) = (Arc::clone(&self.upkeep), Arc::clone(&self.companion));
-        let rows = self.coordinator.replica().rows();
+        let context = Arc::clone(&self.context);
+        let rows = self.context.coordinator.replica().rows();
         let lacks = rows.scan_with(move |meta| {
             let mut lacking = 0;
             let range = KeyRange::prefix(partition.to_be_bytes().to_vec());
             meta.scan(Family::Fetches, &range, &mut |key, _| {
                 let wanted = Wanted::parse(key).map(|wanted| wanted.extent);
-                let last = |extent| upkeep.unfetched.lock().get(&extent).copied();
-                let is_garbage = wanted.is_some_and(|it| companion.stranded.is_unreferenced(it));
+                let last = |extent| context.unfetched.lock().get(&extent).copied();
+                let is_garbage =
+                    wanted.is_some_and(|it| context.companion.stranded.is_unreferenced(it));
                 lacking += usize::from(!is_garbage && counts(wanted.and_then(last)));
                 if lacking > few { Visit::Stop } else { Visit::Next }
             })?;
@@ -307,7 +338,7 @@ impl Blobs {
         later: &Laters,
         seen: &mut Laters,
     ) -> Result<(), ReplicationError> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         let mut due = due.into_iter();
         let mut under_way = FuturesUnordered::new();
         loop {
@@ -332,7 +363,7 @@ impl Blobs {
 
     /// Fetches one extent, then pauses so that clients do not feel it.
     async fn fetch_paced(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         let (begun, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_MAX));
         let fetched = timeout_at(clock, deadline, self.fetch(wanted)).await;
         let fetched = match fetched {
@@ -345,17 +376,17 @@ impl Blobs {
                 Fetched::Not(Unfetched::Failed)
             }
             None => {
-                self.segments.abandon(wanted.extent, SHARE);
+                self.context.segments.abandon(wanted.extent, SHARE);
                 Fetched::Not(Unfetched::Failed)
             }
         };
         if let Fetched::Settled(bytes) = fetched {
-            let has_clients = !self.coordinator.peers().are_idle();
-            let pace = FetchPace { limit: self.settings.fetch_rate, has_clients };
+            let has_clients = !self.context.coordinator.peers().are_idle();
+            let pace = FetchPace { limit: self.fetch_rate, has_clients };
             // Each of those that fetch at once has its part of the rate.
             let rest =
                 pace.rest_after(ByteCount(bytes * AT_ONCE as u64), clock.monotonic().since(begun));
-            clock.sleep(rest + self.pause_after(0, 1)).await;
+            clock.sleep(rest + self.context.pause_after(0, 1)).await;
         }
         Ok(fetched)
     }
@@ -363,32 +394,36 @@ impl Blobs {
     /// Waits for the fetches that are under way, and registers what they brought.
     ///
     /// # Errors
-    /// As [`Blobs::register_now`].
-    pub async fn register_what_is_fetched(&self) -> Result<(), ReplicationError> {
-        drop(self.upkeep.fetching.write().await);
-        self.register_now().await
+    /// As [`ExtentRegistrar::register_pending`].
+    pub async fn finish_and_register(&self) -> Result<(), ReplicationError> {
+        drop(self.fetching.write().await);
+        self.registrar.register_pending().await
     }
 
     async fn fetch(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
-        let _fetching = self.upkeep.fetching.read().await;
-        let replica = self.coordinator.replica();
+        let _fetching = self.fetching.read().await;
+        let replica = self.context.coordinator.replica();
         let held = replica.fetch(&wanted.row, wanted.partition, Want::Record).await?;
         let Some(record) = held.record else {
             let mut batch = Batch::new();
-            self.companion.stranded.remove(wanted.extent);
+            self.context.companion.stranded.remove(wanted.extent);
             batch.delete(Family::Fetches, wanted.row.stored(wanted.partition));
             replica.rows().commit(batch).await?;
             return Ok(Fetched::Settled(0));
         };
         let row = decode_format::<ExtentRow>(&record)?;
         let wanted_still = row.state == ExtentState::Live;
-        let length = self.length_here(wanted.extent, &row);
+        let length = self.rebuilder.length_here(wanted.extent, &row);
         if wanted_still && self.check_here(wanted.extent, length).await? == BytesHere::Missing {
             let extent = row.named(wanted.extent);
             let placed = Placed { extent, routing: wanted.row.routing.clone() };
             if let Err(error) = self.bring(&placed, &row).await {
                 tracing::debug!(extent = %wanted.extent, %error, "no good copy within reach");
-                self.track_stranded((&wanted.row, wanted.partition), &row, Blocked::Fetch);
+                self.context.companion.stranded.track(
+                    (&wanted.row, wanted.partition),
+                    &row,
+                    Blocked::Fetch,
+                );
                 let nowhere = matches!(error, BlobError::Nowhere { .. });
                 return Ok(Fetched::Not(if nowhere {
                     Unfetched::Nowhere
@@ -399,20 +434,16 @@ impl Blobs {
             FETCHED.inc();
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched, row not refreshed");
-            FETCHED_BYTES.inc_by(self.length_here(wanted.extent, &row));
+            FETCHED_BYTES.inc_by(self.rebuilder.length_here(wanted.extent, &row));
         }
-        self.companion.trust(wanted.extent);
+        self.context.companion.trust(wanted.extent);
         replica.refresh(&wanted.row, wanted.partition).await?;
         Ok(Fetched::Settled(row.length))
     }
 
     /// Whether all chunks of an extent are here and good.
-    pub(super) async fn check_here(
-        &self,
-        extent: ExtentId,
-        length: u64,
-    ) -> Result<BytesHere, StoreError> {
-        match self.segments.verify(extent, SHARE).await {
+    async fn check_here(&self, extent: ExtentId, length: u64) -> Result<BytesHere, StoreError> {
+        match self.context.segments.verify(extent, SHARE).await {
             Ok(Some(verified)) if verified.verified_bytes == length => Ok(BytesHere::All),
             Ok(_) | Err(StoreError::Damaged { .. }) => Ok(BytesHere::Missing),
             Err(error) => Err(error),
@@ -422,7 +453,7 @@ impl Blobs {
     /// Brings an extent's bytes here, from whoever has a good copy, and seals them.
     async fn bring(&self, placed: &Placed, row: &ExtentRow) -> Result<(), BlobError> {
         if let Some(coded) = &row.coded {
-            return self.bring_fragment(placed, row, coded).await;
+            return self.rebuilder.bring_fragment(placed, row, coded).await;
         }
         let (extent, length) = (placed.extent.id, row.length);
         let unreadable = |reason: String| BlobError::Unreadable { extent, reason };
@@ -430,66 +461,33 @@ impl Blobs {
             .map_err(|error| unreadable(error.to_string()))?;
         let brought = async {
             if length > 0 {
-                let segments = self.segments.for_repairs();
+                let segments = self.context.segments.for_repairs();
                 // Nobody need send what would be refused.
                 let room = segments.check_headroom(0);
                 room.map_err(|error| BlobError::Replication(error.into()))?;
                 let mut sink = Sink::log(&segments, extent);
                 let n = usize::from(row.n);
-                let whole = self.deliver_extent(placed, n, 0..length, &mut sink).await?;
+                let whole = self.reader.deliver_extent(placed, n, 0..length, &mut sink).await?;
                 if !whole {
                     return Err(unreadable(sink.failure()));
                 }
             }
-            let sealed = self.segments.seal(extent, SHARE, chunks_of(length), record.into()).await;
+            let sealed =
+                self.context.segments.seal(extent, SHARE, chunks_of(length), record.into()).await;
             sealed.map_err(|error| BlobError::Replication(error.into()))
         }
         .await;
         if brought.is_err() {
-            self.segments.abandon(extent, SHARE);
+            self.context.segments.abandon(extent, SHARE);
         }
         brought
     }
 
-    /// Doubts an extent of which a chunk failed its check here, so that it is fetched anew.
-    pub(super) fn doubt(&self, extent: ExtentId) {
-        if !self.companion.doubt(extent) {
-            return;
-        }
-        let blobs = self.clone();
-        let work = async move {
-            if let Err(error) = blobs.queue_doubted(extent).await {
-                // The next read or scrub finds it again.
-                tracing::warn!(%extent, %error, "a damaged extent could not be queued");
-                blobs.companion.trust(extent);
-            }
-        };
-        self.coordinator.site().tasks.spawn("doubted extent", Box::pin(work)).detach();
-    }
-
-    async fn queue_doubted(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        match self.sealed_record(extent)? {
-            Some(record) => self.look_again(extent, record.routing.into()).await,
-            None => {
-                self.companion.trust(extent);
-                Ok(())
-            }
-        }
-    }
-
-    /// Looks again whether the bytes of a row of this node are here; makes the row if there is
-    /// none and there are bytes.
-    pub(super) async fn look_again(
-        &self,
-        extent: ExtentId,
-        routing: Bytes,
-    ) -> Result<(), ReplicationError> {
-        let row = extent_row(routing, extent);
-        let partition = row.partition(&*self.coordinator.layout()?);
-        let replica = self.coordinator.replica();
-        if replica.fetch(&row, partition, Want::Record).await?.record.is_none() {
-            self.register_sealed(extent).await?;
-        }
-        replica.refresh(&row, partition).await
+    /// How long background work should rest after copying `bytes` in the time that it `took`. The limits are those
+    /// of repair.
+    #[must_use]
+    pub fn pause_after_copy(&self, bytes: ByteCount, took: Duration) -> Duration {
+        let has_clients = !self.context.coordinator.peers().are_idle();
+        FetchPace { limit: self.fetch_rate, has_clients }.rest_after(bytes, took)
     }
 }

@@ -10,16 +10,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, Shared};
-use futures_util::stream::{self, BoxStream};
-use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::env::{Monotonic, metrics};
 use crate::types::{ByteCount, ExtentId};
 
+use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
-use super::service::BlobError;
 
 /// What is asked for so often within [`PERIOD`] is hot.
 const HOT_FROM: u32 = 8;

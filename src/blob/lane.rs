@@ -1,5 +1,6 @@
 //! Lanes: the way of one extent's pieces to one node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,14 +9,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::codec::{Crc32c, decode_message, encode_message};
 use crate::env::{deadline_in, timeout_at};
+use crate::replication::ReplicaPlan;
 use crate::store::StoreError;
 use crate::types::{ExtentId, NodeId};
 
-use super::service::{BLOB_SERVICE, Blobs, SHARE};
-use super::wire::{BlobReply, BlobRequest, PieceHeader};
-
-/// How long one owner may hold back the others before its lane is given up.
-pub const STALL_MAX: Duration = Duration::from_secs(5);
+use super::context::BlobContext;
+use super::error::BlobError;
+use super::extent::SHARE;
+use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
 /// How much later than its refusal of more bytes an owner's reason may arrive.
 const REASON_AWAITED: Duration = Duration::from_millis(100);
@@ -86,7 +87,7 @@ pub(super) struct Lane {
 impl Lane {
     /// Opens a lane to `node`.
     pub(super) fn open(
-        blobs: &Blobs,
+        context: &Arc<BlobContext>,
         extent: ExtentId,
         node: NodeId,
         hinted_for: Option<NodeId>,
@@ -95,7 +96,7 @@ impl Lane {
         let depth = if fragment == 0 { LANE_CHUNKS } else { FRAGMENT_CHUNKS };
         let (queue, pieces) = mpsc::channel(depth);
         let (tell, verdict) = oneshot::channel();
-        let lane = blobs.clone();
+        let lane = Arc::clone(context);
         let task = async move {
             let result = if node == lane.me() {
                 local_lane(&lane, extent, pieces).await
@@ -105,7 +106,7 @@ impl Lane {
             // The writer may be gone; its lanes then end on their own.
             drop(tell.send(result));
         };
-        blobs.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
+        context.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         Self { node, hinted_for, fragment, queue, verdict }
     }
 
@@ -127,19 +128,19 @@ impl Lane {
 
 /// Writes an extent's pieces to this node's own segments.
 async fn local_lane(
-    blobs: &Blobs,
+    context: &BlobContext,
     extent: ExtentId,
     mut pieces: mpsc::Receiver<Piece>,
 ) -> Result<(), LaneError> {
-    let _arriving = blobs.upkeep.arrive(extent);
+    let _arriving = context.arrive(extent);
     let result = async {
         while let Some(piece) = pieces.recv().await {
             match piece {
                 Piece::Chunk { number, crc, payload } => {
-                    blobs.segments.append(extent, SHARE, number, crc, payload).await?;
+                    context.segments.append(extent, SHARE, number, crc, payload).await?;
                 }
                 Piece::Seal { chunks, record } => {
-                    return Ok(blobs.segments.seal(extent, SHARE, chunks, record).await?);
+                    return Ok(context.segments.seal(extent, SHARE, chunks, record).await?);
                 }
             }
         }
@@ -147,23 +148,23 @@ async fn local_lane(
     }
     .await;
     if result.is_err() {
-        blobs.segments.abandon(extent, SHARE);
+        context.segments.abandon(extent, SHARE);
     }
     result
 }
 
 /// Sends an extent's pieces to another node on a stream of their own.
 async fn remote_lane(
-    blobs: &Blobs,
+    context: &BlobContext,
     node: NodeId,
     extent: ExtentId,
     mut pieces: mpsc::Receiver<Piece>,
 ) -> Result<(), LaneError> {
     let failed = |error: &dyn std::fmt::Display| LaneError::Failed(error.to_string());
     let header = encode_message(&BlobRequest::Put { extent }).map_err(|error| failed(&error))?;
-    let site = blobs.coordinator.site();
+    let site = context.coordinator.site();
     let deadline = deadline_in(&*site.clock, STALL_MAX);
-    let transport = blobs.coordinator.transport();
+    let transport = context.coordinator.transport();
     let mut stream = transport
         .open(node, BLOB_SERVICE, header.into(), deadline)
         .await
@@ -203,4 +204,22 @@ async fn remote_lane(
     }
     // Dropping the stream unfinished tells the node to forget the extent.
     Err(LaneError::Failed("the writer broke off".into()))
+}
+
+/// The error for a write that too few owners took.
+pub(super) fn too_few(plan: &ReplicaPlan, needed: usize, errors: Vec<LaneError>) -> BlobError {
+    let mut reasons = Vec::new();
+    let answered = plan.owners.len().saturating_sub(errors.len());
+    let full = errors.iter().filter(|error| matches!(error, LaneError::Full(_))).count();
+    for error in errors {
+        match error {
+            // Only full disks stand in the way: trying again would not help.
+            LaneError::Full(reason) if plan.owners.len().saturating_sub(full) < needed => {
+                return BlobError::Full(reason);
+            }
+            LaneError::Full(reason) => reasons.push(format!("no room: {reason}")),
+            LaneError::Failed(reason) => reasons.push(reason),
+        }
+    }
+    BlobError::Unavailable { answered, needed, reason: reasons.join("; ") }
 }

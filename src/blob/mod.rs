@@ -32,47 +32,52 @@ mod attached;
 mod availability;
 mod coded;
 mod compaction;
+mod compat;
+mod context;
 mod disk_care;
+mod error;
 mod extent;
 mod extent_row;
 mod fetch_pace;
 mod fetcher;
-mod holders;
 mod hot;
 mod lane;
 mod outbox;
 mod pace;
+mod peer_query;
 mod probe;
 mod push;
 mod reader;
-mod recoding;
 mod registrar;
+mod release;
 mod scrubber;
+mod server;
 mod service;
+mod sink;
 mod small_bodies;
 mod stranded;
-mod upkeep;
 mod wanted;
 mod wire;
 mod writer;
 
 pub use availability::{Availability, ExtentHealth};
-pub use coded::Coded;
 pub(crate) use coded::needed_for;
+pub use error::BlobError;
 pub use extent::{
-    CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin,
+    CHUNK_BYTES, Coded, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes, ObjectName, Origin,
     extent_of, extent_row,
 };
 pub use extent_row::{ExtentRow, ExtentState};
-pub use fetcher::Fetches;
-pub use holders::Share;
-pub use lane::STALL_MAX;
-pub use probe::RoutedExtent;
-pub use service::{BLOB_SERVICE, BlobError, Blobs};
+pub use fetcher::{ExtentFetcher, Fetches};
+pub use probe::{ExtentProber, RoutedExtent, Share};
+pub use reader::BlobReader;
+pub use registrar::ExtentRegistrar;
+pub use server::BlobServer;
+pub use service::{Blobs, UpkeepSettings};
 pub use small_bodies::SmallBodies;
 pub use stranded::{Reference, StrandedExtent};
-pub use upkeep::UpkeepSettings;
 pub use wanted::ExtentCompanion;
+pub use wire::{BLOB_SERVICE, STALL_MAX};
 pub use writer::BlobWriter;
 
 #[cfg(test)]

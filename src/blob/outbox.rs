@@ -17,8 +17,8 @@ use crate::env::{Clock, Monotonic, metrics};
 use crate::replication::ReplicationError;
 use crate::store::StoreError;
 
+use super::error::BlobError;
 use super::extent::CHUNK_BYTES;
-use super::service::BlobError;
 
 /// The most that one download is lent: twice what a stream may have in flight, so a peer always has chunks to send.
 const LOAN_MAX: u32 = 16;

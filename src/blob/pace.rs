@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::net::{BulkReceiver, BulkSender, HandlerError};
 
-use super::reader::Sink;
+use super::sink::Sink;
 use super::wire::RoomUpTo;
 
 /// Chunks that are asked for at once, unless fewer are left: as many as one hop to the disk reads.
@@ -94,7 +94,7 @@ mod tests {
 
     use super::{Asker, ask_up_to, room_for};
     use crate::blob::outbox::{Inbox, Outbox, ReadAhead, download};
-    use crate::blob::reader::Sink;
+    use crate::blob::sink::Sink;
     use crate::blob::wire::RoomUpTo;
     use crate::env::OsClock;
     use crate::net::{BulkReceiver, BulkSender, PeerError};

@@ -7,6 +7,7 @@
 //!   former replicas first.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -20,14 +21,11 @@ use crate::ring::{Layout, Shift};
 use crate::types::{ExtentId, NodeId};
 
 use super::availability::{Availability, ExtentHealth, LocalState};
-use super::extent::ExtentRef;
-use super::fetcher::Unfetched;
-use super::lane::STALL_MAX;
-use super::service::{BLOB_SERVICE, BlobError, Blobs, SHARE};
-use super::wire::{BlobReply, BlobRequest};
-
-/// The most extents in one probe request.
-pub(super) const PROBE_EXTENTS_MAX: usize = 512;
+use super::context::{BlobContext, Unfetched};
+use super::error::BlobError;
+use super::extent::{ExtentRef, SHARE};
+use super::peer_query::{node_has_extent, query_fragment};
+use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PROBE_EXTENTS_MAX, STALL_MAX};
 
 /// An extent and the key that places it on the ring.
 #[derive(Clone, Debug)]
@@ -36,6 +34,19 @@ pub struct RoutedExtent {
     pub extent: ExtentRef,
     /// The extent's id, or its object's routing key if it is stored with the object's metadata.
     pub routing: Bytes,
+}
+
+/// What a node has of an extent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Share {
+    /// All of it.
+    Copy,
+    /// The fragment of that number.
+    Fragment(u8),
+    /// Nothing, or something damaged.
+    Nothing,
+    /// It did not answer, for this reason.
+    Unknown(String),
 }
 
 /// The nodes that may store one extent, and their responses so far.
@@ -64,7 +75,17 @@ impl Probe {
     }
 }
 
-impl Blobs {
+/// Queries the nodes that may store an extent, without reading its bytes.
+#[derive(Clone)]
+pub struct ExtentProber {
+    context: Arc<BlobContext>,
+}
+
+impl ExtentProber {
+    pub(super) fn new(context: &Arc<BlobContext>) -> Self {
+        Self { context: Arc::clone(context) }
+    }
+
     /// The health of each of `extents`, in order, for a bucket with replication factor `n` and this `level`.
     ///
     /// # Errors
@@ -75,7 +96,7 @@ impl Blobs {
         n: usize,
         level: Level,
     ) -> Result<Vec<ExtentHealth>, BlobError> {
-        let layout = self.coordinator.layout()?;
+        let layout = self.context.coordinator.layout()?;
         let probes = extents.iter().map(|extent| self.new_probe(&layout, extent, n, level));
         let mut probes = probes.collect::<Result<Vec<Probe>, BlobError>>()?;
         let mut pending: Vec<&mut Probe> = probes.iter_mut().collect();
@@ -86,6 +107,34 @@ impl Blobs {
         Ok(probes.iter().map(Probe::health).collect())
     }
 
+    /// What each owner has of an extent that is placed by `routing`, if the rows of its object have `n` copies.
+    ///
+    /// # Errors
+    /// Before `cluster init`.
+    pub async fn shares(
+        &self,
+        extent: ExtentRef,
+        routing: &Bytes,
+        n: usize,
+    ) -> Result<Vec<(NodeId, Share)>, BlobError> {
+        let plan = self.context.plan(routing, extent.owners(n))?;
+        let asked = plan.owners.iter().map(|owner| async {
+            let share = match extent.code {
+                Some(_) => query_fragment(&self.context, *owner, extent.id, None)
+                    .await
+                    .map(|fragment| fragment.map_or(Share::Nothing, Share::Fragment)),
+                None => node_has_extent(&self.context, *owner, extent.id).await.map(|is_held| {
+                    match is_held {
+                        true => Share::Copy,
+                        false => Share::Nothing,
+                    }
+                }),
+            };
+            (*owner, share.unwrap_or_else(Share::Unknown))
+        });
+        Ok(join_all(asked).await)
+    }
+
     fn new_probe(
         &self,
         layout: &Layout,
@@ -94,10 +143,10 @@ impl Blobs {
         level: Level,
     ) -> Result<Probe, BlobError> {
         let width = routed.extent.owners(n);
-        let plan = self.plan(&routed.routing, width)?;
+        let plan = self.context.plan(&routed.routing, width)?;
         let shift = layout.shift(plan.partition);
-        let mut others = self.others(&plan, width);
-        others.push(self.me());
+        let mut others = self.context.others(&plan, width);
+        others.push(self.context.me());
         others.extend(shift.iter().flat_map(|shift| &shift.leaving));
         // Only a sloppy quorum writes to fallback nodes, and it never writes fragments there.
         if level.is_sloppy() && routed.extent.code.is_none() {
@@ -150,7 +199,8 @@ impl Blobs {
         extents: Vec<ExtentId>,
     ) -> Vec<LocalState> {
         let mut states = Vec::with_capacity(extents.len());
-        let is_up = node == self.me() || self.coordinator.peers().liveness(node) == Liveness::Up;
+        let is_up = node == self.context.me()
+            || self.context.coordinator.peers().liveness(node) == Liveness::Up;
         if !is_up && layout.course().lost.contains(&node) {
             // The operator removed the node while it was down, so it does not return.
             return vec![LocalState::Absent; extents.len()];
@@ -168,12 +218,12 @@ impl Blobs {
     }
 
     async fn probe_batch(&self, node: NodeId, extents: &[ExtentId]) -> Option<Vec<LocalState>> {
-        if node == self.me() {
+        if node == self.context.me() {
             return self.local_states(extents.to_vec()).await;
         }
         let request = encode_message(&BlobRequest::Probe { extents: extents.to_vec() }).ok()?;
-        let deadline = deadline_in(&*self.coordinator.site().clock, STALL_MAX);
-        let transport = self.coordinator.transport();
+        let deadline = deadline_in(&*self.context.coordinator.site().clock, STALL_MAX);
+        let transport = self.context.coordinator.transport();
         let response = transport.call(node, BLOB_SERVICE, Message::from(request), deadline).await;
         match decode_message(&response.ok()?.body).ok()? {
             BlobReply::Probed { states } if states.len() == extents.len() => Some(states),
@@ -188,10 +238,10 @@ impl Blobs {
     ) -> Option<Vec<LocalState>> {
         let mut states = Vec::with_capacity(extents.len());
         for &extent in extents {
-            states.push(match self.is_held_by(node, extent).await.ok()? {
-                true => {
-                    LocalState::Intact(self.ask_which(node, extent, None).await.ok()?.unwrap_or(0))
-                }
+            states.push(match node_has_extent(&self.context, node, extent).await.ok()? {
+                true => LocalState::Intact(
+                    query_fragment(&self.context, node, extent, None).await.ok()?.unwrap_or(0),
+                ),
                 false => LocalState::Absent,
             });
         }
@@ -200,22 +250,23 @@ impl Blobs {
 
     /// What this node stores of each of `extents`; `None` while the node shuts down.
     pub(super) async fn local_states(&self, extents: Vec<ExtentId>) -> Option<Vec<LocalState>> {
-        let blobs = self.clone();
-        let look_up = move || extents.into_iter().map(|extent| blobs.local_state(extent)).collect();
-        blocking(&self.coordinator.site().tasks, look_up).await
+        let prober = self.clone();
+        let look_up =
+            move || extents.into_iter().map(|extent| prober.local_state(extent)).collect();
+        blocking(&self.context.coordinator.site().tasks, look_up).await
     }
 
     fn local_state(&self, extent: ExtentId) -> LocalState {
-        match self.segments.find(extent, SHARE) {
+        match self.context.segments.find(extent, SHARE) {
             Ok(Some(_)) => {}
             Ok(None) => return LocalState::Absent,
             Err(_) => return LocalState::Unknown,
         }
-        let fragment = self.own_coded(extent).map_or(0, |(record, _)| record.fragment);
-        if !self.companion.is_doubted(extent) {
+        let fragment = self.context.own_coded(extent).map_or(0, |(record, _)| record.fragment);
+        if !self.context.companion.is_doubted(extent) {
             return LocalState::Intact(fragment);
         }
-        match self.upkeep.unfetched.lock().get(&extent) {
+        match self.context.unfetched.lock().get(&extent) {
             None => LocalState::Repairing(fragment),
             // The corrupt chunk could not be replaced from any reachable node.
             Some(Unfetched::Failed | Unfetched::Nowhere) => LocalState::Absent,

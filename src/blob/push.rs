@@ -1,39 +1,43 @@
 //! Bringing an extent's bytes to a peer that owns it: the delivery of what was kept for it.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 
-use crate::codec::{decode_format, decode_message, encode_format, encode_message};
-use crate::env::{deadline_in, timeout_at};
-use crate::net::{BulkStream, Message};
-use crate::replication::{BytesPusher, RowKey};
-use crate::ring::Partition;
-use crate::types::{ExtentId, NodeId};
+use crate::codec::{decode_format, encode_format, encode_message};
+use crate::env::{deadline_in, probe, timeout_at};
+use crate::net::BulkStream;
+use crate::replication::{Level, RowKey};
+use crate::store::StoreError;
+use crate::types::{Code, ExtentId, NodeId};
 
-use super::extent::{chunks_of, extent_of};
+use super::availability::Availability;
+use super::context::BlobContext;
+use super::extent::{HOP_CHUNKS, SHARE, chunks_of, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::lane::{LaneError, STALL_MAX, lane_result};
-use super::service::{BLOB_SERVICE, Blobs, HOP_CHUNKS, SHARE};
-use super::wire::{BlobReply, BlobRequest, PieceHeader};
+use super::lane::{LaneError, lane_result};
+use super::peer_query::{node_has_extent, query_fragment};
+use super::probe::{ExtentProber, RoutedExtent};
+use super::stranded::Blocked;
+use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 
-impl BytesPusher for Blobs {
-    fn push(
-        &self,
-        owner: NodeId,
-        row: RowKey,
-        record: Bytes,
-    ) -> BoxFuture<'static, Result<(), String>> {
-        let blobs = self.clone();
-        async move { blobs.push_extent(owner, &row, &record).await }.boxed()
-    }
+/// A callback for a local chunk that cannot be read. It receives the extent, the chunk number and the error.
+pub(super) type ReadErrorHandler<'a> = dyn Fn(ExtentId, u32, &StoreError) + Sync + 'a;
 
-    fn unreferenced_rows(&self, partition: Partition) -> u64 {
-        self.companion.stranded.unreferenced_in(partition)
-    }
+/// Hands extents off from this node to their replicas.
+pub(super) struct ExtentPusher<'a> {
+    context: &'a Arc<BlobContext>,
+    on_read_error: &'a ReadErrorHandler<'a>,
 }
 
-impl Blobs {
+impl<'a> ExtentPusher<'a> {
+    pub(super) fn new(
+        context: &'a Arc<BlobContext>,
+        on_read_error: &'a ReadErrorHandler<'a>,
+    ) -> Self {
+        Self { context, on_read_error }
+    }
+
     /// Brings an extent to `owner`, unless it has it.
     pub(super) async fn push_extent(
         &self,
@@ -48,13 +52,13 @@ impl Blobs {
         }
         if let Some(coded) = &wanted.coded {
             // Which fragment it is to have only the owner finds out.
-            let is_done = self.is_held_by(owner, extent).await?
+            let is_done = node_has_extent(self.context, owner, extent).await?
                 || self.is_fragment_spare(extent, coded.code).await?
                 || self.is_fragment_garbage(row, &wanted).await;
             return if is_done { Ok(()) } else { Err("it has not got its fragment yet".into()) };
         }
-        let here = self.segments.find(extent, SHARE);
-        if matches!(here, Ok(None)) || self.is_held_by(owner, extent).await? {
+        let here = self.context.segments.find(extent, SHARE);
+        if matches!(here, Ok(None)) || node_has_extent(self.context, owner, extent).await? {
             return Ok(());
         }
         here.map_err(|error| error.to_string())?;
@@ -62,10 +66,14 @@ impl Blobs {
         let sealed = sealed.map_err(|error| error.to_string())?;
         let header = encode_message(&BlobRequest::Put { extent });
         let header = header.map_err(|error| error.to_string())?;
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         let deadline = deadline_in(clock, STALL_MAX);
-        let opened =
-            self.coordinator.transport().open(owner, BLOB_SERVICE, header.into(), deadline).await;
+        let opened = self
+            .context
+            .coordinator
+            .transport()
+            .open(owner, BLOB_SERVICE, header.into(), deadline)
+            .await;
         let mut stream = opened.map_err(|error| error.to_string())?;
         let chunks = chunks_of(wanted.length);
         self.push_chunks(extent, chunks, &mut stream).await?;
@@ -90,12 +98,12 @@ impl Blobs {
         let mut number = 0;
         while number < chunks {
             let until = chunks.min(number.saturating_add(HOP_CHUNKS));
-            let read = self.segments.read_many(extent, SHARE, number..until).await;
+            let read = self.context.segments.read_many(extent, SHARE, number..until).await;
             let read = read.map_err(|error| error.to_string())?;
             let read = read.filter(|read| !read.is_empty()).ok_or("it was forgotten meanwhile")?;
             for chunk in read {
                 let (crc, payload) = chunk.map_err(|error| {
-                    self.note_unserved(extent, number, &error);
+                    (self.on_read_error)(extent, number, &error);
                     error.to_string()
                 })?;
                 self.push_piece(stream, PieceHeader::Chunk { number, crc }, payload).await?;
@@ -112,7 +120,7 @@ impl Blobs {
         header: PieceHeader,
         payload: Bytes,
     ) -> Result<(), String> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         let sent = stream.sender.send_both(header.encode(), payload);
         match timeout_at(clock, deadline_in(clock, STALL_MAX * 6), sent).await {
             Some(sent) => sent.map_err(|error| error.to_string()),
@@ -120,18 +128,44 @@ impl Blobs {
         }
     }
 
-    /// Whether a node has an extent, as far as it knows.
-    pub(super) async fn is_held_by(&self, node: NodeId, extent: ExtentId) -> Result<bool, String> {
-        if node == self.me() {
-            return Ok(self.holds(extent));
+    /// Whether the owners of an extent lose nothing if this node goes: it has no fragment, or an owner has a good copy
+    /// of the same one. Not all owners can get a fragment where a writer died before enough were sealed.
+    async fn is_fragment_spare(&self, extent: ExtentId, code: Code) -> Result<bool, String> {
+        let here = self.context.sealed_record(extent).map_err(|error| error.to_string())?;
+        let Some(here) = here else { return Ok(true) };
+        let plan = self
+            .context
+            .plan(&here.routing, code.fragments())
+            .map_err(|error| error.to_string())?;
+        for &owner in plan.owners.iter().filter(|owner| **owner != self.context.me()) {
+            let is_same =
+                query_fragment(self.context, owner, extent, None).await == Ok(Some(here.fragment));
+            if is_same && node_has_extent(self.context, owner, extent).await == Ok(true) {
+                probe::sometimes("a fragment goes that an owner has, too");
+                return Ok(true);
+            }
         }
-        let request = encode_message(&BlobRequest::Holds { extent });
-        let message = Message::from(request.map_err(|error| error.to_string())?);
-        let deadline = deadline_in(&*self.coordinator.site().clock, STALL_MAX);
-        let transport = self.coordinator.transport();
-        let answer = transport.call(node, BLOB_SERVICE, message, deadline).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let reply = decode_message(&answer.body).map_err(|error| error.to_string())?;
-        Ok(matches!(reply, BlobReply::Held))
+        Ok(false)
+    }
+
+    /// Whether this node may drop its fragment of an extent that the replicas have not taken over.
+    async fn is_fragment_garbage(&self, row: &RowKey, record: &ExtentRow) -> bool {
+        let (Some(id), Ok(layout)) = (extent_of(row), self.context.coordinator.layout()) else {
+            return false;
+        };
+        let extents = [RoutedExtent { extent: record.named(id), routing: row.routing.clone() }];
+        let health = ExtentProber::new(self.context)
+            .extent_health(&extents, usize::from(record.n), Level::Strict)
+            .await;
+        if !health.is_ok_and(|all| all.iter().all(|it| it.availability == Availability::Lost)) {
+            return false;
+        }
+        self.context.companion.stranded.track(
+            (row, row.partition(&layout)),
+            record,
+            Blocked::Handoff,
+        );
+        let now = self.context.coordinator.site().clock.monotonic();
+        self.context.companion.stranded.may_drop_fragment(id, now)
     }
 }

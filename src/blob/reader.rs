@@ -9,77 +9,53 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
 
-use crate::codec::{Crc32c, encode_message};
+use crate::codec::encode_message;
 use crate::env::{deadline_in, is_bulk, timeout_at};
 use crate::net::BulkStream;
 use crate::replication::ReplicaPlan;
-use crate::store::{Disks, StoreError};
-use crate::types::{ByteCount, ExtentId, NodeId};
+use crate::store::StoreError;
+use crate::types::{ByteCount, NodeId};
 
-use super::extent::{CHUNK_BYTES, ExtentRef, chunk_at};
-use super::lane::STALL_MAX;
-use super::outbox::{Outbox, download};
+use super::at_hand::read_cached;
+use super::coded::{FragmentSource, deliver_coded};
+use super::context::BlobContext;
+use super::error::BlobError;
+use super::extent::{CHUNK_BYTES, ExtentRef, HOP_CHUNKS, SHARE};
+use super::hot::HotRanges;
+use super::outbox::{Outbox, ReadAhead, download};
 use super::pace::{Asker, ask_up_to};
-use super::service::{BLOB_SERVICE, BlobError, Blobs, HOP_CHUNKS, SHARE};
-use super::wire::{BlobRequest, PieceHeader};
+use super::registrar::ExtentRegistrar;
+use super::sink::{Placed, Progress, Sink};
+use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 
 /// Times that all owners are tried before a read gives up.
 const ROUNDS: usize = 2;
 
-/// Where checked chunks go.
-pub(super) enum Sink<'a> {
-    /// To a client, cut to the range that it asked for.
-    Client(&'a Outbox),
-    /// Into this node's log, whole and with their checksums.
-    Log { segments: &'a Disks, extent: ExtentId, failure: Option<StoreError> },
+/// Reads the bytes of extents from whichever nodes store them. Cloning is cheap.
+#[derive(Clone)]
+pub struct BlobReader {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+    read_ahead: Arc<ReadAhead>,
+    hot: Arc<HotRanges>,
 }
 
-impl<'a> Sink<'a> {
-    pub(super) const fn log(segments: &'a Disks, extent: ExtentId) -> Self {
-        Self::Log { segments, extent, failure: None }
-    }
-
-    /// Why nothing more is taken.
-    pub(super) fn failure(&self) -> String {
-        match self {
-            Self::Log { failure: Some(failure), .. } => failure.to_string(),
-            Self::Log { .. } | Self::Client(_) => "nobody wants it any more".to_owned(),
+impl BlobReader {
+    /// Creates a reader whose downloads together buffer at most `read_ahead` bytes. The hot range cache gets half as much.
+    pub(super) fn new(
+        context: &Arc<BlobContext>,
+        registrar: &ExtentRegistrar,
+        read_ahead: ByteCount,
+    ) -> Self {
+        let chunks = u32::try_from(read_ahead.0 / CHUNK_BYTES as u64).unwrap_or(u32::MAX);
+        Self {
+            context: Arc::clone(context),
+            registrar: registrar.clone(),
+            read_ahead: ReadAhead::new(chunks),
+            hot: Arc::new(HotRanges::new(ByteCount(read_ahead.0 / 2))),
         }
     }
 
-    /// For how many chunks there is room, once that is `least`, or as much as it will get. It stays free.
-    pub(super) async fn room(&self, least: u32) -> u32 {
-        match self {
-            Self::Client(outbox) => outbox.room(least).await,
-            // The log makes room at the pace of the disk.
-            Self::Log { .. } => u32::MAX,
-        }
-    }
-
-    /// Takes a chunk; false if it takes no more.
-    async fn take(&mut self, number: u32, crc: Crc32c, payload: Bytes, cut: Range<usize>) -> bool {
-        match self {
-            Self::Client(outbox) => {
-                outbox.send(payload.slice(cut)).await;
-                true
-            }
-            Self::Log { segments, extent, failure } => {
-                let appended = segments.append(*extent, SHARE, number, crc, payload).await;
-                *failure = appended.err();
-                failure.is_none()
-            }
-        }
-    }
-}
-
-/// An extent and what was hashed to find its owners.
-#[derive(Clone, Debug)]
-pub(crate) struct Placed {
-    pub(crate) extent: ExtentRef,
-    pub(crate) routing: Bytes,
-}
-
-impl Blobs {
     /// The bytes of `range` of a body that consists of `extents`, each placed by its own id.
     ///
     /// What is not at hand is read ahead as far as the stream's pace calls for, until it is dropped.
@@ -95,7 +71,7 @@ impl Blobs {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.context.coordinator.site().clock.monotonic();
         self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
     }
 
@@ -109,26 +85,38 @@ impl Blobs {
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let read = || self.read_placed(vec![Placed { extent, routing }], n, range.clone());
-        self.hot.read(&[extent], &range, self.coordinator.site().clock.monotonic(), read)
+        self.hot.read(&[extent], &range, self.context.coordinator.site().clock.monotonic(), read)
     }
 
-    /// As [`Blobs::read_placed`], by a task that asks disks and peers before the client asks it.
-    pub(super) fn read_ahead(
+    /// Reads `range` of a body that consists of `extents`, from the page cache for as long as possible.
+    fn read_placed(
         &self,
         extents: Vec<Placed>,
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let clock = Arc::clone(&self.coordinator.site().clock);
+        let reader = self.clone();
+        let fallback = move |extents, range| reader.read_ahead(extents, n, range);
+        read_cached(Arc::clone(&self.context), extents, range, fallback)
+    }
+
+    /// As [`Self::read_placed`], by a task that asks disks and peers before the client asks it.
+    fn read_ahead(
+        &self,
+        extents: Vec<Placed>,
+        n: usize,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, BlobError>> {
+        let clock = Arc::clone(&self.context.coordinator.site().clock);
         let bytes = range.end.saturating_sub(range.start);
         let (outbox, chunks) = download(&self.read_ahead, clock, bytes);
-        let blobs = self.clone();
+        let reader = self.clone();
         let task = async move {
             let read =
-                |from: u64| blobs.deliver(&extents, n, range.start + from..range.end, &outbox);
+                |from: u64| reader.deliver(&extents, n, range.start + from..range.end, &outbox);
             outbox.fill(read).await;
         };
-        let tasks = &self.coordinator.site().tasks;
+        let tasks = &self.context.coordinator.site().tasks;
         let handle = match is_bulk(Some(bytes)) {
             true => tasks.spawn_bulk("extent reader", task.boxed()),
             false => tasks.spawn("extent reader", task.boxed()),
@@ -170,17 +158,18 @@ impl Blobs {
         sink: &mut Sink<'_>,
     ) -> Result<bool, BlobError> {
         if let Some(code) = placed.extent.code {
-            return self.deliver_coded(placed, code, range, sink).await;
+            let fragments = FragmentSource::new(&self.context, &self.registrar);
+            return deliver_coded(fragments, placed, code, range, sink).await;
         }
-        let plan = self.plan(&placed.routing, n)?;
+        let plan = self.context.plan(&placed.routing, n)?;
         let mut progress = Progress::new(placed.extent, range);
         let mut reasons = Vec::new();
         let mut useless = Useless::default();
         // One of several disks may hang while the node goes on. It is waited for only after others were asked.
-        let mut patience = self.segments.are_several().then_some(STALL_MAX);
+        let mut patience = self.context.segments.are_several().then_some(STALL_MAX);
         for node in self.sources(&plan, placed, n) {
             let asked_from = progress.next();
-            let passed = if node == self.me() {
+            let passed = if node == self.context.me() {
                 self.deliver_own(placed, &mut progress, sink, patience.take()).await
             } else {
                 self.deliver_peers(node, placed, &mut progress, sink).await
@@ -208,25 +197,12 @@ impl Blobs {
     /// Who may have a copy, in the order in which they are asked: the owners, nearest first;
     /// those who may have stood in for one; then all of them once more.
     fn sources(&self, plan: &ReplicaPlan, placed: &Placed, n: usize) -> Vec<NodeId> {
-        let mut owners = plan.nearest_first(self.me(), &**self.coordinator.peers());
-        if self.segments.is_out(placed.extent.id, SHARE) {
-            owners.sort_by_key(|owner| *owner == self.me());
+        let mut owners = plan.nearest_first(self.context.me(), &**self.context.coordinator.peers());
+        if self.context.segments.is_out(placed.extent.id, SHARE) {
+            owners.sort_by_key(|owner| *owner == self.context.me());
         }
-        let once = [owners, self.others(plan, n)].concat();
+        let once = [owners, self.context.others(plan, n)].concat();
         std::iter::repeat_n(once, ROUNDS).flatten().collect()
-    }
-
-    /// Living nodes that own an extent with `n` owners no more, or may have stood in for one.
-    pub(super) fn others(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
-        let mut list = plan.keepers.fallbacks(n).to_vec();
-        // A former owner has what the others have not got from it yet.
-        let layout = self.coordinator.layout().ok();
-        let shift = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
-        let former = shift.iter().flat_map(|shift| &shift.leaving).copied();
-        let former: Vec<NodeId> =
-            former.filter(|node| !plan.keepers.all().contains(node)).collect();
-        list.extend(former);
-        self.living(&list)
     }
 
     async fn deliver_own(
@@ -236,12 +212,12 @@ impl Blobs {
         sink: &mut Sink<'_>,
         patience: Option<Duration>,
     ) -> Result<Delivered, Unread> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         while let Some(first) = progress.next() {
             // A few chunks for each hop to the disk's threads; no more, or memory grows.
             let hop = HOP_CHUNKS.min(progress.last + 1 - first);
             let until = first + sink.room(hop).await.min(hop);
-            let read = self.segments.read_many(progress.extent.id, SHARE, first..until);
+            let read = self.context.segments.read_many(progress.extent.id, SHARE, first..until);
             let read = match patience.map(|patience| deadline_in(clock, patience)) {
                 Some(deadline) => {
                     timeout_at(clock, deadline, read).await.ok_or("its disk hangs")?
@@ -250,7 +226,7 @@ impl Blobs {
             };
             let chunks = read.map_err(|error| self.unread_own(placed, &error))?;
             let Some(chunks) = chunks.filter(|chunks| !chunks.is_empty()) else {
-                self.missed(placed.extent.id, &placed.routing);
+                self.registrar.missed(placed.extent.id, &placed.routing);
                 return Err(Unread { reason: "not here".into(), copy: TheirCopy::Absent });
             };
             for chunk in chunks {
@@ -268,7 +244,7 @@ impl Blobs {
         if !matches!(error, StoreError::Damaged { .. }) {
             return error.to_string().into();
         }
-        self.doubt(placed.extent.id);
+        self.registrar.doubt(placed.extent.id);
         Unread { reason: error.to_string(), copy: TheirCopy::Damaged }
     }
 
@@ -287,9 +263,9 @@ impl Blobs {
         let room = ask_up_to(first, &(first..end), sink).await;
         let request = BlobRequest::Get { extent, first, last, room, routing };
         let header = encode_message(&request).map_err(|error| error.to_string())?;
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.context.coordinator.site().clock;
         let deadline = deadline_in(clock, STALL_MAX);
-        let (transport, bytes) = (self.coordinator.transport(), progress.bytes_to_come());
+        let (transport, bytes) = (self.context.coordinator.transport(), progress.bytes_to_come());
         let opened = transport.open_for(bytes, owner, BLOB_SERVICE, header.into(), deadline).await;
         let BulkStream { sender, mut receiver } = opened.map_err(|error| error.to_string())?;
         let mut asker = Asker::new(sender, room..end).await;
@@ -414,65 +390,6 @@ impl From<&str> for Unread {
 enum Delivered {
     All,
     SinkClosed,
-}
-
-/// How much of an extent's range was delivered.
-pub(super) struct Progress {
-    extent: ExtentRef,
-    range: Range<u64>,
-    upcoming: u32,
-    last: u32,
-}
-
-impl Progress {
-    /// `range` is not empty and lies within the extent.
-    pub(super) fn new(extent: ExtentRef, range: Range<u64>) -> Self {
-        let (upcoming, last) = (chunk_at(range.start), chunk_at(range.end.saturating_sub(1)));
-        Self { extent, range, upcoming, last }
-    }
-
-    /// The chunks that are still to come.
-    pub(super) fn chunks(&self) -> Range<u32> {
-        self.upcoming..self.last.saturating_add(1)
-    }
-
-    /// Of those chunks, whole.
-    fn bytes_to_come(&self) -> ByteCount {
-        let start_of = |chunk| (u64::from(chunk) * CHUNK_BYTES as u64).min(self.extent.length);
-        ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.upcoming)))
-    }
-
-    /// The next of them.
-    pub(super) fn next(&self) -> Option<u32> {
-        (self.upcoming <= self.last).then_some(self.upcoming)
-    }
-
-    /// Cuts the next chunk to the range and hands it on; false if nobody takes it.
-    pub(super) async fn pass(
-        &mut self,
-        (crc, payload): (Crc32c, Bytes),
-        sink: &mut Sink<'_>,
-    ) -> Result<bool, String> {
-        let number = self.upcoming;
-        let cut = self.advance(&payload)?;
-        Ok(sink.take(number, crc, payload, cut).await)
-    }
-
-    /// Goes past the next chunk, and says which of its bytes lie in the range.
-    pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
-        let start = u64::from(self.upcoming) * CHUNK_BYTES as u64;
-        let whole = (self.extent.length - start).min(CHUNK_BYTES as u64);
-        if payload.len() as u64 != whole {
-            return Err(format!("chunk {} has {} bytes", self.upcoming, payload.len()));
-        }
-        let from = self.range.start.saturating_sub(start);
-        let to = (self.range.end - start).min(whole);
-        let (Ok(from), Ok(to)) = (usize::try_from(from), usize::try_from(to)) else {
-            return Err("a chunk too long for memory".into());
-        };
-        self.upcoming += 1;
-        Ok(from..to)
-    }
 }
 
 #[cfg(test)]

@@ -15,25 +15,26 @@
 //!   object is gone: it is kept aside, and collected once nothing names it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 
 use crate::codec::{decode_format, encode_format};
-use crate::env::metrics;
-use crate::env::probe;
-use crate::env::{Next, Step, Worker};
+use crate::env::{Next, Step, Worker, metrics, probe};
 use crate::replication::{Outcome, Purpose, ReplicationError, RowKey, RowWrite, Want};
 use crate::ring::Partition;
-use crate::store::{Batch, Family, FreshExtent};
+use crate::store::{Batch, Family, FreshExtent, StoreError};
 use crate::types::{ExtentId, NodeId};
 
-use super::extent::{ExtentRecord, extent_of, extent_row};
-use super::extent_row::ExtentRow;
-use super::service::{Blobs, SHARE};
-use super::wanted::{forget, record_key};
+use super::context::BlobContext;
+use super::extent::{ExtentRecord, SHARE, extent_of, extent_row};
+use super::extent_row::{ExtentRow, ExtentState};
+use super::push::ExtentPusher;
+use super::wanted::forget;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter("quorate_extents_registered_total", "Sealed extents made replicated rows of.")
@@ -54,6 +55,18 @@ const FAILED_MAX: usize = 4096;
 /// Extents kept aside because their rows were purged; more wait until some of these are collected.
 const OUTLIVED_MAX: usize = 10_000;
 
+/// Rows that reads asked to be looked at, at once.
+const LOOKING_MAX: usize = 64;
+
+/// The registrar's in-memory state. Losing it does not affect correctness.
+#[derive(Default)]
+struct RegistrarState {
+    /// Extents whose rows were purged before their bytes were registered here.
+    outlived: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
+    /// Extents whose rows are being looked at.
+    looking: Mutex<BTreeSet<ExtentId>>,
+}
+
 /// What became of one extent.
 enum Registered {
     /// It has a row, or its bytes are forgotten.
@@ -62,20 +75,31 @@ enum Registered {
     Outlived,
 }
 
-impl Blobs {
+/// Keeps this node's extent rows consistent with the bytes on its disks.
+#[derive(Clone)]
+pub struct ExtentRegistrar {
+    context: Arc<BlobContext>,
+    state: Arc<RegistrarState>,
+}
+
+impl ExtentRegistrar {
+    pub(super) fn new(context: &Arc<BlobContext>) -> Self {
+        Self { context: Arc::clone(context), state: Arc::default() }
+    }
+
     /// Registers what is sealed here.
-    pub(super) fn registrar(&self) -> Worker {
-        let step: Step<Self> = |blobs| blobs.register_sealed_here().map(Some).boxed();
+    pub(super) fn worker(&self) -> Worker {
+        let step: Step<Self> = |registrar| registrar.register_sealed_here().map(Some).boxed();
         Worker::new("extent registrar", self.once_something_is_sealed(), self.clone(), step)
             .counting("extents", || REGISTERED.get())
     }
 
     fn once_something_is_sealed(&self) -> Next {
-        Next::called(&self.segments.freshened()).gathering(GATHER)
+        Next::called(&self.context.segments.freshened()).gathering(GATHER)
     }
 
     async fn register_sealed_here(&self) -> Next {
-        let registered = self.register_fresh().await;
+        let registered = self.register_pending().await;
         if let Err(error) = &registered {
             tracing::debug!(%error, "extents wait to be registered");
             return Next::after(TRY_AGAIN).telling(&registered);
@@ -83,23 +107,18 @@ impl Blobs {
         self.once_something_is_sealed()
     }
 
-    /// Registers everything that is sealed here now.
+    /// Registers everything that waits for it. What cannot be registered does not stop the rest.
     ///
     /// # Errors
     /// If something could not be registered; it is tried again later.
-    pub async fn register_now(&self) -> Result<(), ReplicationError> {
-        self.register_fresh().await
-    }
-
-    /// Registers everything that waits for it. What cannot be registered does not stop the rest.
-    async fn register_fresh(&self) -> Result<(), ReplicationError> {
+    pub async fn register_pending(&self) -> Result<(), ReplicationError> {
         let mut failed = BTreeSet::new();
         let mut first_error = None;
         loop {
-            let aside = self.upkeep.outlived.lock().len() + failed.len();
-            let mut fresh = self.segments.fresh(BATCH + aside).await?;
+            let aside = self.state.outlived.lock().len() + failed.len();
+            let mut fresh = self.context.segments.fresh(BATCH + aside).await?;
             {
-                let outlived = self.upkeep.outlived.lock();
+                let outlived = self.state.outlived.lock();
                 fresh.retain(|fresh| {
                     !outlived.contains_key(&fresh.extent) && !failed.contains(&fresh.extent)
                 });
@@ -132,7 +151,7 @@ impl Blobs {
             Ok(sealed) if fragment == SHARE => match self.register(extent, &sealed).await? {
                 Registered::Settled => REGISTERED.inc(),
                 Registered::Outlived => {
-                    let mut outlived = self.upkeep.outlived.lock();
+                    let mut outlived = self.state.outlived.lock();
                     if outlived.len() >= OUTLIVED_MAX {
                         // It stays noted as fresh, until some of those were collected.
                         let reason = format!("{OUTLIVED_MAX} extents wait to be collected already");
@@ -146,8 +165,8 @@ impl Blobs {
             Err(error) => tracing::error!(%extent, %error, "a sealed extent's record is damaged"),
         }
         probe::crash_point("extent registered, not noted");
-        self.segments.registered(extent, fragment, &mut batch);
-        Ok(self.coordinator.replica().rows().commit(batch).await?)
+        self.context.segments.registered(extent, fragment, &mut batch);
+        Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
     /// Makes the row of an extent that is sealed here, or looks at it again if it is there.
@@ -157,8 +176,8 @@ impl Blobs {
         record: &ExtentRecord,
     ) -> Result<Registered, ReplicationError> {
         let row = extent_row(record.routing.clone().into(), extent);
-        let partition = row.partition(&*self.coordinator.layout()?);
-        let replica = self.coordinator.replica();
+        let partition = row.partition(&*self.context.coordinator.layout()?);
+        let replica = self.context.coordinator.replica();
         let held = replica.fetch(&row, partition, Want::Record).await?.record.is_some();
         if !held || record.hinted_for.is_some() {
             let settled = self.write_row(&row, partition, record).await?;
@@ -191,7 +210,7 @@ impl Blobs {
         let (live, n, inline) = (Bytes::from(live), record.owners(), Bytes::new());
         let write =
             RowWrite { row, partition, n, purpose, record: &live, inline: &inline, epoch: None };
-        match (self.coordinator.replica().write(write).await, record.hinted_for) {
+        match (self.context.coordinator.replica().write(write).await, record.hinted_for) {
             (Err(ReplicationError::TooLate(_)), Some(owner)) => {
                 self.hand_over(owner, row, n, live).await?;
                 Ok(Some(Registered::Settled))
@@ -215,45 +234,135 @@ impl Blobs {
             outcome: Outcome::Unknown,
             reason,
         })?;
-        self.coordinator.replicate(owner, row, n, live).await?;
+        self.context.coordinator.replicate(owner, row, n, live).await?;
         let mut batch = Batch::new();
         if let Some(extent) = extent_of(row) {
-            forget(&self.segments, extent, &mut batch);
+            forget(&self.context.segments, extent, &mut batch);
         }
-        Ok(self.coordinator.replica().rows().commit(batch).await?)
+        Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
     /// Registers an extent that is sealed here and has no row, as those of the first release.
     pub(super) async fn register_sealed(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        let Some(record) = self.sealed_record(extent)? else { return Ok(()) };
+        let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         self.register(extent, &record).await.map(drop)
-    }
-
-    /// The record that an extent was sealed with here, if it was.
-    pub(super) fn sealed_record(
-        &self,
-        extent: ExtentId,
-    ) -> Result<Option<ExtentRecord>, ReplicationError> {
-        let rows = self.coordinator.replica().rows();
-        let record = rows.get(Family::Extents, &record_key(extent))?;
-        Ok(record.map(|record| decode_format(&record)).transpose()?)
     }
 
     /// Extents on this disk whose rows were purged: to be forgotten once nothing names them.
     #[must_use]
-    pub fn outlived(&self) -> BTreeMap<ExtentId, ExtentRecord> {
-        self.upkeep.outlived.lock().clone()
+    pub fn purged_extents(&self) -> BTreeMap<ExtentId, ExtentRecord> {
+        self.state.outlived.lock().clone()
     }
 
     /// Forgets the bytes of an outlived extent that nothing names.
     ///
     /// # Errors
     /// If storage fails.
-    pub async fn forget_outlived(&self, extent: ExtentId) -> Result<(), ReplicationError> {
+    pub async fn delete_purged(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
-        forget(&self.segments, extent, &mut batch);
-        self.coordinator.replica().rows().commit(batch).await?;
-        self.upkeep.outlived.lock().remove(&extent);
+        forget(&self.context.segments, extent, &mut batch);
+        self.context.coordinator.replica().rows().commit(batch).await?;
+        self.state.outlived.lock().remove(&extent);
         Ok(())
+    }
+
+    /// Sends an extent to `replica`, and queues its repair if a local chunk turns out to be corrupt.
+    pub(super) async fn push_extent(
+        &self,
+        replica: NodeId,
+        row: &RowKey,
+        record: &[u8],
+    ) -> Result<(), String> {
+        let on_read_error = |extent: ExtentId, chunk: u32, error: &StoreError| {
+            self.note_unserved(extent, chunk, error)
+        };
+        ExtentPusher::new(&self.context, &on_read_error).push_extent(replica, row, record).await
+    }
+
+    /// A read did not find an extent here. If a row says that it should be here, its bytes are
+    /// fetched.
+    pub(super) fn missed(&self, extent: ExtentId, routing: &Bytes) {
+        {
+            let mut looking = self.state.looking.lock();
+            let one_more = !routing.is_empty() && looking.len() < LOOKING_MAX;
+            if !one_more || !looking.insert(extent) {
+                return;
+            }
+        }
+        let (registrar, routing) = (self.clone(), routing.clone());
+        let work = async move {
+            if let Err(error) = registrar.look_for(extent, routing).await {
+                tracing::warn!(%extent, %error, "a missing extent could not be queued");
+            }
+            registrar.state.looking.lock().remove(&extent);
+        };
+        self.context.coordinator.site().tasks.spawn("missing extent", work.boxed()).detach();
+    }
+
+    /// Queues an extent whose row says that it should be here, if it is not queued.
+    pub(super) async fn look_for(
+        &self,
+        extent: ExtentId,
+        routing: Bytes,
+    ) -> Result<(), ReplicationError> {
+        let row = extent_row(routing.clone(), extent);
+        let partition = row.partition(&*self.context.coordinator.layout()?);
+        let replica = self.context.coordinator.replica();
+        let Some(record) = replica.fetch(&row, partition, Want::Record).await?.record else {
+            return Ok(());
+        };
+        let live = decode_format::<ExtentRow>(&record)?.state == ExtentState::Live;
+        let queued = replica.rows().get(Family::Fetches, &row.stored(partition))?.is_some();
+        if live && !queued { replica.refresh(&row, partition).await } else { Ok(()) }
+    }
+
+    /// A chunk cannot be served; if it is damaged, the extent is fetched anew.
+    pub(super) fn note_unserved(&self, extent: ExtentId, chunk: u32, error: &StoreError) {
+        tracing::warn!(%extent, chunk, %error, "a chunk is not served");
+        if matches!(error, StoreError::Damaged { .. }) {
+            self.doubt(extent);
+        }
+    }
+
+    /// Doubts an extent of which a chunk failed its check here, so that it is fetched anew.
+    pub(super) fn doubt(&self, extent: ExtentId) {
+        if !self.context.companion.doubt(extent) {
+            return;
+        }
+        let registrar = self.clone();
+        let work = async move {
+            if let Err(error) = registrar.queue_doubted(extent).await {
+                // The next read or scrub finds it again.
+                tracing::warn!(%extent, %error, "a damaged extent could not be queued");
+                registrar.context.companion.trust(extent);
+            }
+        };
+        self.context.coordinator.site().tasks.spawn("doubted extent", Box::pin(work)).detach();
+    }
+
+    async fn queue_doubted(&self, extent: ExtentId) -> Result<(), ReplicationError> {
+        match self.context.sealed_record(extent)? {
+            Some(record) => self.look_again(extent, record.routing.into()).await,
+            None => {
+                self.context.companion.trust(extent);
+                Ok(())
+            }
+        }
+    }
+
+    /// Looks again whether the bytes of a row of this node are here; makes the row if there is
+    /// none and there are bytes.
+    pub(super) async fn look_again(
+        &self,
+        extent: ExtentId,
+        routing: Bytes,
+    ) -> Result<(), ReplicationError> {
+        let row = extent_row(routing, extent);
+        let partition = row.partition(&*self.context.coordinator.layout()?);
+        let replica = self.context.coordinator.replica();
+        if replica.fetch(&row, partition, Want::Record).await?.record.is_none() {
+            self.register_sealed(extent).await?;
+        }
+        replica.refresh(&row, partition).await
     }
 }

@@ -13,6 +13,7 @@
 //! - *Terabytes are held.* The round is spread evenly over the interval.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,10 @@ use crate::replication::ReplicationError;
 use crate::store::{Batch, Disks, Family, HeldExtent, KeyRange, MetaStore, StoreError, Visit};
 use crate::types::ExtentId;
 
-use super::service::{Blobs, SHARE};
+use super::coded::FragmentRebuilder;
+use super::context::BlobContext;
+use super::extent::SHARE;
+use super::registrar::ExtentRegistrar;
 use super::wanted::Wanted;
 
 static SCRUBBED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -50,17 +54,36 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Before a round that broke off goes on.
 const TRY_AGAIN: Duration = Duration::from_secs(600);
 
-impl Blobs {
+/// Periodically verifies every extent on this node.
+pub(super) struct Scrubber {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+    rebuilder: FragmentRebuilder,
+}
+
+impl Scrubber {
+    pub(super) fn new(
+        context: &Arc<BlobContext>,
+        registrar: &ExtentRegistrar,
+        rebuilder: &FragmentRebuilder,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            registrar: registrar.clone(),
+            rebuilder: rebuilder.clone(),
+        }
+    }
+
     /// Scrubs, a round in each `interval`.
-    pub(super) fn scrubber(&self, interval: Duration) -> Worker {
+    pub(super) fn worker(self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration)> =
-            |(blobs, interval)| blobs.scrub_next(*interval).map(Some).boxed();
-        Worker::new("scrubber", Next::now(), (self.clone(), interval), step)
+            |(scrubber, interval)| scrubber.scrub_next(*interval).map(Some).boxed();
+        Worker::new("scrubber", Next::now(), (self, interval), step)
             .counting("bytes", || SCRUBBED.get())
     }
 
     async fn scrub_next(&self, interval: Duration) -> Next {
-        let clock = self.clock();
+        let clock = self.context.clock();
         let begun = clock.monotonic();
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
@@ -74,17 +97,17 @@ impl Blobs {
 
     async fn scrub_round(&self, interval: Duration) -> Result<(), ReplicationError> {
         let wanted = self.scrub_rows().await?;
-        let rows = self.coordinator.replica().rows().clone();
+        let rows = self.context.coordinator.replica().rows().clone();
         let cursor = rows.get(Family::Local, CURSOR_KEY)?;
         let mut after = cursor
             .and_then(|bytes| Some(ExtentId::from_bytes(bytes.as_ref().try_into().ok()?)))
             .map(|extent| (extent, SHARE));
-        let clock = self.clock();
+        let clock = self.context.clock();
         let mut owed = Duration::ZERO;
         loop {
-            let page = self.segments.held(after, PAGE).await?;
+            let page = self.context.segments.held(after, PAGE).await?;
             let Some(last) = page.last().map(|held| (held.extent, held.fragment)) else { break };
-            let total = self.segments.figures().live_bytes.max(1);
+            let total = self.context.segments.figures().live_bytes.max(1);
             for held in page {
                 let bytes = self.scrub_extent(held, &wanted).await?;
                 let share = u128::from(bytes) * interval.as_millis() / u128::from(total);
@@ -107,7 +130,7 @@ impl Blobs {
             }
             None => batch.delete(Family::Local, CURSOR_KEY),
         }
-        Ok(self.coordinator.replica().rows().commit(batch).await?)
+        Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
     /// Reads one extent and returns how many bytes that were. Of those that cannot be found whole `wanted`
@@ -118,7 +141,7 @@ impl Blobs {
         wanted: &BTreeSet<ExtentId>,
     ) -> Result<u64, ReplicationError> {
         let (extent, fragment) = (held.extent, held.fragment);
-        match self.segments.verify(extent, fragment).await {
+        match self.context.segments.verify(extent, fragment).await {
             Ok(None) => return Ok(0),
             Ok(Some(verified)) if verified.damaged.is_empty() => {
                 SCRUBBED.inc_by(verified.verified_bytes);
@@ -126,52 +149,53 @@ impl Blobs {
                 return Ok(verified.verified_bytes);
             }
             // That is known, and all of that disk is fetched.
-            Err(_) if self.segments.is_out(extent, fragment) => return Ok(0),
+            Err(_) if self.context.segments.is_out(extent, fragment) => return Ok(0),
             Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        if self.sealed_record(extent)?.is_none() && !wanted.contains(&extent) {
+        if self.context.sealed_record(extent)?.is_none() && !wanted.contains(&extent) {
             // An upload that a crash ended, in a span that it damaged: nothing was ever made of it,
             // unless it is fetched just now, and then it stays.
-            self.segments.forget_unsealed(extent, fragment).await?;
+            self.context.segments.forget_unsealed(extent, fragment).await?;
             return Ok(0);
         }
         DAMAGED.inc();
         tracing::warn!(%extent, "the scrubber found damage");
-        self.doubt(extent);
+        self.registrar.doubt(extent);
         Ok(held.length.unwrap_or_default())
     }
 
     /// Extents of the first release have no row until they are met here, and of a coded one another owner may have the
     /// same fragment.
     async fn see_to_row(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        let Some(record) = self.sealed_record(extent)? else { return Ok(()) };
+        let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         if record.coded.is_some() {
-            self.see_to_fragment(extent).await;
+            self.rebuilder.see_to_fragment(extent).await;
         }
         if record.origin.is_some() {
             return Ok(());
         }
-        self.register_sealed(extent).await
+        self.registrar.register_sealed(extent).await
     }
 
     /// Looks for rows that say that bytes are here which are not; names those of which something was here.
     async fn scrub_rows(&self) -> Result<BTreeSet<ExtentId>, ReplicationError> {
         let mut suspects = BTreeSet::new();
         let mut from = Some(Vec::new());
-        let clock = self.clock();
+        let clock = self.context.clock();
         while let Some(start) = from {
-            let segments = self.segments.clone();
-            let rows = self.coordinator.replica().rows();
+            let segments = self.context.segments.clone();
+            let rows = self.context.coordinator.replica().rows();
             let page = rows.scan_with(move |meta| lost_rows(meta, &segments, start)).await?;
             let (lost, next) = page;
             for row in lost {
-                suspects
-                    .extend(self.segments.find(row.extent, SHARE).is_err().then_some(row.extent));
-                self.look_for(row.extent, row.row.routing).await?;
+                suspects.extend(
+                    self.context.segments.find(row.extent, SHARE).is_err().then_some(row.extent),
+                );
+                self.registrar.look_for(row.extent, row.row.routing).await?;
             }
             from = next;
-            clock.sleep(self.pause_after(0, 1).max(Duration::from_millis(5))).await;
+            clock.sleep(self.context.pause_after(0, 1).max(Duration::from_millis(5))).await;
         }
         Ok(suspects)
     }

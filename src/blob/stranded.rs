@@ -18,17 +18,13 @@ use tokio::sync::Notify;
 
 use crate::causality::HybridTime;
 use crate::env::Monotonic;
-use crate::replication::{Level, RowKey};
+use crate::replication::RowKey;
 use crate::ring::Partition;
-use crate::store::Family;
 use crate::types::ExtentId;
 
-use super::availability::Availability;
 use super::extent::{ExtentRef, ObjectName, extent_of};
 use super::extent_row::ExtentRow;
-use super::lane::STALL_MAX;
-use super::probe::RoutedExtent;
-use super::service::Blobs;
+use super::wire::STALL_MAX;
 
 /// The most extents that are tracked. Further ones count as missing.
 const TRACKED_MAX: usize = 100_000;
@@ -110,7 +106,7 @@ impl Entries {
 #[derive(Default)]
 pub(super) struct Stranded {
     entries: Mutex<Entries>,
-    added: Arc<Notify>,
+    pub(super) added: Arc<Notify>,
 }
 
 impl Stranded {
@@ -134,19 +130,16 @@ impl Stranded {
     pub(super) fn unreferenced(&self) -> u64 {
         self.entries.lock().unreferenced.values().sum()
     }
-}
 
-impl Blobs {
     /// Tracks an extent for which an operation failed. Extents of the first release name no object and are skipped.
-    pub(super) fn track_stranded(
+    pub(super) fn track(
         &self,
         (row, partition): (&RowKey, Partition),
         record: &ExtentRow,
         blocked: Blocked,
     ) {
         let (Some(id), Some(object)) = (extent_of(row), record.object.clone()) else { return };
-        let stranded = &self.companion.stranded;
-        let mut entries = stranded.entries.lock();
+        let mut entries = self.entries.lock();
         let is_tracked = entries.all.get(&id).is_some_and(|entry| entry.blocked == blocked);
         if is_tracked || entries.all.len() >= TRACKED_MAX {
             return;
@@ -155,65 +148,43 @@ impl Blobs {
         let n = usize::from(record.n).max(1);
         let extent = StrandedExtent { extent: record.named(id), object, n, begun: record.begun };
         entries.insert(Entry { stranded: extent, row: row.clone(), partition, blocked, checked });
-        stranded.added.notify_one();
-    }
-
-    /// Whether this node may drop its fragment of an extent that the replicas have not taken over.
-    pub(super) async fn is_fragment_garbage(&self, row: &RowKey, record: &ExtentRow) -> bool {
-        let (Some(id), Ok(layout)) = (extent_of(row), self.coordinator.layout()) else {
-            return false;
-        };
-        let extents = [RoutedExtent { extent: record.named(id), routing: row.routing.clone() }];
-        let health = self.extent_health(&extents, usize::from(record.n), Level::Strict).await;
-        if !health.is_ok_and(|all| all.iter().all(|it| it.availability == Availability::Lost)) {
-            return false;
-        }
-        self.track_stranded((row, row.partition(&layout)), record, Blocked::Handoff);
-        let now = self.coordinator.site().clock.monotonic();
-        let entries = self.companion.stranded.entries.lock();
-        let checked = entries.all.get(&id).and_then(|entry| entry.checked);
-        checked.is_some_and(|(found, since)| {
-            found == Reference::Unreferenced && now.since(since) >= DROP_DELAY
-        })
-    }
-
-    /// Notified when an extent becomes stranded.
-    #[must_use]
-    pub fn on_stranded(&self) -> &Arc<Notify> {
-        &self.companion.stranded.added
+        self.added.notify_one();
     }
 
     /// All stranded extents, each with the result of its last reference check.
-    #[must_use]
-    pub fn stranded_extents(&self) -> Vec<(StrandedExtent, Option<Reference>)> {
-        let entries = self.companion.stranded.entries.lock();
+    pub(super) fn list(&self) -> Vec<(StrandedExtent, Option<Reference>)> {
+        let entries = self.entries.lock();
         let listed =
             |entry: &Entry| (entry.stranded.clone(), entry.checked.map(|(found, _)| found));
         entries.all.values().map(listed).collect()
     }
 
     /// The number of extents that objects refer to and that this node failed to fetch.
-    #[must_use]
-    pub fn unfetchable_extents(&self) -> usize {
-        let entries = self.companion.stranded.entries.lock();
+    pub(super) fn unfetchable_count(&self) -> usize {
+        let entries = self.entries.lock();
         entries.all.values().filter(|entry| entry.is_unfetchable(Reference::Referenced)).count()
     }
 
-    /// Records the result of a reference check.
-    pub fn record_reference(&self, extent: ExtentId, reference: Reference) {
-        let now = self.coordinator.site().clock.monotonic();
-        let mut entries = self.companion.stranded.entries.lock();
+    /// Returns whether an extent has been unreferenced for long enough to drop its fragment.
+    pub(super) fn may_drop_fragment(&self, extent: ExtentId, now: Monotonic) -> bool {
+        let checked = self.entries.lock().all.get(&extent).and_then(|entry| entry.checked);
+        checked.is_some_and(|(found, since)| {
+            found == Reference::Unreferenced && now.since(since) >= DROP_DELAY
+        })
+    }
+
+    /// Records the result of a reference check. The extent may have been fetched or deleted between the failure and its
+    /// tracking, so the entry is dropped unless `is_still_stranded` confirms it.
+    pub(super) fn record_reference(
+        &self,
+        extent: ExtentId,
+        reference: Reference,
+        now: Monotonic,
+        is_still_stranded: impl FnOnce(Blocked, &RowKey, Partition) -> bool,
+    ) {
+        let mut entries = self.entries.lock();
         let Some(mut entry) = entries.remove(extent) else { return };
-        // The extent may have been fetched or deleted between the failure and its tracking.
-        let is_still_stranded = match entry.blocked {
-            Blocked::Fetch => {
-                let key = entry.row.stored(entry.partition);
-                let rows = self.coordinator.replica().rows();
-                matches!(rows.newest(Family::Fetches, &key), Ok(Some(_)))
-            }
-            Blocked::Handoff => self.own_coded(extent).is_some(),
-        };
-        if is_still_stranded {
+        if is_still_stranded(entry.blocked, &entry.row, entry.partition) {
             let unchanged = entry.checked.filter(|(found, _)| *found == reference);
             entry.checked = unchanged.or(Some((reference, now)));
             entries.insert(entry);

@@ -28,9 +28,8 @@ use crate::ring::Partition;
 use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
 use crate::types::ExtentId;
 
-use super::extent::extent_of;
+use super::extent::{SHARE, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::service::SHARE;
 use super::stranded::Stranded;
 
 /// Extents that may be doubted at once; others are found again by the next read or scrub.

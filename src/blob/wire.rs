@@ -1,12 +1,24 @@
 //! What gateways and owners say to each other about extents.
 
+use std::time::Duration;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::Crc32c;
+use crate::net::ServiceId;
 use crate::types::{ExtentId, NodeId};
 
 use super::availability::LocalState;
+
+/// Requests about extents.
+pub const BLOB_SERVICE: ServiceId = ServiceId(4);
+
+/// How long one owner may hold back the others before its lane is given up.
+pub const STALL_MAX: Duration = Duration::from_secs(5);
+
+/// The most extents in one probe request.
+pub(super) const PROBE_EXTENTS_MAX: usize = 512;
 
 /// The first message of a bulk stream, or a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -15,6 +15,7 @@
 //! - *The client goes away behind the first extents.* Nobody was told of these: they are made gone at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -31,9 +32,13 @@ use crate::replication::{Level, ReplicaPlan, ReplicationError};
 use crate::types::{Code, ExtentId, NodeId};
 
 use super::coded::{Coding, Stripes, needed_for, wanted_for};
+use super::context::BlobContext;
+use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ExtentRecord, ExtentRef, NewBytes};
-use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, STALL_MAX};
-use super::service::{BlobError, Blobs, too_few};
+use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, too_few};
+use super::reader::BlobReader;
+use super::release::discard_extents;
+use super::wire::STALL_MAX;
 
 /// Extents that may be sealing behind the one being written.
 const SEALING_MAX: usize = 2;
@@ -46,7 +51,7 @@ const LAST_FRAGMENT_MAX: Duration = Duration::from_secs(3);
 
 /// An extent on its way to its owners.
 struct Flight {
-    blobs: Blobs,
+    context: Arc<BlobContext>,
     id: ExtentId,
     plan: ReplicaPlan,
     /// How many owners must have it before it counts as written.
@@ -69,7 +74,9 @@ struct Flight {
 
 /// Writes a body as extents. Dropping it unfinished abandons what was not sealed.
 pub struct BlobWriter {
-    blobs: Blobs,
+    context: Arc<BlobContext>,
+    /// Reads back erasure-coded extents that must be copied to replicas.
+    reader: BlobReader,
     bytes: NewBytes,
     pending: BytesMut,
     /// The first chunks of the next extent, until it is known whether they fill a stripe.
@@ -82,9 +89,10 @@ pub struct BlobWriter {
 }
 
 impl BlobWriter {
-    pub(super) fn new(blobs: Blobs, bytes: NewBytes) -> Self {
+    pub(super) fn new(context: &Arc<BlobContext>, reader: &BlobReader, bytes: NewBytes) -> Self {
         Self {
-            blobs,
+            context: Arc::clone(context),
+            reader: reader.clone(),
             bytes,
             pending: BytesMut::new(),
             first: Vec::new(),
@@ -128,23 +136,35 @@ impl BlobWriter {
         self.seal_all().await?;
         while let Some(at) = self.written.iter().position(|extent| self.is_at_risk(extent)) {
             let coded = self.written[at];
-            self.written[at] = Box::pin(self.blobs.copy_to_replicas(&self.bytes, coded)).await?;
-            self.blobs.discard(vec![coded], &self.bytes);
+            let copy = Box::pin(self.copy_to_replicas(coded)).await?;
+            self.written[at] = copy;
+            discard_extents(&self.context, vec![coded], &self.bytes);
         }
         Ok(std::mem::take(&mut self.written))
     }
 
     /// As [`BlobWriter::finish`], for a writer without a code that was given one extent of that `length`.
-    pub(super) async fn finish_replicas(mut self, length: u64) -> Result<ExtentRef, BlobError> {
+    async fn finish_replicas(mut self, length: u64) -> Result<ExtentRef, BlobError> {
         self.seal_all().await?;
         let extent = self.written.pop_if(|extent| extent.length == length);
         let reason = "the copy of an extent has another length";
         extent.ok_or_else(|| ReplicationError::Damaged(reason.to_owned()).into())
     }
 
+    /// Stores the bytes of `extent` as replicas, in a new extent.
+    async fn copy_to_replicas(&mut self, extent: ExtentRef) -> Result<ExtentRef, BlobError> {
+        let bytes = NewBytes { code: None, ..self.bytes.clone() };
+        let mut writer = Self::new(&self.context, &self.reader, bytes);
+        let mut pieces = self.reader.read(&[extent], self.bytes.n, 0..extent.length);
+        while let Some(piece) = pieces.next().await {
+            writer.push(piece?).await?;
+        }
+        writer.finish_replicas(extent.length).await
+    }
+
     fn is_at_risk(&self, extent: &ExtentRef) -> bool {
         let is_incomplete = self.incomplete.contains(&extent.id);
-        extent.code.is_some_and(|code| is_incomplete || !self.blobs.fits_target(code))
+        extent.code.is_some_and(|code| is_incomplete || !self.context.fits_target(code))
     }
 
     async fn await_oldest(&mut self) -> Result<(), BlobError> {
@@ -190,7 +210,7 @@ impl BlobWriter {
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first = std::mem::take(&mut self.first);
         let code = self.bytes.code.filter(|_| Coding::is_worth_it(&self.bytes, first.len()));
-        let flight = self.current.insert(Flight::open(&self.blobs, &self.bytes, code)?);
+        let flight = self.current.insert(Flight::open(&self.context, &self.bytes, code)?);
         for chunk in first {
             flight.send_chunk(chunk).await?;
         }
@@ -216,7 +236,7 @@ impl Drop for BlobWriter {
         let sealing = self.sealing.iter();
         let sealing = sealing.map(Flight::extent);
         let unnamed: Vec<ExtentRef> = self.written.iter().copied().chain(sealing).collect();
-        self.blobs.discard(unnamed, &self.bytes);
+        discard_extents(&self.context, unnamed, &self.bytes);
     }
 }
 
@@ -225,18 +245,22 @@ impl Drop for Flight {
     /// that it should exist, until it is found to be an orphan.
     fn drop(&mut self) {
         if self.is_sealing {
-            self.blobs.coordinator.note_missed(self.plan.partition, &self.plan.owners);
+            self.context.coordinator.note_missed(self.plan.partition, &self.plan.owners);
         }
     }
 }
 
 impl Flight {
     /// Opens a lane to each owner of a new extent. With a code, too few owners may be there: then these bytes are copied.
-    fn open(blobs: &Blobs, bytes: &NewBytes, code: Option<Code>) -> Result<Self, BlobError> {
-        let coded = code.filter(|code| blobs.fits_target(*code)).map(|code| {
+    fn open(
+        context: &Arc<BlobContext>,
+        bytes: &NewBytes,
+        code: Option<Code>,
+    ) -> Result<Self, BlobError> {
+        let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
             // Nobody stands in for an owner: what is missing can be rebuilt.
-            let drawn = Drawn::new(blobs, code.fragments(), Level::Strict)?;
-            let zone_load = blobs.coordinator.layout()?.zone_load(drawn.plan.partition, code);
+            let drawn = Drawn::new(context, code.fragments(), Level::Strict)?;
+            let zone_load = context.coordinator.layout()?.zone_load(drawn.plan.partition, code);
             let quorums = (needed_for(code, bytes.level), wanted_for(code, bytes, zone_load));
             let is_enough = drawn.plan.owners.len() == code.fragments()
                 && code.fragments() - drawn.down >= quorums.1;
@@ -246,15 +270,15 @@ impl Flight {
         {
             Some(coded) => coded,
             None => {
-                let drawn = Drawn::new(blobs, bytes.n, bytes.level)?;
+                let drawn = Drawn::new(context, bytes.n, bytes.level)?;
                 let needed = drawn.plan.writes();
                 (drawn, (needed, needed), None)
             }
         };
-        let spare = blobs.living(&plan.fallbacks).into();
+        let spare = context.living(&plan.fallbacks).into();
         let early = plan.level.is_sloppy().then(Vec::new);
         let mut flight = Self {
-            blobs: blobs.clone(),
+            context: Arc::clone(context),
             id,
             plan,
             needed,
@@ -280,14 +304,14 @@ impl Flight {
 
     fn lane_to(&self, place: usize, owner: NodeId) -> Lane {
         let fragment = self.coding.as_ref().and_then(|_| u8::try_from(place + 1).ok());
-        Lane::open(&self.blobs, self.id, owner, None, fragment.unwrap_or(0))
+        Lane::open(&self.context, self.id, owner, None, fragment.unwrap_or(0))
     }
 
     fn open_lanes(&mut self) {
         let owners = self.plan.owners.clone();
-        let alive = owners.iter().filter(|&&owner| !is_down(&self.blobs, owner)).count();
+        let alive = owners.iter().filter(|&&owner| !is_down(&self.context, owner)).count();
         for (place, owner) in owners.into_iter().enumerate() {
-            if !is_down(&self.blobs, owner) {
+            if !is_down(&self.context, owner) {
                 self.lanes.push(self.lane_to(place, owner));
             } else if let Some(lane) = self.substitute(owner) {
                 self.lanes.push(lane);
@@ -305,7 +329,7 @@ impl Flight {
     fn substitute(&mut self, owner: NodeId) -> Option<Lane> {
         let early = self.early.as_ref()?;
         let node = self.spare.pop_front()?;
-        let lane = Lane::open(&self.blobs, self.id, node, Some(owner), 0);
+        let lane = Lane::open(&self.context, self.id, node, Some(owner), 0);
         for piece in early {
             // There is room: no more is kept than a lane holds.
             lane.queue.try_send(piece.clone()).ok()?;
@@ -352,7 +376,7 @@ impl Flight {
     async fn send_seal(&mut self, bytes: &NewBytes) -> Result<(), BlobError> {
         self.end_stripe().await?;
         let coded = self.coding.as_ref().map(Coding::coded);
-        let record = self.blobs.record(self.length, self.id.as_bytes(), bytes);
+        let record = self.context.record(self.length, self.id.as_bytes(), bytes);
         let record = ExtentRecord { coded, ..record };
         let mut seals = BTreeMap::new();
         let mut add = |hinted_for, fragment, chunks| {
@@ -381,7 +405,7 @@ impl Flight {
         &mut self,
         piece: &(dyn Fn(&Lane) -> Option<Piece> + Sync),
     ) -> Result<(), BlobError> {
-        let clock = std::sync::Arc::clone(&self.blobs.coordinator.site().clock);
+        let clock = Arc::clone(&self.context.coordinator.site().clock);
         let mut kept = Vec::with_capacity(self.lanes.len());
         let mut waiting: VecDeque<Lane> = std::mem::take(&mut self.lanes).into();
         let mut deadline = None;
@@ -416,8 +440,8 @@ impl Flight {
     /// Waits for room in a lane's queue, and says whether the piece is in it. A node that fell silent is not
     /// waited for if the `others` are enough.
     async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
-        let clock = &*self.blobs.coordinator.site().clock;
-        let transport = self.blobs.coordinator.transport();
+        let clock = &*self.context.coordinator.site().clock;
+        let transport = self.context.coordinator.transport();
         let can_spare = others >= self.needed;
         let mut sending = std::pin::pin!(lane.queue.send(piece));
         while !(can_spare && transport.is_silent(lane.node)) {
@@ -433,7 +457,7 @@ impl Flight {
 
     fn owners_now(&self) -> Result<Vec<NodeId>, BlobError> {
         let n = usize::from(self.plan.n);
-        Ok(self.blobs.plan_at(self.id.as_bytes(), n, self.plan.level)?.owners)
+        Ok(self.context.plan_at(self.id.as_bytes(), n, self.plan.level)?.owners)
     }
 
     /// Waits until enough nodes have sealed; the others go on behind.
@@ -441,7 +465,7 @@ impl Flight {
         let mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>> =
             std::mem::take(&mut self.lanes).into_iter().map(verdict_of).collect();
         let mut missed = self.plan.owners.clone();
-        let clock = std::sync::Arc::clone(&self.blobs.coordinator.site().clock);
+        let clock = Arc::clone(&self.context.coordinator.site().clock);
         let (mut sealed, mut until) = (0, None);
         while sealed < self.wanted {
             let next = match until {
@@ -481,19 +505,19 @@ impl Flight {
         mut missed: Vec<NodeId>,
     ) {
         self.is_sealing = false;
-        let (blobs, partition) = (self.blobs.clone(), self.plan.partition);
+        let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
         if verdicts.is_empty() {
-            blobs.coordinator.note_missed(partition, &missed);
+            context.coordinator.note_missed(partition, &missed);
             return;
         }
-        let tasks = std::sync::Arc::clone(&blobs.coordinator.site().tasks);
+        let tasks = Arc::clone(&context.coordinator.site().tasks);
         let rest = async move {
             while let Some((owner, verdict)) = verdicts.next().await {
                 if verdict.is_ok() {
                     missed.retain(|missed| *missed != owner);
                 }
             }
-            blobs.coordinator.note_missed(partition, &missed);
+            context.coordinator.note_missed(partition, &missed);
         };
         tasks.spawn("late extent lanes", rest.boxed()).detach();
     }
@@ -516,13 +540,13 @@ struct Drawn {
 
 impl Drawn {
     /// Draws an id whose `n` owners all seem alive, if there is one.
-    fn new(blobs: &Blobs, n: usize, level: Level) -> Result<Self, BlobError> {
-        let entropy = &blobs.coordinator.site().entropy;
+    fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
+        let entropy = &context.coordinator.site().entropy;
         let mut best: Option<Self> = None;
         for _ in 0..DRAWS_MAX {
             let id = ExtentId::from_bytes(entropy.next_id());
-            let plan = blobs.plan_at(id.as_bytes(), n, level)?;
-            let down = plan.owners.iter().filter(|&&owner| is_down(blobs, owner)).count();
+            let plan = context.plan_at(id.as_bytes(), n, level)?;
+            let down = plan.owners.iter().filter(|&&owner| is_down(context, owner)).count();
             if best.as_ref().is_none_or(|best| down < best.down) {
                 best = Some(Self { id, plan, down });
             }
@@ -547,6 +571,6 @@ fn verdict_of(lane: Lane) -> BoxFuture<'static, Verdict> {
     .boxed()
 }
 
-fn is_down(blobs: &Blobs, owner: NodeId) -> bool {
-    owner != blobs.me() && blobs.coordinator.peers().liveness(owner) == Liveness::Down
+fn is_down(context: &BlobContext, owner: NodeId) -> bool {
+    owner != context.me() && context.coordinator.peers().liveness(owner) == Liveness::Down
 }

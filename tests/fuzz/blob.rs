@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::availability::LocalState;
-use super::coded::Coded;
-use super::extent::{ExtentRecord, ObjectName, Origin};
+
+use super::extent::{Coded, ExtentRecord, ObjectName, Origin};
 use super::extent_row::ExtentRow;
 use super::wanted::{FetchReason, FetchRow, Wanted};
 use super::wire::{BlobReply, BlobRequest, FragmentHeader, PieceHeader, Rival};

@@ -1,22 +1,28 @@
 //! How a node that lacks its fragment of an extent gets one: the one that no other owner has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
 
-use crate::blob::extent::{ExtentRecord, extent_row};
+use crate::blob::context::BlobContext;
+use crate::blob::error::BlobError;
+use crate::blob::extent::{Coded, ExtentRecord, SHARE, extent_row};
 use crate::blob::extent_row::{ExtentRow, ExtentState};
-use crate::blob::reader::Placed;
-use crate::blob::service::{BlobError, Blobs, SHARE};
+use crate::blob::peer_query::query_fragment;
+use crate::blob::sink::Placed;
 use crate::blob::wire::Rival;
 use crate::codec::{decode_format, encode_format};
 use crate::env::probe;
 use crate::membership::Liveness;
 use crate::replication::{Keepers, ReplicationError, Want};
-use crate::types::{Code, ExtentId, NodeId};
+use crate::types::{ExtentId, NodeId};
 
 use super::gathering::{Gathering, windows};
-use super::stripes::{Coded, Stripes};
+use super::serving::FragmentSource;
+use super::stripes::Stripes;
 
 /// Times that a node takes another fragment because somebody else took the same one meanwhile.
 const TRIES: usize = 3;
@@ -54,21 +60,38 @@ fn number_for(me: NodeId, known: &Known<'_>, all: Stripes) -> u8 {
     free.get(rank).or(free.last()).copied().unwrap_or(1)
 }
 
-impl Blobs {
+/// Rebuilds this node's fragments of erasure-coded extents and resolves duplicate fragments.
+#[derive(Clone)]
+pub(in crate::blob) struct FragmentRebuilder {
+    context: Arc<BlobContext>,
+    fragments: FragmentSource,
+    /// Coded extents of which not all owners told yet which fragment they have.
+    unsettled: Arc<Mutex<BTreeSet<ExtentId>>>,
+}
+
+impl FragmentRebuilder {
+    pub(in crate::blob) fn new(context: &Arc<BlobContext>, fragments: &FragmentSource) -> Self {
+        Self {
+            context: Arc::clone(context),
+            fragments: fragments.clone(),
+            unsettled: Arc::default(),
+        }
+    }
+
     /// The owners of an extent among whom this node is to have a fragment: those of today, or of the plan that gives it
     /// a seat.
     fn owners_with_me(&self, routing: &[u8], n: usize) -> Result<Vec<NodeId>, ReplicationError> {
-        let layout = self.coordinator.layout()?;
+        let layout = self.context.coordinator.layout()?;
         let partition = layout.partition_of(routing);
         let now = Keepers::of(&layout, partition).owners(n).to_vec();
-        let goal = layout.course().goal.as_deref().filter(|_| !now.contains(&self.me()));
+        let goal = layout.course().goal.as_deref().filter(|_| !now.contains(&self.context.me()));
         let then = goal.map(|goal| Keepers::of(goal, partition).owners(n).to_vec());
-        Ok(then.filter(|then| then.contains(&self.me())).unwrap_or(now))
+        Ok(then.filter(|then| then.contains(&self.context.me())).unwrap_or(now))
     }
 
     /// How many bytes of an extent belong on this node's disk.
     pub(in crate::blob) fn length_here(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
-        match (&row.coded, self.own_coded(extent)) {
+        match (&row.coded, self.context.own_coded(extent)) {
             (None, _) => row.length,
             (Some(coded), Some((record, _))) => {
                 Stripes::new(coded.code, row.length).fragment_length(record.fragment)
@@ -86,13 +109,13 @@ impl Blobs {
         coded: &Coded,
     ) -> Result<(), BlobError> {
         let extent = placed.extent.id;
-        let Some(_arrival) = self.upkeep.arrive(extent) else {
+        let Some(_arrival) = self.context.arrive(extent) else {
             let reason = "it is being written here".to_owned();
             return Err(BlobError::Unreadable { extent, reason });
         };
         let owners = self.owners_with_me(&placed.routing, coded.code.fragments())?;
         for _ in 0..TRIES {
-            let gathering = Gathering::begin(self, placed, coded.code)?;
+            let gathering = Gathering::begin(self.fragments.clone(), placed, coded.code)?;
             let told = gathering.holders().await;
             let has = |(node, told): (&NodeId, &Result<Option<u8>, String>)| {
                 Some((*node, (*told.as_ref().ok()?)?))
@@ -102,10 +125,10 @@ impl Blobs {
             let is_silent = |owner: &&NodeId| matches!(told.get(owner), Some(Err(_)));
             let silent = owners.iter().filter(is_silent).copied().collect();
             let known = Known { owners: &owners, held: &held, silent: &silent };
-            let number = number_for(self.me(), &known, gathering.stripes);
+            let number = number_for(self.context.me(), &known, gathering.stripes);
             let stored = self.store_fragment(&gathering, placed, row, number).await;
             if stored.is_err() {
-                self.segments.abandon(extent, SHARE);
+                self.context.segments.abandon(extent, SHARE);
             }
             stored?;
             if !self.is_held_before(extent, &owners, number).await {
@@ -123,7 +146,7 @@ impl Blobs {
         row: &ExtentRow,
         fragment: u8,
     ) -> Result<(), BlobError> {
-        let (extent, segments) = (placed.extent.id, self.segments.for_repairs());
+        let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
         let stopped = |error: crate::store::StoreError| BlobError::Replication(error.into());
         // Nobody need send what would be refused.
         segments.check_headroom(0).map_err(stopped)?;
@@ -146,23 +169,23 @@ impl Blobs {
     /// Whether an owner that comes before this node has the same fragment; those behind it are told to give way. If not
     /// all can be asked, they are asked again later.
     async fn is_held_before(&self, extent: ExtentId, owners: &[NodeId], fragment: u8) -> bool {
-        let rival = Some(Rival { node: self.me(), fragment });
+        let rival = Some(Rival { node: self.context.me(), fragment });
         let (mut is_held, mut has_asked_all) = (false, true);
         let mut is_before = true;
         for owner in owners {
-            if *owner == self.me() {
+            if *owner == self.context.me() {
                 is_before = false;
                 continue;
             }
-            let is_up = self.coordinator.peers().liveness(*owner) != Liveness::Down;
+            let is_up = self.context.coordinator.peers().liveness(*owner) != Liveness::Down;
             let told = match is_up {
-                true => self.ask_which(*owner, extent, rival).await.ok(),
+                true => query_fragment(&self.context, *owner, extent, rival).await.ok(),
                 false => None,
             };
             has_asked_all &= told.is_some();
             is_held |= is_before && told == Some(Some(fragment));
         }
-        let mut unsettled = self.upkeep.unsettled.lock();
+        let mut unsettled = self.unsettled.lock();
         match has_asked_all || unsettled.len() >= UNSETTLED_MAX {
             true => unsettled.remove(&extent),
             false => unsettled.insert(extent),
@@ -171,21 +194,23 @@ impl Blobs {
     }
 
     /// Whether `node` comes before this one among the owners of an extent.
-    pub(super) fn is_behind(&self, extent: ExtentId, node: NodeId) -> bool {
-        let fragments = self.own_coded(extent).map_or(0, |(_, coded)| coded.code.fragments());
+    fn is_behind(&self, extent: ExtentId, node: NodeId) -> bool {
+        let fragments =
+            self.context.own_coded(extent).map_or(0, |(_, coded)| coded.code.fragments());
         let owners = self.owners_with_me(extent.as_bytes(), fragments).unwrap_or_default();
         let place = |node| owners.iter().position(|owner| *owner == node);
-        place(node).zip(place(self.me())).is_some_and(|(theirs, mine)| theirs < mine)
+        place(node).zip(place(self.context.me())).is_some_and(|(theirs, mine)| theirs < mine)
     }
 
     /// Takes another fragment of an extent instead of this node's, which an owner before it has too. The old one stays
     /// until the new one is sealed.
-    pub(super) async fn give_way(&self, extent: ExtentId) {
+    async fn give_way(&self, extent: ExtentId) {
         let routing = Bytes::copy_from_slice(extent.as_bytes());
         let taken = async {
             let row = extent_row(routing.clone(), extent);
-            let partition = row.partition(&*self.coordinator.layout()?);
-            let held = self.coordinator.replica().fetch(&row, partition, Want::Record).await?;
+            let partition = row.partition(&*self.context.coordinator.layout()?);
+            let held =
+                self.context.coordinator.replica().fetch(&row, partition, Want::Record).await?;
             let row = held.record.map(|record| decode_format::<ExtentRow>(&record)).transpose();
             let row = row.map_err(|error| ReplicationError::Damaged(error.to_string()))?;
             let live = row.filter(|row| row.state == ExtentState::Live);
@@ -201,32 +226,12 @@ impl Blobs {
         }
     }
 
-    /// Whether the owners of an extent lose nothing if this node goes: it has no fragment, or an owner has a good copy
-    /// of the same one. Not all owners can get a fragment where a writer died before enough were sealed.
-    pub(in crate::blob) async fn is_fragment_spare(
-        &self,
-        extent: ExtentId,
-        code: Code,
-    ) -> Result<bool, String> {
-        let here = self.sealed_record(extent).map_err(|error| error.to_string())?;
-        let Some(here) = here else { return Ok(true) };
-        let plan = self.plan(&here.routing, code.fragments()).map_err(|error| error.to_string())?;
-        for &owner in plan.owners.iter().filter(|owner| **owner != self.me()) {
-            let is_same = self.ask_which(owner, extent, None).await == Ok(Some(here.fragment));
-            if is_same && self.is_held_by(owner, extent).await == Ok(true) {
-                probe::sometimes("a fragment goes that an owner has, too");
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
     /// Looks whether another owner has the fragment that is here.
     pub(in crate::blob) async fn see_to_fragment(&self, extent: ExtentId) {
-        let Some((record, coded)) = self.own_coded(extent) else { return };
+        let Some((record, coded)) = self.context.own_coded(extent) else { return };
         let owners = self.owners_with_me(extent.as_bytes(), coded.code.fragments());
         let owners = owners.unwrap_or_default();
-        if owners.contains(&self.me())
+        if owners.contains(&self.context.me())
             && self.is_held_before(extent, &owners, record.fragment).await
         {
             self.give_way(extent).await;
@@ -236,13 +241,34 @@ impl Blobs {
     /// Asks again owners that did not tell which fragment they have.
     pub(in crate::blob) async fn settle_fragments(&self) {
         let some: Vec<ExtentId> =
-            self.upkeep.unsettled.lock().iter().take(UNSETTLED_AT_ONCE).copied().collect();
+            self.unsettled.lock().iter().take(UNSETTLED_AT_ONCE).copied().collect();
         for extent in some {
-            if self.own_coded(extent).is_none() {
-                self.upkeep.unsettled.lock().remove(&extent);
+            if self.context.own_coded(extent).is_none() {
+                self.unsettled.lock().remove(&extent);
             }
             self.see_to_fragment(extent).await;
         }
+    }
+
+    /// Which fragment this node has. If it is a rival's who comes before this node, it gives way; to a rival nothing is
+    /// said of a fragment that is damaged.
+    pub(in crate::blob) fn tell_which(&self, extent: ExtentId, rival: Option<Rival>) -> Option<u8> {
+        let (record, _) = self.context.own_coded(extent)?;
+        if rival.is_some() && self.context.companion.is_doubted(extent) {
+            return None;
+        }
+        if rival.is_some_and(|it| it.fragment == record.fragment && self.is_behind(extent, it.node))
+        {
+            let rebuilder = self.clone();
+            let work = async move { rebuilder.give_way(extent).await };
+            self.context
+                .coordinator
+                .site()
+                .tasks
+                .spawn("fragment held twice", work.boxed())
+                .detach();
+        }
+        Some(record.fragment)
     }
 }
 

@@ -15,17 +15,17 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::blob::error::BlobError;
 use crate::blob::extent::ExtentRef;
-use crate::blob::lane::STALL_MAX;
-use crate::blob::reader::{Placed, Progress, Sink};
-use crate::blob::service::{BLOB_SERVICE, BlobError, Blobs};
-use crate::blob::wire::{BlobRequest, FragmentHeader, PieceHeader};
-use crate::codec::{Crc32c, decode_message, encode_message};
+use crate::blob::peer_query::query_fragment;
+use crate::blob::sink::{Placed, Progress, Sink};
+use crate::codec::Crc32c;
 use crate::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
 use crate::membership::Liveness;
 use crate::types::{Code, NodeId};
 
 use super::coder::rebuilt;
+use super::serving::{Checked, FragmentSource, Sent, Unsent};
 use super::stripes::Stripes;
 
 /// Chunks of data that are asked for together: those of one node in one request.
@@ -39,33 +39,6 @@ const SLOW: Duration = Duration::from_millis(300);
 
 /// Times that all nodes are asked before a read gives up.
 const ROUNDS: usize = 2;
-
-/// A chunk that matches its checksum.
-pub(super) type Checked = (Crc32c, Bytes);
-
-/// What a node sent of some stripes: which fragment it has, and the chunks of it.
-pub(super) struct Sent {
-    pub(super) fragment: u8,
-    /// The checksums of all chunks of data in these stripes.
-    pub(super) checksums: Vec<Crc32c>,
-    pub(super) chunks: Vec<Checked>,
-}
-
-/// Why a node sent nothing.
-pub(super) enum Unsent {
-    /// It has no fragment.
-    Absent,
-    /// A chunk of it is damaged there.
-    Damaged,
-    /// It may have one.
-    Failed(String),
-}
-
-impl From<String> for Unsent {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
-    }
-}
 
 /// A node that may have a fragment.
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +60,7 @@ struct Window {
 
 /// An extent whose fragments are asked for.
 pub(super) struct Gathering {
-    blobs: Blobs,
+    fragments: FragmentSource,
     /// All nodes that may have a fragment.
     keepers: Vec<NodeId>,
     extent: ExtentRef,
@@ -95,37 +68,35 @@ pub(super) struct Gathering {
     sources: Mutex<Vec<Source>>,
 }
 
-impl Blobs {
-    /// Delivers a part of a coded extent; false if the sink takes no more.
-    pub(in crate::blob) async fn deliver_coded(
-        &self,
-        placed: &Placed,
-        code: Code,
-        range: Range<u64>,
-        sink: &mut Sink<'_>,
-    ) -> Result<bool, BlobError> {
-        let gathering = Arc::new(Gathering::begin(self, placed, code)?);
-        let mut progress = Progress::new(placed.extent, range);
-        let (mut unasked, mut ahead) = (progress.chunks(), VecDeque::new());
-        loop {
-            while ahead.len() < WINDOWS && !unasked.is_empty() {
-                let end = window_end(code, unasked.start).min(unasked.end);
-                let room = sink.room(if ahead.is_empty() { end - unasked.start } else { 0 }).await;
-                let until = progress.chunks().start.saturating_add(room).min(end);
-                // Part of a window is asked for only if the client would have nothing else.
-                if until < end && !ahead.is_empty() {
-                    break;
-                }
-                ahead.push_back(gathering.begin_window(unasked.start..until));
-                unasked.start = until;
+/// Delivers a part of a coded extent; false if the sink takes no more.
+pub(in crate::blob) async fn deliver_coded(
+    fragments: FragmentSource,
+    placed: &Placed,
+    code: Code,
+    range: Range<u64>,
+    sink: &mut Sink<'_>,
+) -> Result<bool, BlobError> {
+    let gathering = Arc::new(Gathering::begin(fragments, placed, code)?);
+    let mut progress = Progress::new(placed.extent, range);
+    let (mut unasked, mut ahead) = (progress.chunks(), VecDeque::new());
+    loop {
+        while ahead.len() < WINDOWS && !unasked.is_empty() {
+            let end = window_end(code, unasked.start).min(unasked.end);
+            let room = sink.room(if ahead.is_empty() { end - unasked.start } else { 0 }).await;
+            let until = progress.chunks().start.saturating_add(room).min(end);
+            // Part of a window is asked for only if the client would have nothing else.
+            if until < end && !ahead.is_empty() {
+                break;
             }
-            let Some((data, _task)) = ahead.pop_front() else { return Ok(true) };
-            let stopping = || gathering.unreadable("the node stops".to_owned());
-            for chunk in data.await.map_err(|_| stopping())?? {
-                let passed = progress.pass(chunk, sink).await;
-                if !passed.map_err(|reason| gathering.unreadable(reason))? {
-                    return Ok(false);
-                }
+            ahead.push_back(gathering.begin_window(unasked.start..until));
+            unasked.start = until;
+        }
+        let Some((data, _task)) = ahead.pop_front() else { return Ok(true) };
+        let stopping = || gathering.unreadable("the node stops".to_owned());
+        for chunk in data.await.map_err(|_| stopping())?? {
+            let passed = progress.pass(chunk, sink).await;
+            if !passed.map_err(|reason| gathering.unreadable(reason))? {
+                return Ok(false);
             }
         }
     }
@@ -150,21 +121,27 @@ pub(super) fn windows(code: Code, stripes: Range<u32>) -> Vec<Range<u32>> {
 }
 
 impl Gathering {
-    pub(super) fn begin(blobs: &Blobs, placed: &Placed, code: Code) -> Result<Self, BlobError> {
-        let plan = blobs.plan(&placed.routing, code.fragments())?;
-        let peers = blobs.coordinator.peers();
-        let is_poor = |node| node != blobs.me() && peers.liveness(node) == Liveness::Down;
+    pub(super) fn begin(
+        fragments: FragmentSource,
+        placed: &Placed,
+        code: Code,
+    ) -> Result<Self, BlobError> {
+        let context = &fragments.context;
+        let plan = context.plan(&placed.routing, code.fragments())?;
+        let peers = context.coordinator.peers();
+        let is_poor = |node| node != context.me() && peers.liveness(node) == Liveness::Down;
         let owners = (1..).zip(&plan.owners).map(|(place, node)| (*node, Some(place)));
-        let others = blobs.others(&plan, code.fragments()).into_iter().map(|node| (node, None));
+        let others = context.others(&plan, code.fragments()).into_iter().map(|node| (node, None));
         let sources = owners.chain(others);
         let sources =
             sources.map(|(node, fragment)| Source { node, fragment, is_poor: is_poor(node) });
+        let sources = Mutex::new(sources.collect());
         Ok(Self {
-            blobs: blobs.clone(),
+            fragments,
             keepers: plan.keepers.all().to_vec(),
             extent: placed.extent,
             stripes: Stripes::new(code, placed.extent.length),
-            sources: Mutex::new(sources.collect()),
+            sources,
         })
     }
 
@@ -178,7 +155,7 @@ impl Gathering {
         let gathering = Arc::clone(self);
         // The reader may be gone; then nobody wants it.
         let work = async move { drop(tell.send(gathering.data(chunks).await)) };
-        (told, self.blobs.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()))
+        (told, self.fragments.context.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()))
     }
 
     /// These chunks of data, in order.
@@ -226,7 +203,7 @@ impl Gathering {
         let mut awaited: Vec<Source> = Vec::new();
         let (mut asked, mut answers) = (FuturesUnordered::new(), Answers::default());
         let mut rounds = 1;
-        let clock = Arc::clone(&self.blobs.coordinator.site().clock);
+        let clock = Arc::clone(&self.fragments.context.coordinator.site().clock);
         loop {
             if wanted.iter().all(|it| window.fragments.contains_key(it)) {
                 return Ok(window.fragments);
@@ -243,7 +220,8 @@ impl Gathering {
                 && let Some(source) = left.pop_front()
             {
                 awaited.push(source);
-                let ask = self.blobs.fragment_of(source.node, self.extent, window.stripes.clone());
+                let ask =
+                    self.fragments.fragment_of(source.node, self.extent, window.stripes.clone());
                 asked.push(ask.map(move |sent| (source.node, sent)));
             }
             if asked.is_empty() {
@@ -280,7 +258,7 @@ impl Gathering {
     /// were no good.
     fn in_order(&self, wanted: &BTreeSet<u8>) -> VecDeque<Source> {
         let mut sources = self.sources.lock().clone();
-        let (peers, me) = (self.blobs.coordinator.peers(), self.blobs.me());
+        let (peers, me) = (self.fragments.context.coordinator.peers(), self.fragments.context.me());
         sources.sort_by_key(|source| {
             let has_it = source.fragment.is_some_and(|fragment| wanted.contains(&fragment));
             let far = source.node != me;
@@ -318,7 +296,7 @@ impl Gathering {
         probe::sometimes("a fragment is rebuilt from others");
         let (stripes, wanted) = (self.stripes, wanted.clone());
         let decode = move || window.decoded(stripes, &wanted);
-        let tasks = &self.blobs.coordinator.site().tasks;
+        let tasks = &self.fragments.context.coordinator.site().tasks;
         let decoded = blocking(tasks, decode).await;
         let decoded = decoded.unwrap_or_else(|| Err("the node stops".to_owned()));
         decoded.map_err(|reason| self.unreadable(reason))
@@ -328,7 +306,7 @@ impl Gathering {
     pub(super) async fn holders(&self) -> BTreeMap<NodeId, Result<Option<u8>, String>> {
         let nodes: Vec<NodeId> = self.sources.lock().iter().map(|source| source.node).collect();
         let asked = nodes.into_iter().map(|node| async move {
-            (node, self.blobs.ask_which(node, self.extent.id, None).await)
+            (node, query_fragment(&self.fragments.context, node, self.extent.id, None).await)
         });
         let told: BTreeMap<NodeId, _> = join_all(asked).await.into_iter().collect();
         for source in self.sources.lock().iter_mut() {
@@ -435,55 +413,5 @@ impl Window {
             }
         }
         Ok(decoded)
-    }
-}
-
-impl Blobs {
-    /// The chunks that a node has of some stripes.
-    async fn fragment_of(
-        &self,
-        node: NodeId,
-        extent: ExtentRef,
-        stripes: Range<u32>,
-    ) -> Result<Sent, Unsent> {
-        if node == self.me() {
-            return self.own_fragment(extent.id, stripes).await;
-        }
-        let failed = |error: &dyn std::fmt::Display| Unsent::Failed(error.to_string());
-        let request =
-            BlobRequest::Fragment { extent: extent.id, stripes: (stripes.start, stripes.end) };
-        let request = encode_message(&request).map_err(|error| failed(&error))?;
-        let clock = &*self.coordinator.site().clock;
-        let deadline = deadline_in(clock, STALL_MAX);
-        let transport = self.coordinator.transport();
-        let opened = transport.open(node, BLOB_SERVICE, request.into(), deadline).await;
-        let mut stream = opened.map_err(|error| failed(&error))?;
-        let mut next = async || {
-            let deadline = deadline_in(clock, STALL_MAX);
-            let piece = timeout_at(clock, deadline, stream.receiver.next()).await;
-            let piece = piece.ok_or_else(|| "no bytes in time".to_owned())?;
-            piece.map_err(|error| error.to_string())
-        };
-        let header = next().await?.ok_or_else(|| "no answer".to_owned())?;
-        if PieceHeader::decode(&header) == Some(PieceHeader::Damaged) {
-            return Err(Unsent::Damaged);
-        }
-        let FragmentHeader { fragment, checksums } =
-            decode_message(&header).map_err(|error| failed(&error))?;
-        if fragment == 0 {
-            return Err(Unsent::Absent);
-        }
-        let mut chunks = Vec::new();
-        while let Some(header) = next().await? {
-            let Some(PieceHeader::Chunk { crc, .. }) = PieceHeader::decode(&header) else {
-                return Err("a chunk is damaged there".to_owned().into());
-            };
-            let chunk = next().await?.ok_or_else(|| "a piece is missing".to_owned())?;
-            if !crc.matches(&chunk) || chunks.len() >= stripes.len() {
-                return Err("a chunk does not match its checksum".to_owned().into());
-            }
-            chunks.push((crc, chunk));
-        }
-        Ok(Sent { fragment, checksums, chunks })
     }
 }

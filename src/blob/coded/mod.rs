@@ -33,7 +33,9 @@ mod serving;
 mod stripes;
 mod writing;
 
-pub use stripes::Coded;
+pub(super) use bringing::FragmentRebuilder;
+pub(super) use gathering::deliver_coded;
+pub(super) use serving::FragmentSource;
 pub(super) use stripes::Stripes;
 pub(crate) use writing::needed_for;
 pub(super) use writing::{Coding, wanted_for};

@@ -1,32 +1,62 @@
 //! What this node has of a coded extent, for itself and for its peers.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 
-use crate::blob::extent::ExtentRecord;
-use crate::blob::lane::STALL_MAX;
-use crate::blob::service::{BLOB_SERVICE, Blobs, SHARE};
-use crate::blob::wire::{BlobReply, BlobRequest, FragmentHeader, PieceHeader, Rival};
-use crate::codec::{decode_message, encode_message};
-use crate::env::deadline_in;
-use crate::net::{BulkStream, HandlerError, Message};
+use crate::blob::context::BlobContext;
+use crate::blob::extent::{ExtentRef, SHARE};
+use crate::blob::registrar::ExtentRegistrar;
+use crate::blob::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
+use crate::codec::{Crc32c, decode_message, encode_message};
+use crate::env::{deadline_in, timeout_at};
+use crate::net::{BulkStream, HandlerError};
 use crate::store::StoreError;
 use crate::types::{ExtentId, NodeId};
 
-use super::gathering::{Sent, Unsent};
-use super::stripes::{Coded, Stripes};
+use super::stripes::Stripes;
 
 /// The most stripes that are asked for at once.
 const STRIPES_MAX: u32 = 64;
 
-impl Blobs {
-    /// The record of the fragment that this node has.
-    pub(in crate::blob) fn own_coded(&self, extent: ExtentId) -> Option<(ExtentRecord, Coded)> {
-        let record = self.sealed_record(extent).ok()??;
-        let coded = record.coded.clone()?;
-        Some((record, coded))
+/// A chunk that matches its checksum.
+pub(super) type Checked = (Crc32c, Bytes);
+
+/// What a node sent of some stripes: which fragment it has, and the chunks of it.
+pub(super) struct Sent {
+    pub(super) fragment: u8,
+    /// The checksums of all chunks of data in these stripes.
+    pub(super) checksums: Vec<Crc32c>,
+    pub(super) chunks: Vec<Checked>,
+}
+
+/// Why a node sent nothing.
+pub(super) enum Unsent {
+    /// It has no fragment.
+    Absent,
+    /// A chunk of it is damaged there.
+    Damaged,
+    /// It may have one.
+    Failed(String),
+}
+
+impl From<String> for Unsent {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+/// Reads the chunks of a fragment from the local disks or from a peer.
+#[derive(Clone)]
+pub(in crate::blob) struct FragmentSource {
+    pub(super) context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+}
+
+impl FragmentSource {
+    pub(in crate::blob) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
+        Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
     /// What this node has of some stripes.
@@ -35,8 +65,8 @@ impl Blobs {
         extent: ExtentId,
         stripes: Range<u32>,
     ) -> Result<Sent, Unsent> {
-        let Some((record, coded)) = self.own_coded(extent) else {
-            self.missed(extent, &Bytes::copy_from_slice(extent.as_bytes()));
+        let Some((record, coded)) = self.context.own_coded(extent) else {
+            self.registrar.missed(extent, &Bytes::copy_from_slice(extent.as_bytes()));
             return Err(Unsent::Absent);
         };
         let all = Stripes::new(coded.code, record.length);
@@ -45,7 +75,7 @@ impl Blobs {
         let mut chunks = Vec::new();
         let mut next = stripes.start;
         while next < end {
-            let read = self.segments.read_many(extent, SHARE, next..end).await;
+            let read = self.context.segments.read_many(extent, SHARE, next..end).await;
             let read = match read {
                 Ok(Some(read)) if !read.is_empty() => read,
                 Ok(_) => return Err(Unsent::Absent),
@@ -64,7 +94,7 @@ impl Blobs {
     }
 
     fn unserved(&self, extent: ExtentId, chunk: u32, error: &StoreError) -> Unsent {
-        self.note_unserved(extent, chunk, error);
+        self.registrar.note_unserved(extent, chunk, error);
         match error {
             StoreError::Damaged { .. } => Unsent::Damaged,
             error => Unsent::Failed(error.to_string()),
@@ -100,42 +130,51 @@ impl Blobs {
         stream.sender.finish().await.map_err(|error| failed(&error))
     }
 
-    /// Which fragment this node has. If it is a rival's who comes before this node, it gives way; to a rival nothing is
-    /// said of a fragment that is damaged.
-    pub(in crate::blob) fn tell_which(&self, extent: ExtentId, rival: Option<Rival>) -> Option<u8> {
-        let (record, _) = self.own_coded(extent)?;
-        if rival.is_some() && self.companion.is_doubted(extent) {
-            return None;
-        }
-        if rival.is_some_and(|it| it.fragment == record.fragment && self.is_behind(extent, it.node))
-        {
-            let blobs = self.clone();
-            let work = async move { blobs.give_way(extent).await };
-            self.coordinator.site().tasks.spawn("fragment held twice", work.boxed()).detach();
-        }
-        Some(record.fragment)
-    }
-
-    /// Which fragment a node has, if it has one. It may give way if that is the rival's.
-    pub(in crate::blob) async fn ask_which(
+    /// The chunks that a node has of some stripes.
+    pub(super) async fn fragment_of(
         &self,
         node: NodeId,
-        extent: ExtentId,
-        rival: Option<Rival>,
-    ) -> Result<Option<u8>, String> {
-        if node == self.me() {
-            return Ok(self.tell_which(extent, None));
+        extent: ExtentRef,
+        stripes: Range<u32>,
+    ) -> Result<Sent, Unsent> {
+        if node == self.context.me() {
+            return self.own_fragment(extent.id, stripes).await;
         }
-        let request = encode_message(&BlobRequest::Which { extent, rival });
-        let request = Message::from(request.map_err(|error| error.to_string())?);
-        let deadline = deadline_in(&*self.coordinator.site().clock, STALL_MAX);
-        let transport = self.coordinator.transport();
-        let answer = transport.call(node, BLOB_SERVICE, request, deadline).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        match decode_message(&answer.body).map_err(|error| error.to_string())? {
-            BlobReply::Keeps { fragment } => Ok(Some(fragment)),
-            BlobReply::NotHeld => Ok(None),
-            other => Err(format!("unexpected answer {other:?}")),
+        let failed = |error: &dyn std::fmt::Display| Unsent::Failed(error.to_string());
+        let request =
+            BlobRequest::Fragment { extent: extent.id, stripes: (stripes.start, stripes.end) };
+        let request = encode_message(&request).map_err(|error| failed(&error))?;
+        let clock = &*self.context.coordinator.site().clock;
+        let deadline = deadline_in(clock, STALL_MAX);
+        let transport = self.context.coordinator.transport();
+        let opened = transport.open(node, BLOB_SERVICE, request.into(), deadline).await;
+        let mut stream = opened.map_err(|error| failed(&error))?;
+        let mut next = async || {
+            let deadline = deadline_in(clock, STALL_MAX);
+            let piece = timeout_at(clock, deadline, stream.receiver.next()).await;
+            let piece = piece.ok_or_else(|| "no bytes in time".to_owned())?;
+            piece.map_err(|error| error.to_string())
+        };
+        let header = next().await?.ok_or_else(|| "no answer".to_owned())?;
+        if PieceHeader::decode(&header) == Some(PieceHeader::Damaged) {
+            return Err(Unsent::Damaged);
         }
+        let FragmentHeader { fragment, checksums } =
+            decode_message(&header).map_err(|error| failed(&error))?;
+        if fragment == 0 {
+            return Err(Unsent::Absent);
+        }
+        let mut chunks = Vec::new();
+        while let Some(header) = next().await? {
+            let Some(PieceHeader::Chunk { crc, .. }) = PieceHeader::decode(&header) else {
+                return Err("a chunk is damaged there".to_owned().into());
+            };
+            let chunk = next().await?.ok_or_else(|| "a piece is missing".to_owned())?;
+            if !crc.matches(&chunk) || chunks.len() >= stripes.len() {
+                return Err("a chunk does not match its checksum".to_owned().into());
+            }
+            chunks.push((crc, chunk));
+        }
+        Ok(Sent { fragment, checksums, chunks })
     }
 }

@@ -6,37 +6,8 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, Bytes};
-use serde::{Deserialize, Serialize};
-
 use crate::blob::extent::{CHUNK_BYTES, chunks_of};
-use crate::codec::Crc32c;
 use crate::types::Code;
-
-/// How an extent's bytes are coded: what all its fragments have in common.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Coded {
-    /// The code.
-    #[serde(rename = "c")]
-    pub code: Code,
-    /// The checksums (CRC-32C, little-endian) of all chunks of data, in order.
-    #[serde(rename = "s")]
-    pub checksums: Bytes,
-}
-
-impl Coded {
-    pub(super) fn new(code: Code, checksums: &[Crc32c]) -> Self {
-        let checksums = checksums.iter().flat_map(|crc| crc.0.to_le_bytes()).collect();
-        Self { code, checksums }
-    }
-
-    /// The checksum of a chunk of data.
-    pub(super) fn checksum(&self, chunk: u32) -> Option<Crc32c> {
-        let at = usize::try_from(chunk).ok()?.checked_mul(4)?;
-        let mut bytes = self.checksums.get(at..at.checked_add(4)?)?;
-        Some(Crc32c(bytes.get_u32_le()))
-    }
-}
 
 /// The fragments of an extent of that length. They are numbered from 1, data first; 0 means a whole copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,8 +78,8 @@ impl Stripes {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{Coded, Stripes};
-    use crate::blob::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, chunks_of};
+    use super::Stripes;
+    use crate::blob::extent::{CHUNK_BYTES, Coded, EXTENT_BYTES_MAX, chunks_of};
     use crate::codec::Crc32c;
     use crate::types::Code;
 

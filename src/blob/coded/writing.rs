@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::blob::extent::NewBytes;
+use crate::blob::error::BlobError;
+use crate::blob::extent::{Coded, NewBytes};
 use crate::blob::lane::Piece;
-use crate::blob::service::BlobError;
 use crate::codec::Crc32c;
 use crate::replication::Level;
 use crate::types::Code;
 
 use super::coder::parity_of;
-use super::stripes::Coded;
 
 /// How many owners must have synced their fragments before a write is acknowledged.
 pub(crate) fn needed_for(code: Code, level: Level) -> usize {

@@ -1,0 +1,51 @@
+//! Queries that ask one node what it stores of one extent.
+
+use crate::codec::{decode_message, encode_message};
+use crate::env::deadline_in;
+use crate::net::Message;
+use crate::types::{ExtentId, NodeId};
+
+use super::context::BlobContext;
+use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, Rival, STALL_MAX};
+
+/// Whether a node has an extent, as far as it knows.
+pub(super) async fn node_has_extent(
+    context: &BlobContext,
+    node: NodeId,
+    extent: ExtentId,
+) -> Result<bool, String> {
+    if node == context.me() {
+        return Ok(context.holds(extent));
+    }
+    let request = encode_message(&BlobRequest::Holds { extent });
+    let message = Message::from(request.map_err(|error| error.to_string())?);
+    let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
+    let transport = context.coordinator.transport();
+    let answer = transport.call(node, BLOB_SERVICE, message, deadline).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    let reply = decode_message(&answer.body).map_err(|error| error.to_string())?;
+    Ok(matches!(reply, BlobReply::Held))
+}
+
+/// Which fragment a node has, if it has one. It may give way if that is the rival's.
+pub(super) async fn query_fragment(
+    context: &BlobContext,
+    node: NodeId,
+    extent: ExtentId,
+    rival: Option<Rival>,
+) -> Result<Option<u8>, String> {
+    if node == context.me() {
+        return Ok(context.own_coded(extent).map(|(record, _)| record.fragment));
+    }
+    let request = encode_message(&BlobRequest::Which { extent, rival });
+    let request = Message::from(request.map_err(|error| error.to_string())?);
+    let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
+    let transport = context.coordinator.transport();
+    let answer = transport.call(node, BLOB_SERVICE, request, deadline).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    match decode_message(&answer.body).map_err(|error| error.to_string())? {
+        BlobReply::Keeps { fragment } => Ok(Some(fragment)),
+        BlobReply::NotHeld => Ok(None),
+        other => Err(format!("unexpected answer {other:?}")),
+    }
+}

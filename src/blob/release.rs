@@ -1,0 +1,56 @@
+//! Extent release. It marks extents as deleted in the replicated extent table.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::codec::encode_format;
+use crate::replication::{Level, NewWrite, ReplicationError, RowKey};
+
+use super::context::BlobContext;
+use super::extent::{ExtentRef, NewBytes, ObjectName, extent_row};
+use super::extent_row::ExtentRow;
+
+/// Says for ever that an extent of `object`, whose own rows have `n` copies, should not exist; `row` is where that
+/// is said.
+///
+/// # Errors
+/// If it does not get to a quorum of the owners of that row.
+pub(super) async fn free_extent(
+    context: &BlobContext,
+    row: &RowKey,
+    extent: ExtentRef,
+    (object, n): (&ObjectName, usize),
+) -> Result<(), ReplicationError> {
+    let copies = u8::try_from(n).unwrap_or(u8::MAX);
+    let gone = ExtentRow::gone(extent.length, copies, Some(object.clone()));
+    let record =
+        encode_format(&gone).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+    let begun = context.coordinator.site().now();
+    let (record, inline, n) = (record.into(), Bytes::new(), extent.owners(n));
+    let write = NewWrite { record, inline, n, level: Level::Strict, begun };
+    context.coordinator.write(row, write).await.map(drop)
+}
+
+/// Frees, in the background, extents that were written for `bytes` and that no record has ever named.
+pub(super) fn discard_extents(
+    context: &Arc<BlobContext>,
+    extents: Vec<ExtentRef>,
+    bytes: &NewBytes,
+) {
+    if extents.is_empty() {
+        return;
+    }
+    let (owned, bytes) = (Arc::clone(context), bytes.clone());
+    let work = async move {
+        for extent in extents {
+            let row = extent_row(Bytes::copy_from_slice(extent.id.as_bytes()), extent.id);
+            if let Err(error) = free_extent(&owned, &row, extent, (&bytes.object, bytes.n)).await {
+                // It is found as an orphan, once the purge floor rises.
+                tracing::debug!(extent = %extent.id, %error, "an unnamed extent stays");
+            }
+        }
+    };
+    context.coordinator.site().tasks.spawn("given up extents", work.boxed()).detach();
+}

@@ -1,0 +1,208 @@
+//! The handler for extent requests from peers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::codec::{decode_message, encode_message};
+use crate::net::{BulkStream, HandlerError, Message};
+use crate::store::StoreError;
+use crate::types::ExtentId;
+
+use super::attached::keep_whole;
+use super::coded::{FragmentRebuilder, FragmentSource};
+use super::context::BlobContext;
+use super::extent::{CHUNK_BYTES, HOP_CHUNKS, SHARE};
+use super::lane::{LaneError, reply_of};
+use super::pace::room_for;
+use super::probe::ExtentProber;
+use super::registrar::ExtentRegistrar;
+use super::wire::{BlobReply, BlobRequest, PROBE_EXTENTS_MAX, PieceHeader};
+
+/// Serves extent reads, writes and queries from peers.
+pub struct BlobServer {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+    fragments: FragmentSource,
+    rebuilder: FragmentRebuilder,
+}
+
+impl BlobServer {
+    pub(super) fn new(
+        context: &Arc<BlobContext>,
+        registrar: &ExtentRegistrar,
+        fragments: &FragmentSource,
+        rebuilder: &FragmentRebuilder,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            registrar: registrar.clone(),
+            fragments: fragments.clone(),
+            rebuilder: rebuilder.clone(),
+        }
+    }
+
+    /// Answers a peer that sends a whole small extent.
+    ///
+    /// # Errors
+    /// [`HandlerError`] for messages that cannot be read.
+    pub async fn serve_call(&self, request: Message) -> Result<Message, HandlerError> {
+        let refused = |reason: String| HandlerError::Refused(reason);
+        let decoded = decode_message(&request.body).map_err(|error| refused(error.to_string()))?;
+        let reply = match decoded {
+            BlobRequest::PutWhole { extent, checksums, record } => {
+                let body = request.attachment;
+                let chunks = body.len().div_ceil(CHUNK_BYTES);
+                if checksums.len() != chunks {
+                    return Err(refused(format!("{} checksums, {chunks} chunks", checksums.len())));
+                }
+                reply_of(keep_whole(&self.context, extent, &checksums, &body, record).await)
+            }
+            BlobRequest::Holds { extent } => match self.context.holds(extent) {
+                true => BlobReply::Held,
+                false => BlobReply::NotHeld,
+            },
+            BlobRequest::Which { extent, rival } => {
+                match self.rebuilder.tell_which(extent, rival) {
+                    Some(fragment) => BlobReply::Keeps { fragment },
+                    None => BlobReply::NotHeld,
+                }
+            }
+            BlobRequest::Probe { extents } if extents.len() > PROBE_EXTENTS_MAX => {
+                return Err(refused(format!("a probe has more than {PROBE_EXTENTS_MAX} extents")));
+            }
+            BlobRequest::Probe { extents } => {
+                let states = ExtentProber::new(&self.context).local_states(extents).await;
+                let stopping = || HandlerError::Failed("the node is shutting down".to_owned());
+                BlobReply::Probed { states: states.ok_or_else(stopping)? }
+            }
+            BlobRequest::Put { .. } | BlobRequest::Get { .. } | BlobRequest::Fragment { .. } => {
+                return Err(refused("this request needs a stream of its own".into()));
+            }
+        };
+        encode_message(&reply)
+            .map(Message::from)
+            .map_err(|error| HandlerError::Failed(error.to_string()))
+    }
+
+    /// Serves a peer's bulk transfer.
+    ///
+    /// # Errors
+    /// [`HandlerError`] breaks the stream off.
+    pub async fn serve_bulk(&self, header: Bytes, stream: BulkStream) -> Result<(), HandlerError> {
+        let request =
+            decode_message(&header).map_err(|error| HandlerError::Refused(error.to_string()))?;
+        match request {
+            BlobRequest::Put { extent } => self.serve_put(extent, stream).await,
+            BlobRequest::Get { extent, first, last, room, routing } => {
+                self.serve_get((extent, routing), (first, last), room, stream).await
+            }
+            BlobRequest::Fragment { extent, stripes } => {
+                self.fragments.serve_fragment(extent, stripes, stream).await
+            }
+            BlobRequest::PutWhole { .. }
+            | BlobRequest::Holds { .. }
+            | BlobRequest::Probe { .. }
+            | BlobRequest::Which { .. } => {
+                Err(HandlerError::Refused("this request is sent by a call".into()))
+            }
+        }
+    }
+
+    async fn serve_put(
+        &self,
+        extent: ExtentId,
+        mut stream: BulkStream,
+    ) -> Result<(), HandlerError> {
+        let failed = |reason: String| HandlerError::Failed(reason);
+        let arriving = self.context.arrive(extent);
+        let taken = self.take_pieces(extent, &mut stream).await;
+        drop(arriving);
+        if taken.is_err() {
+            self.context.segments.abandon(extent, SHARE);
+        }
+        let body = encode_message(&reply_of(taken)).map_err(|error| failed(error.to_string()))?;
+        stream.sender.send(body.into()).await.map_err(|error| failed(error.to_string()))?;
+        stream.sender.finish().await.map_err(|error| failed(error.to_string()))
+    }
+
+    async fn take_pieces(
+        &self,
+        extent: ExtentId,
+        stream: &mut BulkStream,
+    ) -> Result<(), LaneError> {
+        let broken = |error: crate::net::PeerError| LaneError::Failed(error.to_string());
+        let ended = || LaneError::Failed("the stream ended without a seal".into());
+        loop {
+            let header = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
+            let payload = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
+            match PieceHeader::decode(&header) {
+                Some(PieceHeader::Chunk { number, crc }) if payload.len() <= CHUNK_BYTES => {
+                    self.context.segments.append(extent, SHARE, number, crc, payload).await?;
+                }
+                Some(PieceHeader::Seal { chunks }) => {
+                    return Ok(self.context.segments.seal(extent, SHARE, chunks, payload).await?);
+                }
+                _ => return Err(LaneError::Failed("malformed piece".into())),
+            }
+        }
+    }
+
+    async fn serve_get(
+        &self,
+        (extent, routing): (ExtentId, Bytes),
+        (first, last): (u32, u32),
+        mut room: u32,
+        mut stream: BulkStream,
+    ) -> Result<(), HandlerError> {
+        let failed = |error: crate::net::PeerError| HandlerError::Failed(error.to_string());
+        if self.context.own_coded(extent).is_some() {
+            // Whoever takes it for a copy would take a fragment for the whole.
+            let missing = PieceHeader::Missing.encode();
+            stream.sender.send(missing).await.map_err(failed)?;
+            return stream.sender.finish().await.map_err(failed);
+        }
+        let mut number = first;
+        while number <= last {
+            if number >= room {
+                room = room_for(number, &mut *stream.receiver).await?;
+            }
+            let until = last.saturating_add(1).min(number.saturating_add(HOP_CHUNKS)).min(room);
+            let chunks = match self.context.segments.read_many(extent, SHARE, number..until).await {
+                Ok(Some(chunks)) if !chunks.is_empty() => chunks,
+                Ok(_) => vec![],
+                Err(error) => vec![Err(error)],
+            };
+            if chunks.is_empty() {
+                self.registrar.missed(extent, &routing);
+                let missing = PieceHeader::Missing.encode();
+                stream.sender.send(missing).await.map_err(failed)?;
+                break;
+            }
+            for chunk in chunks {
+                match chunk {
+                    Ok((crc, payload)) => {
+                        let header = PieceHeader::Chunk { number, crc };
+                        stream.sender.send_both(header.encode(), payload).await.map_err(failed)?;
+                        number += 1;
+                    }
+                    Err(error) => {
+                        self.registrar.note_unserved(extent, number, &error);
+                        stream.sender.send(in_place_of(&error)?).await.map_err(failed)?;
+                        return stream.sender.finish().await.map_err(failed);
+                    }
+                }
+            }
+        }
+        stream.sender.finish().await.map_err(failed)
+    }
+}
+
+/// What is sent in the place of a chunk that cannot be read. One that could not be looked at may be
+/// good, so it breaks the transfer off.
+fn in_place_of(error: &StoreError) -> Result<Bytes, HandlerError> {
+    match error {
+        StoreError::Damaged { .. } => Ok(PieceHeader::Damaged.encode()),
+        error => Err(HandlerError::Failed(error.to_string())),
+    }
+}
