@@ -1,8 +1,9 @@
-//! Downloads of what this node has in its page cache: each chunk is read when the client asks for it, by who sends it.
+//! Fast path for GETs served from the local page cache. The task that sends the response reads each
+//! chunk on demand.
 //!
-//! Nothing is read ahead and no other task is woken, and the chunk is still in the processor's cache when it is checked and
-//! sent. From the first chunk that cannot be had so, the rest is read as any other body is (`reader.rs`), which also
-//! finds out why.
+//! This path does not read ahead or wake another task, so a chunk is still in the CPU cache when it
+//! is verified and sent. After the first miss, the rest of the body takes the normal read path
+//! (`reader.rs`), which also determines the cause of the miss.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,16 +19,17 @@ use super::error::BlobError;
 use super::extent::SHARE;
 use super::sink::{Placed, Progress};
 
-/// Others may have the thread after so many chunks: who gathers a range never waits.
+/// Number of chunks after which the task yields. A caller that collects a whole range would
+/// otherwise never yield.
 const TURN_CHUNKS: u64 = 4;
 
-/// A download, as far as it has come.
+/// The position of a read from the page cache.
 struct AtHand {
     context: Arc<BlobContext>,
     extents: Vec<Placed>,
-    /// The bytes that are still to come.
+    /// The byte range that remains to be read.
     range: Range<u64>,
-    /// The extent that they begin in, and where that begins.
+    /// The index of the current extent. `start` is that extent's offset in the body.
     place: usize,
     start: u64,
     reading: Option<(InMemory, Progress)>,
@@ -35,7 +37,7 @@ struct AtHand {
 }
 
 impl AtHand {
-    /// The next bytes; `None` at the end, and if they are not at hand.
+    /// Returns the next bytes, or `None` at the end of the range or on a cache miss.
     fn next(&mut self) -> Option<Bytes> {
         if self.reading.as_ref().is_none_or(|(_, progress)| progress.next().is_none()) {
             self.reading = self.next_extent();
@@ -53,7 +55,7 @@ impl AtHand {
             let extent = self.extents.get(self.place)?.extent;
             let end = self.start + extent.length;
             if self.range.start < end {
-                // A fragment is not the extent's bytes.
+                // For an erasure-coded extent, the local disk holds only a fragment.
                 let copied = extent.code.is_none().then_some(extent.id)?;
                 let inside = self.range.start - self.start..self.range.end.min(end) - self.start;
                 let in_memory = self.context.segments.in_memory(copied, SHARE)?;

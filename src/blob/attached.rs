@@ -1,7 +1,9 @@
-//! Small bodies: one message and one sync at each of their object's owners.
+//! Writes of attached bodies. An attached body is small and is stored on the replicas of its object
+//! record, with one message and one sync per replica.
 //!
-//! They are spread as records are ([`Spreading`]). At strict levels an owner that is away, refuses, or is silent is
-//! done without while enough are left. An owner that lacks a body is told of it by repair, soon.
+//! The body is replicated in the same way as a record ([`Spreading`]). At strict consistency
+//! levels, the write skips a replica that is down, rejects the write or does not respond, provided
+//! that a quorum remains. Repair soon informs a replica of any body that it missed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +26,10 @@ use super::extent::{CHUNK_BYTES, ExtentRecord, ExtentRef, NewBytes, SHARE};
 use super::lane::{LaneError, lane_result, too_few};
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
-/// How long an owner may be silent before somebody stands in for it.
+/// How long a replica may be silent before a fallback node takes its place.
 const SILENT_MAX: Duration = Duration::from_millis(500);
 
-/// One body that is brought to its owners.
+/// An attached body that is being sent to its replicas.
 struct SmallBody {
     context: Arc<BlobContext>,
     id: ExtentId,
@@ -66,7 +68,8 @@ impl Cargo for SmallBody {
             let answer = match &kept {
                 Ok(()) => WriteAnswer::Durable,
                 Err(LaneError::Full(_)) => WriteAnswer::NotDone,
-                // Whoever took it says that it should exist, until it is found to be an orphan.
+                // The node may have stored the body. Its row then stays live until garbage
+                // collection identifies it as an orphan.
                 Err(LaneError::Failed(_)) => WriteAnswer::Uncertain,
             };
             Answered { node, answer, remark: kept.err() }
@@ -75,10 +78,10 @@ impl Cargo for SmallBody {
     }
 }
 
-/// Writes a small body to the owners of its object.
+/// Writes a small body to the replicas of its object record.
 ///
 /// # Errors
-/// [`BlobError`] if fewer of them took it than the level asks for.
+/// Returns an error if fewer replicas stored the body than the consistency level requires.
 pub(super) async fn put_attached(
     context: &Arc<BlobContext>,
     late: &Arc<Semaphore>,
@@ -96,7 +99,8 @@ pub(super) async fn put_attached(
         let errors = refused.answers.into_iter().filter_map(|told| told.remark).collect();
         return Err(too_few(&plan, plan.writes(), errors));
     }
-    // Each late owner's message holds the whole body.
+    // Each pending message to a slow replica retains the whole body, so `late` limits the number of
+    // such writes.
     spreading.go_on_behind(late);
     Ok(ExtentRef { id, length, code: None })
 }

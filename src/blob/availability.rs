@@ -40,21 +40,22 @@ pub(crate) enum LocalState {
 /// The availability of one extent, with the counts behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExtentHealth {
-    /// The verdict.
+    /// The overall availability.
     pub availability: Availability,
     /// Intact replicas, or distinct intact fragments, on reachable nodes.
     pub available: usize,
-    /// Replicas or fragments that should exist.
+    /// Number of replicas or fragments that should exist.
     pub wanted: usize,
     /// Whether redundancy would still be incomplete if every node that is down returned.
     pub has_missing_bytes: bool,
 }
 
 impl ExtentHealth {
-    /// Judges an extent that has `replicas` assigned nodes from the `states` of all nodes that may store it.
+    /// Computes the health of an extent with `replicas` assigned nodes from the `states` of all
+    /// nodes that may store it.
     pub(super) fn of(code: Option<Code>, replicas: usize, states: &[LocalState]) -> Self {
         let (needed, wanted) = code.map_or((1, replicas), |code| (code.data(), code.fragments()));
-        // Two nodes with the same fragment add nothing to each other.
+        // A fragment that is stored on two nodes counts only once.
         let count = |fragment_of: fn(&LocalState) -> Option<u8>| {
             let fragments = states.iter().filter_map(fragment_of);
             match code {

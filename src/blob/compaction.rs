@@ -1,10 +1,11 @@
-//! Gives the room of forgotten bytes back, step by step, behind the clients' backs.
+//! The compaction worker. It reclaims the space of deleted extents in small background steps.
 //!
-//! # What can go wrong, and what answers it
-//! - *The disk is busy, or clients wait.* Steps are small, and the pauses between them grow with
-//!   what is waiting.
-//! - *The disk is nearly full.* Segments with fewer dead bytes are worth it then.
-//! - *A chunk that should be moved is damaged.* Its segment stays, and the extent is fetched anew.
+//! # Failure handling
+//! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
+//!   them grows with the backlog.
+//! - *The disk is nearly full.* The threshold of dead bytes for compacting a segment is lowered.
+//! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
+//!   repair.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,22 +18,23 @@ use crate::store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, Stor
 use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
 
-/// Between two looks when nothing is worth it.
+/// Polling interval while no segment needs compaction.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
 
-/// Bytes that are copied in a second at most.
+/// Maximum copy rate.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Use of the disk, in percent, from which segments with fewer dead bytes are compacted.
+/// Disk usage in percent at which compaction switches to `DEAD_PERCENT_TIGHT`.
 const TIGHT_PERCENT: u64 = 85;
 
-/// The same while a node of the cluster is full: a small disk rejects large objects long before `TIGHT_PERCENT`.
+/// The threshold that replaces `TIGHT_PERCENT` while any node is full, because a small disk rejects
+/// large objects much earlier.
 const URGENT_PERCENT: u64 = 50;
 
-/// Dead bytes of a segment then, in percent.
+/// Minimum percentage of dead bytes for compacting a segment when space is low.
 const DEAD_PERCENT_TIGHT: u8 = 15;
 
-/// Schedules compaction of this node's segment logs.
+/// The worker state that schedules compaction of this node's segment logs.
 pub(super) struct Compactor {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
@@ -43,26 +45,26 @@ impl Compactor {
         Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
-    /// Compacts what is worth it.
+    /// Returns the compaction worker.
     pub(super) fn worker(self) -> Worker {
         let step: Step<Self> = |compactor| compactor.compact_next().boxed();
         Worker::new("compaction", Next::now(), self, step)
     }
 
-    /// Does one step on each disk.
+    /// Runs one compaction step on each disk.
     async fn compact_next(&self) -> Option<Next> {
         let (mut pause, mut outcome) = (LOOK_AGAIN, Ok(()));
         for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
                 Ok(wanted) => pause = pause.min(wanted),
-                // The other disks go on.
+                // One stopped disk does not end compaction on the other disks.
                 Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
                 Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
-                    tracing::error!(%error, "no compaction any more");
+                    tracing::error!(%error, "compaction stopped");
                     return None;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "segments are not compacted");
+                    tracing::warn!(%error, "segment compaction failed");
                     outcome = Err(error);
                 }
             }
@@ -70,7 +72,7 @@ impl Compactor {
         Some(Next::after(pause).telling(&outcome))
     }
 
-    /// Does one step and tells how long to pause.
+    /// Runs one compaction step and returns the pause before the next step.
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
@@ -86,17 +88,17 @@ impl Compactor {
         match report.step {
             CompactionStep::Idle | CompactionStep::Kept => Ok(LOOK_AGAIN),
             CompactionStep::Copied | CompactionStep::Removed => {
-                tracing::info!(?report, "segments are compacted");
+                tracing::info!(?report, "compacted segments");
                 Ok(self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND))
             }
         }
     }
 }
 
-/// How much is used of the disks together, or of what the node may hold if that is more, in percent.
+/// Returns the used percentage of the disks or of the node's capacity limit, whichever is higher.
 ///
 /// # Errors
-/// If the system does not tell.
+/// Returns an error if the free space cannot be measured.
 pub(super) async fn node_used_percent(context: &BlobContext) -> Result<u64, StoreError> {
     let segments = context.segments.clone();
     let space = blocking(&context.coordinator.site().tasks, move || segments.space()).await;

@@ -24,20 +24,21 @@ pub(super) struct BlobContext {
     pub(super) companion: Arc<ExtentCompanion>,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) unfetched: Mutex<BTreeMap<ExtentId, Unfetched>>,
-    /// Extents that are being written here. The log does not tell one fragment from another.
+    /// Extents that are being written on this node. A concurrent fragment rebuild must be excluded,
+    /// because the segment log cannot distinguish two fragments of one extent.
     arriving: Arc<Mutex<BTreeSet<ExtentId>>>,
 }
 
-/// Why bytes did not come.
+/// The reason why a fetch failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unfetched {
-    /// Nobody had a good copy within reach.
+    /// No reachable node had an intact copy.
     Failed,
-    /// Everybody was asked, and nobody has a good copy.
+    /// Every candidate node responded, and none has an intact copy.
     Nowhere,
 }
 
-/// An extent that is being written here, as long as this is kept.
+/// A guard that marks an extent as being written on this node.
 pub(super) struct Arrival {
     extent: ExtentId,
     arriving: Arc<Mutex<BTreeSet<ExtentId>>>,
@@ -68,7 +69,6 @@ impl BlobContext {
         self.coordinator.site().node
     }
 
-    /// This node's clocks.
     pub(super) fn clock(&self) -> Arc<dyn Clock> {
         Arc::clone(&self.coordinator.site().clock)
     }
@@ -88,17 +88,17 @@ impl BlobContext {
         Ok(ReplicaPlan::for_partition(&layout, partition, n, level)?)
     }
 
-    /// Those of `nodes` that seem alive, in order.
+    /// Returns the members of `nodes` that appear to be up, in their original order.
     pub(super) fn living(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let peers = self.coordinator.peers();
         let up = |node: &NodeId| *node == self.me() || peers.liveness(*node) == Liveness::Up;
         nodes.iter().copied().filter(up).collect()
     }
 
-    /// Living nodes that own an extent with `n` owners no more, or may have stood in for one.
+    /// Returns the live fallback nodes and former replicas of an extent that has `n` replicas.
     pub(super) fn others(&self, plan: &ReplicaPlan, n: usize) -> Vec<NodeId> {
         let mut list = plan.keepers.fallbacks(n).to_vec();
-        // A former owner has what the others have not got from it yet.
+        // A former replica may hold extents that it has not yet handed off.
         let layout = self.coordinator.layout().ok();
         let shift = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
         let former = shift.iter().flat_map(|shift| &shift.leaving).copied();
@@ -108,19 +108,19 @@ impl BlobContext {
         self.living(&list)
     }
 
-    /// Whether `code` still has a node for each fragment when the plan in progress, if any, has ended.
+    /// Returns whether the target layout has enough storage nodes for all fragments of `code`.
     pub(super) fn fits_target(&self, code: Code) -> bool {
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| code.fragments() <= layout.target().storage_nodes())
     }
 
-    /// Whether an extent is here, as far as is known.
+    /// Returns whether this node stores the extent and does not suspect it of corruption.
     pub(super) fn holds(&self, extent: ExtentId) -> bool {
         let is_here = matches!(self.segments.find(extent, SHARE), Ok(Some(_)));
         is_here && !self.companion.is_doubted(extent)
     }
 
-    /// The record to seal a copy of an extent with.
+    /// Builds the record for sealing a full replica of a new extent.
     pub(super) fn record(&self, length: u64, routing: &[u8], bytes: &NewBytes) -> ExtentRecord {
         ExtentRecord {
             length,
@@ -134,7 +134,7 @@ impl BlobContext {
         }
     }
 
-    /// The record that an extent was sealed with here, if it was.
+    /// Returns the record with which the extent was sealed on this node, if any.
     pub(super) fn sealed_record(
         &self,
         extent: ExtentId,
@@ -144,21 +144,21 @@ impl BlobContext {
         Ok(record.map(|record| decode_format(&record)).transpose()?)
     }
 
-    /// The record of the fragment that this node has.
+    /// Returns the record and coding parameters of this node's fragment of an erasure-coded extent.
     pub(super) fn own_coded(&self, extent: ExtentId) -> Option<(ExtentRecord, Coded)> {
         let record = self.sealed_record(extent).ok()??;
         let coded = record.coded.clone()?;
         Some((record, coded))
     }
 
-    /// Notes that an extent is being written; `None` if it is already.
+    /// Marks an extent as being written. Returns `None` if it is already marked.
     pub(super) fn arrive(&self, extent: ExtentId) -> Option<Arrival> {
         let is_first = self.arriving.lock().insert(extent);
         is_first.then(|| Arrival { extent, arriving: Arc::clone(&self.arriving) })
     }
 
-    /// How long to pause after work on so many bytes, at so many in a second, so that clients do
-    /// not feel it.
+    /// Returns the pause after background work on `bytes`. The pause enforces the given rate and
+    /// grows with client load.
     pub(super) fn pause_after(&self, bytes: u64, bytes_per_second: u64) -> Duration {
         let busy = u64::from(self.coordinator.replica().pause_millis());
         Duration::from_millis(busy + bytes.saturating_mul(1000) / bytes_per_second.max(1))

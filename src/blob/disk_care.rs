@@ -1,16 +1,18 @@
-//! Looks after a node's disks, if it has several: stops one that fails, and empties one that is out or retires.
+//! Disk recovery for nodes with several disks. It stops a failed disk, and drains a disk that is
+//! offline or retiring.
 //!
-//! # What can go wrong, and what answers it
-//! - *A disk is pulled, and nothing is written to it just then*, or writes go on into files that are gone. Every disk
-//!   is probed every two seconds.
-//! - *A disk hangs.* Its probe is given a minute. Reads go on with other nodes before that, and only so many wait
-//!   for one disk.
-//! - *A disk is out.* The rows of all its extents are flagged, which queues them for the fetcher and keeps proofs from
-//!   calling their partitions whole; until the last is flagged no partition is. The fetcher brings copies and rebuilds
-//!   fragments as for any damage.
-//! - *A chunk that is to be moved is damaged.* Its extent is fetched instead.
-//! - *The other disks fill up, or the node crashes.* Where a pass stands is not stored: what is left is in the index,
-//!   and the next pass takes it up.
+//! # Failure handling
+//! - *A disk is removed while it is idle*, or writes keep succeeding on files that no longer exist.
+//!   Every disk is probed every two seconds.
+//! - *A disk hangs.* Its probe times out after one minute. Reads switch to other nodes before then,
+//!   and the number of reads that wait for one disk is limited.
+//! - *A disk is offline.* The rows of all its extents are flagged as missing. This queues them for
+//!   the fetcher and prevents their partitions from being verified in sync. No partition can be
+//!   verified until the last row is flagged. The fetcher then copies replicas and rebuilds
+//!   fragments as it does after corruption.
+//! - *A chunk that must be moved is corrupt.* Its extent is fetched instead.
+//! - *The other disks fill up, or the node crashes.* The position of a pass is not stored. The
+//!   index shows the remaining extents, and the next pass continues with them.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -34,47 +36,52 @@ use super::registrar::ExtentRegistrar;
 use super::wanted::record_key;
 
 static MOVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_disk_moved_bytes_total", "Bytes moved off disks that retire.")
+    metrics::counter(
+        "quorate_disk_moved_bytes_total",
+        "Bytes moved from retiring disks to other disks of the same node.",
+    )
 });
 
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 
-/// Writes that fail one after the other share a probe.
+/// Minimum delay before a probe, so that a burst of failed writes triggers only one.
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// Seconds that a probe may take. They are counted one by one: a process that was paused has no disk that hangs.
+/// Probe timeout in seconds. The seconds are counted one at a time, so that a paused process is not
+/// mistaken for a hung disk.
 const PROBE_SECONDS_MAX: u32 = 60;
 
-/// Between two looks for disks to empty, and two passes over one.
+/// Polling interval for disks to drain, and the minimum pause between two passes over a disk.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// A pass ends with a read of the whole index. The pause after it is so many times as long.
+/// Ratio of the pause after a pass to the duration of the full index scan that ends the pass.
 const PAUSES_PER_COUNT: u32 = 10;
 
-/// Extents that are flagged at once, so that their rows share commits.
+/// Number of extents flagged concurrently, so that their rows share commits.
 const FLAGGED_AT_ONCE: usize = 256;
 
-/// Extents that are moved at once, so that their seals share syncs; fewer if they have more bytes than these.
+/// Maximum number of extents moved concurrently, so that their seals share syncs.
+/// `MOVED_BYTES_AT_ONCE` also limits the batch.
 const MOVED_AT_ONCE: usize = 32;
 const MOVED_BYTES_AT_ONCE: u64 = 32 << 20;
 
-/// Bytes that are moved in a second at most.
+/// Maximum move rate.
 const BYTES_PER_SECOND: u64 = 256 << 20;
 
-/// How far the emptying of one disk has come.
+/// The progress of draining one disk.
 #[derive(Default)]
 struct Pass {
-    /// The last extent that was seen to.
+    /// The last extent that was processed.
     after: Option<ExtentId>,
-    /// Whether all its extents are with the fetcher.
+    /// Whether all extents of the disk have been queued for the fetcher.
     is_flagged: bool,
-    /// Not before then does the next pass begin.
+    /// The earliest start of the next pass.
     due: Option<Monotonic>,
 }
 
 type Passes = BTreeMap<DiskToEmpty, Pass>;
 
-/// Detects failed disks, and drains disks that are offline or retiring.
+/// The worker state for detecting failed disks and draining offline or retiring disks.
 #[derive(Clone)]
 pub(super) struct DiskRecovery {
     context: Arc<BlobContext>,
@@ -86,7 +93,7 @@ impl DiskRecovery {
         Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
-    /// Probes the disks, and empties those that are out or retire.
+    /// Returns the workers that probe and drain disks.
     pub(super) fn workers(&self) -> [Worker; 2] {
         let probing: Step<Self> = |recovery| recovery.probe_disks().map(Some).boxed();
         let emptying: Step<(Self, Passes)> =
@@ -114,10 +121,13 @@ impl DiskRecovery {
                 return;
             }
         }
-        self.context.segments.fail(disk, format!("it has not answered for {PROBE_SECONDS_MAX} s"));
+        self.context
+            .segments
+            .fail(disk, format!("the disk did not respond for {PROBE_SECONDS_MAX} s"));
     }
 
-    /// Does a little for each disk, so that a long move keeps no failed disk waiting.
+    /// Runs one small step for each disk, so that a long move does not delay the recovery of a
+    /// failed disk.
     async fn empty_disks(&self, passes: &mut Passes) -> Next {
         let disks = self.context.segments.to_empty();
         passes.retain(|disk, _| disks.contains(disk));
@@ -133,7 +143,7 @@ impl DiskRecovery {
             match self.go_on(disk, pass).await {
                 Ok(wanted) => pause = pause.min(wanted),
                 Err(error) => {
-                    tracing::warn!(disk = %disk.disk, %error, "a disk is not emptied for now");
+                    tracing::warn!(disk = %disk.disk, %error, "failed to drain a disk; will retry");
                     pass.due =
                         Some(deadline_in(&*self.context.clock(), LOOK_AGAIN * PAUSES_PER_COUNT));
                     outcome = Err(error);
@@ -143,7 +153,8 @@ impl DiskRecovery {
         Next::after(pause).telling(&outcome)
     }
 
-    /// Sees to the next extents of a disk, or ends the pass; tells how long to pause.
+    /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next
+    /// step.
     async fn go_on(&self, of: DiskToEmpty, pass: &mut Pass) -> Result<Duration, ReplicationError> {
         let after = pass.after.map(|extent| (extent, SHARE));
         let page = match (pass.is_flagged, of.is_out) {
@@ -172,7 +183,8 @@ impl DiskRecovery {
         })
     }
 
-    /// As [`Self::take_off`], but what is wrong with one extent alone keeps no other waiting.
+    /// Calls [`Self::take_off`] and ignores errors that affect only this extent, so that they do
+    /// not block the other extents.
     async fn take_off_or_pass(
         &self,
         extent: ExtentId,
@@ -180,29 +192,31 @@ impl DiskRecovery {
     ) -> Result<u64, ReplicationError> {
         match self.take_off(extent, of).await {
             Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
-                tracing::warn!(%extent, disk = %of.disk, %error, "an extent stays on its disk");
+                tracing::warn!(%extent, disk = %of.disk, %error, "failed to move an extent off its disk");
                 Ok(0)
             }
             taken => taken,
         }
     }
 
-    /// Moves an extent to another disk, or has it fetched; tells how many bytes were moved.
+    /// Moves an extent to another disk or queues it for fetching. Returns the number of bytes
+    /// moved.
     async fn take_off(&self, extent: ExtentId, of: DiskToEmpty) -> Result<u64, ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else {
-            // What a crash left of an upload. If a row wants it, that is flagged already.
+            // This is the remnant of an upload that a crash interrupted. If a live row needs it,
+            // that row is already flagged.
             self.context.segments.forget_unsealed(extent, SHARE).await?;
             return Ok(0);
         };
         if of.is_out {
-            probe::sometimes("an extent of a disk that is out is flagged");
+            probe::sometimes("an extent on an offline disk is flagged as missing");
             if !is_planted(Mutation::LostDiskUnflagged) {
                 self.registrar.look_again(extent, record.routing.into()).await?;
             }
             return Ok(0);
         }
         if self.context.companion.is_doubted(extent) {
-            // The fetcher seals it on another disk, if anybody has a good copy.
+            // The fetcher will write the extent to another disk if any node has an intact copy.
             return Ok(0);
         }
         match self.move_extent(extent).await {
@@ -221,7 +235,8 @@ impl DiskRecovery {
         let record = match sealed.hinted_for {
             None => found.record.clone(),
             Some(_) if rows.get(Family::Fresh, &record_key(extent))?.is_some() => return Ok(0),
-            // Its hint was made once. A second one would come too late, and the bytes would be given away.
+            // The hint has already been created. A second hint would be rejected as too late, and
+            // the bytes would then be handed off and deleted here.
             Some(_) => encode_format(&ExtentRecord { hinted_for: None, ..sealed })
                 .map_err(|error| ReplicationError::Damaged(error.to_string()))?
                 .into(),
@@ -235,7 +250,7 @@ impl DiskRecovery {
     }
 }
 
-/// The first of these extents, as many as are moved at once.
+/// Truncates `page` to the byte limit of one batch of moves.
 fn few(mut page: Vec<HeldExtent>) -> Vec<HeldExtent> {
     let mut bytes = 0_u64;
     page.retain(|held| {

@@ -3,46 +3,49 @@
 use crate::replication::ReplicationError;
 use crate::types::ExtentId;
 
-/// Why bytes were not written or read.
+/// The reason why a blob write or read failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum BlobError {
-    /// Too few owners took the bytes; no head names them, so nothing was done.
-    #[error("{answered} of {needed} needed owners took the bytes: {reason}")]
+    /// Too few replicas stored the data. No object record refers to it, so the write had no effect.
+    #[error(
+        "cannot write the object data: {answered} of {needed} required replicas stored it: \
+         {reason}"
+    )]
     Unavailable {
-        /// How many did.
+        /// Number of replicas that stored the data.
         answered: usize,
-        /// How many must.
+        /// Number of replicas required.
         needed: usize,
-        /// What the others said.
+        /// The errors of the other replicas.
         reason: String,
     },
-    /// Too few owners have room.
-    #[error("no room: {0}")]
+    /// Too few replicas have free space.
+    #[error("no space left: {0}")]
     Full(String),
-    /// No owner has an undamaged copy within reach.
-    #[error("extent {extent}: no owner has an undamaged copy within reach: {reason}")]
+    /// No reachable replica has an intact copy.
+    #[error("cannot read extent {extent}: no reachable replica has an intact copy: {reason}")]
     Unreadable {
         /// The extent.
         extent: ExtentId,
-        /// What the owners said.
+        /// The errors of the replicas.
         reason: String,
     },
-    /// Nobody has it whole: each node that may have a copy was asked, and has none, or one of which the
-    /// same chunk is damaged everywhere.
-    #[error("extent {extent}: nobody has a good copy: {reason}")]
+    /// No node has an intact copy. Every node that may store the extent responded, and each either
+    /// lacks the extent or has the same corrupt chunk.
+    #[error("cannot read extent {extent}: no node has an intact copy: {reason}")]
     Nowhere {
         /// The extent.
         extent: ExtentId,
-        /// What the nodes said.
+        /// The errors of the nodes.
         reason: String,
     },
-    /// Bytes could not be cut into fragments; no head names them, so nothing was done.
-    #[error("bytes were not coded: {reason}")]
+    /// Erasure coding failed. No object record refers to the data, so the write had no effect.
+    #[error("cannot erasure-code the object data: {reason}")]
     Uncoded {
-        /// Why.
+        /// The encoder's error.
         reason: String,
     },
-    /// There is no layout, or a message was malformed.
+    /// A lower layer failed, for example because there is no layout or a message was malformed.
     #[error(transparent)]
     Replication(#[from] ReplicationError),
 }

@@ -1,4 +1,4 @@
-//! Extents: what heads say of them and what their owners store of them.
+//! Extent types: the reference in an object record, and the record that each replica stores.
 
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
@@ -8,109 +8,111 @@ use crate::codec::{Crc32c, Format};
 use crate::replication::{Level, RowKey, TableId};
 use crate::types::{Code, ExtentId, NodeId};
 
-/// Bytes of a chunk: the unit of checksums, of disk records and of memory per transfer.
+/// Chunk size in bytes. A chunk is the unit of checksums, disk records and transfer buffers.
 pub const CHUNK_BYTES: usize = 256 * 1024;
 
-/// The longest extent.
+/// Maximum extent size in bytes.
 pub const EXTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Chunks read from the disk in one hop.
+/// Maximum number of chunks read from disk in one call on a blocking thread.
 pub(super) const HOP_CHUNKS: u32 = 4;
 
-/// The number under which the log keeps what this node has of an extent: a copy, or the one fragment that its record
-/// names.
+/// The fragment number under which the segment log stores this node's part of any extent. The
+/// extent record states whether that part is a full replica or a fragment.
 pub(super) const SHARE: u8 = 0;
 
-/// An extent as a head names it.
+/// A reference to an extent, as stored in an object record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentRef {
-    /// The extent.
+    /// The extent id.
     #[serde(rename = "i")]
     pub id: ExtentId,
-    /// Its bytes.
+    /// Length in bytes.
     #[serde(rename = "l")]
     pub length: u64,
-    /// The code that keeps it instead of copies.
+    /// The erasure code, or `None` if the extent is replicated.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub code: Option<Code>,
 }
 
 impl ExtentRef {
-    /// How many owners it has, if the rows of its object have `n`.
+    /// Returns the number of nodes that store the extent, given its object's replication factor
+    /// `n`.
     #[must_use]
     pub fn owners(&self, n: usize) -> usize {
         self.code.map_or(n, Code::fragments)
     }
 }
 
-/// The object that an extent belongs to, by its row. A part of an upload belongs to the object
-/// that it will be a part of.
+/// The row key of the object that an extent belongs to. A part of a multipart upload belongs to the
+/// object that the upload will create.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ObjectName {
-    /// What is hashed to find the object's owners; it begins with the bucket's id.
+    /// The routing key, which is hashed to find the object's replicas. It begins with the bucket
+    /// id.
     #[serde(rename = "r")]
     pub routing: Bytes,
-    /// Where the object's row sorts among those that are routed alike: its key.
+    /// The sort key, which is the object's key.
     #[serde(rename = "s")]
     pub sort: Bytes,
 }
 
-/// Who wrote an extent, and for what.
+/// The writer of an extent and the object that it was written for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The gateway that wrote it.
+    /// The gateway that wrote the extent.
     #[serde(rename = "w")]
     pub writer: NodeId,
-    /// What it belongs to.
+    /// The object that the extent belongs to.
     #[serde(rename = "o")]
     pub object: ObjectName,
 }
 
-/// An extent as its owners store it, written with its seal.
+/// The record that a replica stores in the seal of an extent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentRecord {
-    /// Its bytes.
+    /// Length of the whole extent in bytes.
     #[serde(rename = "l")]
     pub length: u64,
-    /// What was hashed to find its owners: its own id, or its object's routing key if it is
-    /// attached to the object.
+    /// The routing key, which is hashed to find the extent's replicas. It is the extent id or, for
+    /// an attached body, the object's routing key.
     #[serde(rename = "r", with = "serde_bytes")]
     pub routing: Vec<u8>,
-    /// Copies of its object's rows, and of its bytes if they are not coded.
+    /// The replication factor of the object's rows, and of the extent unless it is erasure-coded.
     #[serde(rename = "n")]
     pub n: u8,
-    /// When its writer began, before the first byte: an extent of a dead writer is told from one
-    /// that is being written.
+    /// The time at which the write started, before any byte was stored. It distinguishes an
+    /// abandoned extent from one that is still being written.
     #[serde(rename = "b")]
     pub begun: HybridTime,
-    /// Who wrote it for what; unknown of extents of the first release.
+    /// The extent's origin, or `None` for extents written by the first release.
     #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
-    /// The owner that this copy is kept for, if its node stands in for one.
+    /// On a fallback node, the replica for which this copy is stored.
     #[serde(rename = "h", default, skip_serializing_if = "Option::is_none")]
     pub hinted_for: Option<NodeId>,
-    /// How it is coded, if it is not copied.
+    /// The coding parameters, or `None` if the extent is replicated.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub coded: Option<Coded>,
-    /// The fragment of it that lies here; 0 if that is a copy.
+    /// The number of the fragment on this node, or 0 for a full replica.
     #[serde(rename = "f", default, skip_serializing_if = "is_copy")]
     pub fragment: u8,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
 const fn is_copy(fragment: &u8) -> bool {
     *fragment == 0
 }
 
 impl ExtentRecord {
-    /// How many owners the extent has.
+    /// Returns the number of nodes that store the extent.
     #[must_use]
     pub fn owners(&self) -> u8 {
         owners(self.n, self.coded.as_ref())
     }
 }
 
-/// How many owners an extent has, if the rows of its object have `n`.
+/// Returns the number of nodes that store an extent, given its object's replication factor `n`.
 pub(super) fn owners(n: u8, coded: Option<&Coded>) -> u8 {
     coded.map_or(n, |coded| u8::try_from(coded.code.fragments()).unwrap_or(u8::MAX))
 }
@@ -120,54 +122,55 @@ impl Format for ExtentRecord {
     const NUMBER: u16 = 1;
 }
 
-/// What bytes are written for, and how many copies of them make a success.
+/// The parameters of a blob write: its object, redundancy and consistency level.
 #[derive(Clone, Debug)]
 pub struct NewBytes {
-    /// The object that they belong to.
+    /// The object that the data belongs to.
     pub object: ObjectName,
-    /// When the write began that will name them, before the first of them was stored.
+    /// The time at which the object's write started, before any byte was stored.
     pub begun: HybridTime,
-    /// Copies that there should be.
+    /// The replication factor.
     pub n: usize,
-    /// How many of them are waited for, and whether others stand in for owners that are away.
+    /// The consistency level, which sets the write quorum and whether fallback nodes may be used.
     pub level: Level,
-    /// The code that keeps them instead of copies, if they are enough for it; small ones stay copies.
+    /// The erasure code to use instead of replication. Data that does not fill one stripe is still
+    /// replicated.
     pub code: Option<Code>,
 }
 
-/// The row of an extent that is placed by `routing`.
+/// Returns the row key of an extent with the routing key `routing`.
 #[must_use]
 pub fn extent_row(routing: Bytes, extent: ExtentId) -> RowKey {
     let sort = Bytes::copy_from_slice(extent.as_bytes());
     RowKey { table: TableId::Extents, routing, sort }
 }
 
-/// The extent that a row of [`TableId::Extents`] is about.
+/// Returns the extent id in a row key of [`TableId::Extents`].
 #[must_use]
 pub fn extent_of(row: &RowKey) -> Option<ExtentId> {
     let bytes: [u8; 16] = row.sort.as_ref().try_into().ok()?;
     Some(ExtentId::from_bytes(bytes))
 }
 
-/// How many chunks an extent of `length` bytes has.
+/// Returns the number of chunks in an extent of `length` bytes.
 #[must_use]
 pub(super) fn chunks_of(length: u64) -> u32 {
     u32::try_from(length.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX)
 }
 
-/// The chunk that byte `at` lies in.
+/// Returns the number of the chunk that contains byte offset `at`.
 #[must_use]
 pub(super) fn chunk_at(at: u64) -> u32 {
     u32::try_from(at / CHUNK_BYTES as u64).unwrap_or(u32::MAX)
 }
 
-/// How an extent's bytes are coded: what all its fragments have in common.
+/// The erasure coding parameters of an extent, which all its fragments share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coded {
-    /// The code.
+    /// The erasure code.
     #[serde(rename = "c")]
     pub code: Code,
-    /// The checksums (CRC-32C, little-endian) of all chunks of data, in order.
+    /// The checksums (CRC-32C, little-endian) of all data chunks, in order.
     #[serde(rename = "s")]
     pub checksums: Bytes,
 }
@@ -178,7 +181,7 @@ impl Coded {
         Self { code, checksums }
     }
 
-    /// The checksum of a chunk of data.
+    /// Returns the checksum of a data chunk.
     pub(super) fn checksum(&self, chunk: u32) -> Option<Crc32c> {
         let at = usize::try_from(chunk).ok()?.checked_mul(4)?;
         let mut bytes = self.checksums.get(at..at.checked_add(4)?)?;

@@ -1,8 +1,8 @@
-//! Which extents should exist: the replicated row of each, and how copies of it merge.
+//! The replicated extent row, which records whether an extent should exist, and its merge rule.
 //!
-//! Every owner derives the live row from the record in its own seal, so that all of them hold the
-//! same row without having heard of each other. From then on the row goes one way: what is gone
-//! stays gone, whatever comes later.
+//! Each replica derives the live row from the record in its own seal, so all replicas have the same
+//! row without communicating. The only later transition is from live to deleted, and a deleted row
+//! stays deleted regardless of later writes.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,36 +16,37 @@ use super::extent::{Coded, ExtentRecord, ExtentRef, ObjectName, Origin};
 /// Whether an extent should exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ExtentState {
-    /// Its owners keep its bytes.
+    /// The replicas must store the extent's bytes.
     #[serde(rename = "l")]
     Live,
-    /// Nothing names it: its bytes are forgotten. For ever, because ids are not used again.
+    /// The extent is unreferenced and its bytes are deleted. This is permanent, because ids are
+    /// never reused.
     #[serde(rename = "g")]
     Gone,
 }
 
-/// What should be kept of an extent.
+/// The replicated row of an extent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExtentRow {
-    /// The row's write.
+    /// The row's version.
     #[serde(rename = "v")]
     pub version: Version,
-    /// Its bytes.
+    /// Length of the extent in bytes.
     #[serde(rename = "l")]
     pub length: u64,
-    /// Copies of its object's rows, and of its bytes if they are not coded.
+    /// The replication factor of the object's rows, and of the extent unless it is erasure-coded.
     #[serde(rename = "n")]
     pub n: u8,
-    /// When its writer began, before the first byte.
+    /// The time at which the write started, before any byte was stored.
     #[serde(rename = "b")]
     pub begun: HybridTime,
-    /// The object that it belongs to; unknown of extents of the first release.
+    /// The object that the extent belongs to, or `None` for extents written by the first release.
     #[serde(rename = "o")]
     pub object: Option<ObjectName>,
-    /// Whether it should exist.
+    /// Whether the extent should exist.
     #[serde(rename = "s")]
     pub state: ExtentState,
-    /// How it is coded, if it is not copied.
+    /// The coding parameters, or `None` if the extent is replicated.
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
     pub coded: Option<Coded>,
 }
@@ -56,7 +57,7 @@ impl Format for ExtentRow {
 }
 
 impl ExtentRow {
-    /// The row of a sealed extent: the same wherever it is derived.
+    /// Derives the row of a sealed extent. The result is the same on every node.
     #[must_use]
     pub fn live(record: &ExtentRecord) -> Self {
         let unknown = NodeId::from_bytes([0; 16]);
@@ -74,14 +75,14 @@ impl ExtentRow {
         }
     }
 
-    /// The extent as a head names it.
+    /// Returns the reference to this extent that an object record stores.
     #[must_use]
     pub fn named(&self, id: ExtentId) -> ExtentRef {
         let code = self.coded.as_ref().map(|coded| coded.code);
         ExtentRef { id, length: self.length, code }
     }
 
-    /// The row that says that the extent is gone; an owner gives it its version.
+    /// Creates the tombstone of an extent. A replica assigns its version.
     #[must_use]
     pub fn gone(length: u64, n: u8, object: Option<ObjectName>) -> Self {
         Self {
@@ -95,7 +96,8 @@ impl ExtentRow {
         }
     }
 
-    /// The record to seal the bytes with that belong to this row; of a coded extent, without the number of a fragment.
+    /// Builds the record for sealing this extent's bytes. For an erasure-coded extent, the caller
+    /// must set the fragment number.
     #[must_use]
     pub fn record(&self, routing: &[u8]) -> ExtentRecord {
         let writer = self.version.stamp.node;
@@ -130,13 +132,15 @@ impl Record for ExtentRow {
         } else {
             (other, self)
         };
-        // The winner keeps its own stamp, whatever the loser's: only so is the merge associative.
+        // The winner retains its own timestamp even if the loser's is later. Otherwise the merge
+        // would not be associative.
         winner.version.absorb(&loser.version);
         winner
     }
 
     fn can_lose(&self) -> bool {
-        // What is gone wins without being minted again, and what is live may lose to it.
+        // A tombstone wins without being assigned a new version, and it is correct for a live row
+        // to lose to it.
         false
     }
 
@@ -170,7 +174,8 @@ mod tests {
         }
     }
 
-    /// What owners may hold of one extent: the one live row, or any of several tombstones.
+    /// Generates the rows that replicas may hold for one extent: the single live row, or one of
+    /// several tombstones.
     fn rows() -> impl Strategy<Value = ExtentRow> {
         let live = Just(ExtentRow::live(&record(1, 5)));
         let gone = (0_u8..3, 0_u64..9).prop_map(|(node, time)| {

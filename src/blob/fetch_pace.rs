@@ -1,37 +1,38 @@
-//! How long a node rests after a fetch, so that clients do not feel repairs and moves (pure).
+//! The fetch throttle (pure). It computes the pause after a fetch, which limits the impact of
+//! repair and rebalancing on clients.
 
 use std::time::Duration;
 
 use crate::types::ByteCount;
 
-/// Bytes that are fetched in a second at most while the cluster has clients, unless the operator says how many.
+/// Default limit on fetched bytes per second while the cluster is serving clients.
 const RATE_BESIDE_CLIENTS: ByteCount = ByteCount::mib(256);
 
-/// A fetch that takes no longer has waited for nothing but round trips and a sync.
+/// The duration of an uncontended fetch, which waits only for round trips and one sync.
 const QUICK: Duration = Duration::from_millis(20);
 
-/// A fetch that took much longer has waited for a node that is away.
+/// Maximum pause after a slow fetch. A much slower fetch was waiting for an unreachable node.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// What decides how fast a node fetches.
+/// The inputs that determine a node's fetch rate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchPace {
-    /// Bytes in a second, if the operator has set a limit.
+    /// The operator's limit in bytes per second, if any.
     pub(super) limit: Option<ByteCount>,
-    /// Whether any node has served a client of late.
+    /// Whether any node has served a client recently.
     pub(super) has_clients: bool,
 }
 
 impl FetchPace {
-    /// How long so many bytes take at least.
+    /// Returns the minimum time for fetching `bytes` at the applicable rate limit.
     pub(super) fn least_time(self, bytes: ByteCount) -> Duration {
         let rate = self.limit.or(self.has_clients.then_some(RATE_BESIDE_CLIENTS));
         let millis = rate.map_or(0, |rate| bytes.0.saturating_mul(1000) / rate.0.max(1));
         Duration::from_millis(millis)
     }
 
-    /// The rest after so many bytes came in the time that it `took`. A slow fetch has waited for disks, links or processors
-    /// that clients wait for too: these have them to themselves for as long again.
+    /// Returns the pause after fetching `bytes` in the time `took`. A slow fetch was competing with
+    /// clients for disk, network or CPU, so the fetcher pauses for as long as it was delayed.
     pub(super) fn rest_after(self, bytes: ByteCount, took: Duration) -> Duration {
         let waited = took.saturating_sub(QUICK).min(REST_MAX);
         let for_clients = if self.has_clients { waited } else { Duration::ZERO };

@@ -1,23 +1,27 @@
-//! The fetcher: brings bytes here that this node should hold and does not.
+//! The extent fetcher. It copies extents that this node should store but lacks from other nodes.
 //!
-//! # What can go wrong, and what answers it
-//! - *The node that sends dies, or its chunk is damaged.* The next one goes on at the same chunk;
-//!   what is good here already is read here.
-//! - *Nobody has the bytes now.* The fetch stays queued, durable, and is tried again later and
-//!   later, up to [`BACKOFF_MAX`]. It is retried at once when a node returns or the partition is reassigned.
-//! - *No object refers to the bytes.* They stay queued and do not count as missing: see `stranded`.
-//! - *Nobody ever will*: the only node that had them lost its disks, or its copy rotted before
-//!   another was made. They stay queued until the collector frees them, and keep nobody from
-//!   being rebuilt ([`ExtentFetcher::has_recoverable_backlog`]).
-//! - *This node dies in the middle.* Chunks without a seal are nothing; the fetch begins anew.
-//! - *The extent goes meanwhile.* Its row says so when the bytes are sealed, and they are
-//!   forgotten again.
-//! - *A disk of terabytes is refilled.* A few extents at once, each through a bounded window that
-//!   this node empties at the pace of its disk, with pauses that grow with what clients wait for.
-//! - *A damaged extent turns out to be good* (a cable, a lie of the disk's cache). All chunks are
-//!   read first; what is good is not fetched.
-//! - *This disk is nearly full.* Fetches may use half of the room that is kept from clients; then
-//!   they wait until compactions gave some back.
+//! # Failure handling
+//! - *The source node crashes or has a corrupt chunk.* The fetch resumes at the same chunk on the
+//!   next node. Chunks that are intact locally are read locally.
+//! - *No node can provide the bytes now.* The fetch stays in the durable queue and is retried with
+//!   exponential backoff, up to [`BACKOFF_MAX`]. It is retried immediately when a node returns or
+//!   the partition is reassigned.
+//! - *No object refers to the bytes.* The extent stays queued but does not count as missing (see
+//!   `stranded`).
+//! - *The bytes are permanently lost*, because the only node that had them lost its disks, or its
+//!   copy was corrupted before another was made. The extent stays queued until garbage collection
+//!   frees it, and does not block the rebuild of a node
+//!   ([`ExtentFetcher::has_recoverable_backlog`]).
+//! - *This node crashes during a fetch.* Unsealed chunks are discarded, and the fetch restarts.
+//! - *The extent is deleted during the fetch.* Its row is checked after the seal, and the bytes are
+//!   deleted again.
+//! - *A multi-terabyte disk must be refilled.* A few extents are fetched at a time, each through a
+//!   bounded window that drains at the speed of the local disk. The pauses between fetches grow
+//!   with client load.
+//! - *A suspect extent turns out to be intact*, for example after a cable or disk cache fault. All
+//!   local chunks are verified first, and an intact extent is not fetched.
+//! - *The local disk is nearly full.* Fetches may use up to half of the free space reserve. They
+//!   then wait until compaction frees space.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,53 +51,66 @@ use super::stranded::Blocked;
 use super::wanted::{Wanted, queue_from};
 
 static MISSING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
-    metrics::gauge("quorate_extents_missing", "Extents that this node should hold and does not.")
+    metrics::gauge(
+        "quorate_extents_missing",
+        "Number of extents that this node should store but that are missing or corrupt.",
+    )
 });
 
 static UNREFERENCED: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_extents_unreferenced",
-        "Extents that this node failed to fetch and that no object refers to, such as those of failed PUTs.",
+        "Number of extents that this node failed to fetch and that no object refers to, such as \
+         those of failed PUTs.",
     )
 });
 
 static FETCHED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_extents_fetched_total", "Extents whose bytes were fetched.")
+    metrics::counter(
+        "quorate_extents_fetched_total",
+        "Number of extents that this node fetched for repair or rebalancing.",
+    )
 });
 
 static FETCHED_BYTES: std::sync::LazyLock<prometheus::IntCounter> =
     std::sync::LazyLock::new(|| {
-        metrics::counter("quorate_fetched_bytes_total", "Bytes of extents that were fetched.")
+        metrics::counter(
+            "quorate_fetched_bytes_total",
+            "Bytes of extents that this node fetched for repair or rebalancing.",
+        )
     });
 
 static FAILED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_fetches_failed_total", "Fetches that found no good copy.")
+    metrics::counter(
+        "quorate_fetches_failed_total",
+        "Number of extent fetches that failed, for example because no intact copy was reachable.",
+    )
 });
 
-/// Extents fetched at once.
+/// Maximum number of concurrent fetches.
 const AT_ONCE: usize = 4;
 
-/// Queued extents looked at in one go.
+/// Number of queue entries read per scan.
 const PAGE: usize = 256;
 
-/// Between two looks through the queue.
+/// Polling interval of the fetch queue.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// A pause in which what was just queued becomes durable, or what is on its way here comes.
+/// Delay after a wake-up, which lets new queue entries become durable and in-flight writes arrive.
 const GATHER: Duration = Duration::from_millis(500);
 
-/// Before a fetch is tried again, at first and at most.
+/// Initial backoff after a failed fetch. It doubles up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
 
-/// Bytes that nobody has are worth a warning once their fetch waits so long. Before, they have mostly just been freed,
-/// and the row that says so is on its way here.
+/// The backoff at which an extent without any intact copy is logged as a warning. Before that, the
+/// extent has usually just been freed and its tombstone has not arrived yet.
 const OVERDUE: Duration = Duration::from_secs(60);
 
-/// The longest that one extent may take.
+/// Timeout for fetching one extent.
 const FETCH_MAX: Duration = Duration::from_secs(300);
 
-/// When an extent is to be tried next.
+/// The retry state of a failed fetch.
 #[derive(Clone, Copy)]
 struct Later {
     at: Monotonic,
@@ -102,7 +119,7 @@ struct Later {
     sources: Sources,
 }
 
-/// The state that decides which nodes can provide an extent.
+/// The cluster state that determines the nodes that can provide an extent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Sources {
     epoch: Epoch,
@@ -110,26 +127,27 @@ struct Sources {
     live: u64,
 }
 
-/// When each extent that could not be fetched is to be tried next.
+/// The retry state of each extent whose fetch failed.
 type Laters = BTreeMap<ExtentId, Later>;
 
-/// What became of one fetch.
+/// The outcome of one fetch.
 enum Fetched {
-    /// The bytes are here, or are not wanted any more.
+    /// The extent is now stored locally or is no longer needed. The value is the byte count for
+    /// throttling.
     Settled(u64),
     Not(Unfetched),
 }
 
-/// How fetching goes on this node.
+/// Fetch statistics of this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fetches {
-    /// Extents that it should hold and does not.
+    /// Number of extents that the node should store but lacks.
     pub missing: u64,
-    /// Bytes that came since it was started.
+    /// Bytes fetched since the node started.
     pub bytes: u64,
 }
 
-/// Repairs the extents in the fetch queue from other nodes. Cloning is cheap.
+/// The component that repairs the extents in the fetch queue from other nodes. Cloning is cheap.
 #[derive(Clone)]
 pub struct ExtentFetcher {
     context: Arc<BlobContext>,
@@ -137,7 +155,7 @@ pub struct ExtentFetcher {
     reader: BlobReader,
     rebuilder: FragmentRebuilder,
     fetch_rate: Option<ByteCount>,
-    /// Shared by the fetches that are under way.
+    /// A lock that every fetch in progress holds in shared mode.
     fetching: Arc<tokio::sync::RwLock<()>>,
 }
 
@@ -159,20 +177,20 @@ impl ExtentFetcher {
         }
     }
 
-    /// How fetching goes.
+    /// Returns the fetch statistics.
     #[must_use]
     pub fn stats(&self) -> Fetches {
         let missing = u64::try_from(MISSING.get()).unwrap_or(0);
         Fetches { missing, bytes: FETCHED_BYTES.get() }
     }
 
-    /// How long this node takes at least to fetch so many bytes while the cluster has clients.
+    /// Returns the minimum time for fetching `bytes` while the cluster is serving clients.
     #[must_use]
     pub fn min_fetch_time(&self, bytes: ByteCount) -> Duration {
         FetchPace { limit: self.fetch_rate, has_clients: true }.least_time(bytes)
     }
 
-    /// Fetches what is queued.
+    /// Returns the worker that processes the fetch queue.
     pub(super) fn worker(&self) -> Worker {
         let step: Step<(Self, Laters)> =
             |(fetcher, later)| fetcher.fetch_what_is_due(later).map(Some).boxed();
@@ -188,12 +206,12 @@ impl ExtentFetcher {
     async fn fetch_what_is_due(&self, later: &mut Laters) -> Next {
         let fetched = self.fetch_queued(&self.context.clock(), later).await;
         if let Err(error) = &fetched {
-            tracing::error!(%error, "the queue of fetches cannot be worked on");
+            tracing::error!(%error, "failed to process the fetch queue");
         }
         self.once_something_is_queued().telling(&fetched)
     }
 
-    /// Goes once through the queue.
+    /// Makes one pass over the fetch queue.
     async fn fetch_queued(
         &self,
         clock: &Arc<dyn Clock>,
@@ -237,7 +255,7 @@ impl ExtentFetcher {
         Sources { epoch: nodes.epoch(), live }
     }
 
-    /// Counts what is queued, and lets the metric say so.
+    /// Counts the queued extents and updates the gauges.
     async fn count_missing(&self) -> Result<i64, StoreError> {
         let counted = self.context.coordinator.replica().rows().scan_with(|meta| {
             let mut queued = 0;
@@ -254,12 +272,13 @@ impl ExtentFetcher {
     }
 
     fn note_settled(&self, extent: ExtentId) {
-        // More may have been queued since the count: only the next one can say that none is left.
+        // More extents may have been queued since the last count, so only a new count may set the
+        // gauge to zero.
         MISSING.set((MISSING.get() - 1).max(1));
         self.context.unfetched.lock().remove(&extent);
     }
 
-    /// Notes why an extent did not come after it had `waited` so long, and says how long it waits now.
+    /// Records a failed fetch whose previous backoff was `waited`, and returns the new backoff.
     fn note_unfetched(&self, extent: ExtentId, why: Unfetched, waited: Duration) -> Duration {
         FAILED.inc();
         let is_news = self.context.unfetched.lock().insert(extent, why) != Some(why);
@@ -267,15 +286,15 @@ impl ExtentFetcher {
         let is_lost =
             why == Unfetched::Nowhere && !self.context.companion.stranded.is_unreferenced(extent);
         if is_lost && wait >= OVERDUE && (is_news || waited < OVERDUE) {
-            tracing::warn!(%extent, "no node that may have an extent's bytes has a good copy");
+            tracing::warn!(%extent, "found no intact copy of an extent on any node");
         }
         wait
     }
 
-    /// Whether this node lacks bytes of a partition that somebody may have.
+    /// Returns whether this node lacks extents of `partition` that another node may still have.
     ///
     /// # Errors
-    /// If the queue cannot be read.
+    /// Returns an error if the fetch queue cannot be read.
     pub async fn has_recoverable_backlog(
         &self,
         partition: Partition,
@@ -283,10 +302,11 @@ impl ExtentFetcher {
         self.recoverable_backlog_exceeds(partition, 0).await
     }
 
-    /// As [`ExtentFetcher::has_recoverable_backlog`], if so `few` are no matter.
+    /// Behaves like [`ExtentFetcher::has_recoverable_backlog`], but tolerates up to `few` missing
+    /// extents.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if the fetch queue cannot be read.
     pub async fn recoverable_backlog_exceeds(
         &self,
         partition: Partition,
@@ -295,10 +315,10 @@ impl ExtentFetcher {
         self.lacks(partition, few, |why| why != Some(Unfetched::Nowhere)).await
     }
 
-    /// Whether bytes of a partition are queued that this node has not even tried to fetch.
+    /// Returns whether `partition` has queued extents that this node has not yet tried to fetch.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if the fetch queue cannot be read.
     pub async fn has_untried_fetches(
         &self,
         partition: Partition,
@@ -306,7 +326,8 @@ impl ExtentFetcher {
         self.lacks(partition, 0, |why| why.is_none()).await
     }
 
-    /// Whether more than `few` queued extents of a partition count, by what became of their last fetch.
+    /// Returns whether `counts` accepts more than `few` queued extents of `partition`, given the
+    /// result of each extent's last fetch.
     async fn lacks(
         &self,
         partition: Partition,
@@ -331,7 +352,8 @@ impl ExtentFetcher {
         Ok(lacks.await?)
     }
 
-    /// Fetches these, a few at once, and notes in `seen` which to try again.
+    /// Fetches the `due` extents with bounded concurrency, and records the retry state of failed
+    /// fetches in `seen`.
     async fn fetch_all(
         &self,
         due: Vec<Wanted>,
@@ -361,7 +383,7 @@ impl ExtentFetcher {
         }
     }
 
-    /// Fetches one extent, then pauses so that clients do not feel it.
+    /// Fetches one extent and then pauses to limit the impact on clients.
     async fn fetch_paced(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
         let clock = &*self.context.coordinator.site().clock;
         let (begun, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_MAX));
@@ -372,7 +394,7 @@ impl ExtentFetcher {
                 return Err(error);
             }
             Some(Err(error)) => {
-                tracing::warn!(extent = %wanted.extent, %error, "an extent cannot be fetched");
+                tracing::warn!(extent = %wanted.extent, %error, "failed to fetch an extent");
                 Fetched::Not(Unfetched::Failed)
             }
             None => {
@@ -383,7 +405,7 @@ impl ExtentFetcher {
         if let Fetched::Settled(bytes) = fetched {
             let has_clients = !self.context.coordinator.peers().are_idle();
             let pace = FetchPace { limit: self.fetch_rate, has_clients };
-            // Each of those that fetch at once has its part of the rate.
+            // The concurrent fetches share the rate limit equally.
             let rest =
                 pace.rest_after(ByteCount(bytes * AT_ONCE as u64), clock.monotonic().since(begun));
             clock.sleep(rest + self.context.pause_after(0, 1)).await;
@@ -391,10 +413,10 @@ impl ExtentFetcher {
         Ok(fetched)
     }
 
-    /// Waits for the fetches that are under way, and registers what they brought.
+    /// Waits for the fetches in progress and registers the fetched extents.
     ///
     /// # Errors
-    /// As [`ExtentRegistrar::register_pending`].
+    /// Returns the errors of [`ExtentRegistrar::register_pending`].
     pub async fn finish_and_register(&self) -> Result<(), ReplicationError> {
         drop(self.fetching.write().await);
         self.registrar.register_pending().await
@@ -418,7 +440,7 @@ impl ExtentFetcher {
             let extent = row.named(wanted.extent);
             let placed = Placed { extent, routing: wanted.row.routing.clone() };
             if let Err(error) = self.bring(&placed, &row).await {
-                tracing::debug!(extent = %wanted.extent, %error, "no good copy within reach");
+                tracing::debug!(extent = %wanted.extent, %error, "found no reachable intact copy of an extent");
                 self.context.companion.stranded.track(
                     (&wanted.row, wanted.partition),
                     &row,
@@ -433,7 +455,7 @@ impl ExtentFetcher {
             }
             FETCHED.inc();
             probe::sometimes("an extent is fetched");
-            probe::crash_point("extent fetched, row not refreshed");
+            probe::crash_point("extent fetched but row not yet refreshed");
             FETCHED_BYTES.inc_by(self.rebuilder.length_here(wanted.extent, &row));
         }
         self.context.companion.trust(wanted.extent);
@@ -441,7 +463,7 @@ impl ExtentFetcher {
         Ok(Fetched::Settled(row.length))
     }
 
-    /// Whether all chunks of an extent are here and good.
+    /// Verifies that all chunks of an extent are stored locally and intact.
     async fn check_here(&self, extent: ExtentId, length: u64) -> Result<BytesHere, StoreError> {
         match self.context.segments.verify(extent, SHARE).await {
             Ok(Some(verified)) if verified.verified_bytes == length => Ok(BytesHere::All),
@@ -450,7 +472,7 @@ impl ExtentFetcher {
         }
     }
 
-    /// Brings an extent's bytes here, from whoever has a good copy, and seals them.
+    /// Copies an extent from nodes that have intact chunks, and seals it locally.
     async fn bring(&self, placed: &Placed, row: &ExtentRow) -> Result<(), BlobError> {
         if let Some(coded) = &row.coded {
             return self.rebuilder.bring_fragment(placed, row, coded).await;
@@ -462,7 +484,7 @@ impl ExtentFetcher {
         let brought = async {
             if length > 0 {
                 let segments = self.context.segments.for_repairs();
-                // Nobody need send what would be refused.
+                // Check for free space first, to avoid transferring data that would be rejected.
                 let room = segments.check_headroom(0);
                 room.map_err(|error| BlobError::Replication(error.into()))?;
                 let mut sink = Sink::log(&segments, extent);
@@ -483,8 +505,8 @@ impl ExtentFetcher {
         brought
     }
 
-    /// How long background work should rest after copying `bytes` in the time that it `took`. The limits are those
-    /// of repair.
+    /// Returns how long background work should pause after copying `bytes` in the time `took`. The
+    /// limits are the same as for repair.
     #[must_use]
     pub fn pause_after_copy(&self, bytes: ByteCount, took: Duration) -> Duration {
         let has_clients = !self.context.coordinator.peers().are_idle();

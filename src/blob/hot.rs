@@ -1,7 +1,8 @@
-//! Bytes that many clients ask for at once are read once for all of them.
+//! The hot range cache. A byte range that many clients request concurrently is read once and
+//! shared.
 //!
-//! What is kept is named by its extents, which never change, and every request has read the object's head before it
-//! comes here. So nothing that is kept can be stale, at any level.
+//! Entries are keyed by extent ids, and extents are immutable. Every request reads the object
+//! record before it reaches this cache, so a cached entry is never stale at any consistency level.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,25 +22,27 @@ use crate::types::{ByteCount, ExtentId};
 use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
 
-/// What is asked for so often within [`PERIOD`] is hot.
+/// Number of requests within [`PERIOD`] at which a range becomes hot.
 const HOT_FROM: u32 = 8;
 
-/// The first read after this time begins to count anew, and lets go what was not hot in it.
+/// Length of a counting period. The first read after a period resets the counts and evicts the
+/// ranges that were not hot.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Ranges that are counted in one period.
+/// Maximum number of ranges tracked in one period.
 const COUNTED_MAX: usize = 4_096;
 
 static SHARED: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_reads_shared_total",
-        "Downloads served from what was read for another.",
+        "Number of downloads served from the hot range cache, which shares one read among \
+         several requests.",
     )
 });
 
 type Chunks = BoxStream<'static, Result<Bytes, BlobError>>;
 
-/// Some bytes of a body.
+/// The cache key, which is a byte range of a body.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Name {
     extents: Vec<ExtentId>,
@@ -47,7 +50,8 @@ struct Name {
     end: u64,
 }
 
-/// Bytes that were read, and the memory that they take as long as any client has not got all of them.
+/// The chunks of a cached range. They count against the memory limit until the last client has
+/// received them.
 struct Kept {
     chunks: Vec<Bytes>,
     _room: OwnedSemaphorePermit,
@@ -55,11 +59,11 @@ struct Kept {
 
 type Reading = Shared<BoxFuture<'static, Result<Arc<Kept>, BlobError>>>;
 
-/// The ranges that this node is asked for most.
+/// The cache of this node's most requested ranges.
 pub(super) struct HotRanges {
-    /// No range takes more than half of it.
+    /// The memory limit. A single range may use at most half of it.
     memory: ByteCount,
-    /// In KiB.
+    /// The available memory, with one permit per KiB.
     room: Arc<Semaphore>,
     asked: Mutex<Asked>,
 }
@@ -77,13 +81,13 @@ struct Demand {
 }
 
 impl HotRanges {
-    /// They take `memory` at most.
+    /// Creates a cache that uses at most `memory`.
     pub(super) fn new(memory: ByteCount) -> Self {
         let room = Arc::new(Semaphore::new(memory.as_usize() >> 10));
         Self { memory, room, asked: Mutex::default() }
     }
 
-    /// The bytes of `range` in `extents`: those that `read` brings now, or brought for another client.
+    /// Returns the bytes of `range` in `extents`, either from the cache or by calling `read`.
     pub(super) fn read(
         &self,
         extents: &[ExtentRef],
@@ -91,7 +95,7 @@ impl HotRanges {
         now: Monotonic,
         read: impl FnOnce() -> Chunks,
     ) -> Chunks {
-        // Both ends of a range may keep a whole chunk.
+        // Each end of the range may retain a whole chunk.
         let bytes = range.end.saturating_sub(range.start).saturating_add(2 * CHUNK_BYTES as u64);
         let bytes = bytes.min(extents.iter().map(|extent| extent.length).sum());
         let mut asked = self.asked.lock();
@@ -122,7 +126,7 @@ impl HotRanges {
 }
 
 impl Asked {
-    /// Begins another period, if it is time.
+    /// Starts a new counting period if the current one has ended.
     fn cool(&mut self, now: Monotonic) {
         let age = now.since(*self.since.get_or_insert(now));
         if age >= PERIOD {
@@ -132,7 +136,7 @@ impl Asked {
         }
     }
 
-    /// Counts a request; `None` if too many others are counted.
+    /// Counts a request. Returns `None` if too many other ranges are being tracked.
     fn count(&mut self, name: Name) -> Option<&mut Demand> {
         if self.ranges.len() >= COUNTED_MAX && !self.ranges.contains_key(&name) {
             return None;
@@ -162,7 +166,7 @@ mod tests {
     use crate::env::{Clock, Monotonic, OsClock};
     use crate::types::{ByteCount, ExtentId};
 
-    /// A node that may keep two bodies of 1 MiB, and counts how often it reads one.
+    /// A gateway whose cache holds two 1 MiB bodies, and which counts its reads.
     struct Gateway {
         hot: HotRanges,
         now: Cell<Monotonic>,
@@ -193,7 +197,8 @@ mod tests {
             self.begin(body, range).try_collect().now_or_never().unwrap().ok()
         }
 
-        /// How often a body is read for so many requests, which all get it.
+        /// Sends `requests` requests for a body, checks each response and returns the number of
+        /// reads.
         fn reads_for(&self, body: u8, requests: u32) -> u32 {
             self.reads.set(0);
             for _ in 0..requests {
@@ -212,7 +217,11 @@ mod tests {
         let gateway = Gateway::new();
 
         assert_eq!(gateway.reads_for(1, 100), HOT_FROM);
-        assert_eq!(gateway.get(1, 0..5).unwrap(), ["1 0..5"], "another range");
+        assert_eq!(
+            gateway.get(1, 0..5).unwrap(),
+            ["1 0..5"],
+            "a different range must not be served from the cache"
+        );
         gateway.wait();
         assert_eq!(gateway.reads_for(1, 1), 0);
         gateway.wait();

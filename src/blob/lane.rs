@@ -1,4 +1,5 @@
-//! Lanes: the way of one extent's pieces to one node.
+//! Write lanes. A lane is a bounded queue and a task that stream the chunks and seal of one extent
+//! to one node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,22 +19,23 @@ use super::error::BlobError;
 use super::extent::SHARE;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
-/// How much later than its refusal of more bytes an owner's reason may arrive.
+/// How long to wait for a replica's error reply after it has stopped accepting data.
 const REASON_AWAITED: Duration = Duration::from_millis(100);
 
-/// Chunks queued for one node: with n = 3 an upload holds at most 3 × 4 references to the same
-/// few chunks.
+/// Queue depth of a lane, in chunks. With n = 3, an upload holds at most 3 × 4 references to the
+/// same few chunks.
 pub(super) const LANE_CHUNKS: usize = 4;
 
-/// The same for a node that gets a fragment: each lane holds chunks of its own.
+/// Queue depth of a lane that carries a fragment. It is smaller because such lanes do not share
+/// chunks.
 const FRAGMENT_CHUNKS: usize = 1;
 
-/// What one node made of an extent.
+/// The reason why a node did not store an extent.
 #[derive(Debug, Clone)]
 pub(super) enum LaneError {
-    /// It has no room.
+    /// The node has no free space.
     Full(String),
-    /// It did not take it, or its answer is not known.
+    /// The write failed, or its outcome is unknown.
     Failed(String),
 }
 
@@ -46,18 +48,18 @@ impl From<StoreError> for LaneError {
     }
 }
 
-/// What a reply says of a lane.
+/// Decodes a peer's reply into the result of a lane.
 pub(super) fn lane_result(reply: &[u8]) -> Result<(), LaneError> {
     match decode_message(reply) {
         Ok(BlobReply::Sealed) => Ok(()),
         Ok(BlobReply::Full { reason }) => Err(LaneError::Full(reason)),
         Ok(BlobReply::Failed { reason }) => Err(LaneError::Failed(reason)),
-        Ok(other) => Err(LaneError::Failed(format!("unexpected answer {other:?}"))),
+        Ok(other) => Err(LaneError::Failed(format!("unexpected response {other:?}"))),
         Err(error) => Err(LaneError::Failed(error.to_string())),
     }
 }
 
-/// What a lane's result is in a reply.
+/// Converts the result of a lane into a reply.
 pub(super) fn reply_of(result: Result<(), LaneError>) -> BlobReply {
     match result {
         Ok(()) => BlobReply::Sealed,
@@ -66,19 +68,19 @@ pub(super) fn reply_of(result: Result<(), LaneError>) -> BlobReply {
     }
 }
 
-/// What travels on a lane.
+/// A message on a lane.
 #[derive(Clone)]
 pub(super) enum Piece {
     Chunk { number: u32, crc: Crc32c, payload: Bytes },
     Seal { chunks: u32, record: Bytes },
 }
 
-/// The way to one node that takes the extent being written.
+/// The stream of an extent to one node.
 pub(super) struct Lane {
     pub(super) node: NodeId,
-    /// The owner that it stands in for, if it is none itself.
+    /// The replica that the node substitutes for, if it is a fallback node.
     pub(super) hinted_for: Option<NodeId>,
-    /// The fragment that it takes; 0 if it takes all.
+    /// The fragment that the node stores, or 0 for a full replica.
     pub(super) fragment: u8,
     pub(super) queue: mpsc::Sender<Piece>,
     pub(super) verdict: oneshot::Receiver<Result<(), LaneError>>,
@@ -103,30 +105,31 @@ impl Lane {
             } else {
                 remote_lane(&lane, node, extent, pieces).await
             };
-            // The writer may be gone; its lanes then end on their own.
+            // The send fails if the writer was dropped. The lane ends in either case.
             drop(tell.send(result));
         };
         context.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         Self { node, hinted_for, fragment, queue, verdict }
     }
 
-    /// The owner whose place it fills.
+    /// Returns the replica that this lane writes to or substitutes for.
     pub(super) fn owner(&self) -> NodeId {
         self.hinted_for.unwrap_or(self.node)
     }
 
-    /// Why a lane that takes nothing more is broken.
+    /// Returns the error of a lane that no longer accepts pieces.
     pub(super) fn breach(&mut self) -> LaneError {
         match self.verdict.try_recv() {
             Ok(Err(error)) => error,
-            Ok(Ok(())) | Err(_) => {
-                LaneError::Failed(format!("{} stalled or broke off", self.node.short()))
-            }
+            Ok(Ok(())) | Err(_) => LaneError::Failed(format!(
+                "the transfer to {} stalled or was aborted",
+                self.node.short()
+            )),
         }
     }
 }
 
-/// Writes an extent's pieces to this node's own segments.
+/// Writes an extent's pieces to this node's disks.
 async fn local_lane(
     context: &BlobContext,
     extent: ExtentId,
@@ -144,7 +147,7 @@ async fn local_lane(
                 }
             }
         }
-        Err(LaneError::Failed("the writer broke off".into()))
+        Err(LaneError::Failed("the writer aborted the extent".into()))
     }
     .await;
     if result.is_err() {
@@ -153,7 +156,7 @@ async fn local_lane(
     result
 }
 
-/// Sends an extent's pieces to another node on a stream of their own.
+/// Sends an extent's pieces to another node on a dedicated stream.
 async fn remote_lane(
     context: &BlobContext,
     node: NodeId,
@@ -176,19 +179,21 @@ async fn remote_lane(
             }
             Piece::Seal { chunks, record } => (PieceHeader::Seal { chunks }, record, true),
         };
-        // A node that takes nothing for so long was given up by the writer long ago.
+        // By the end of this timeout, the writer has already abandoned the lane.
         let sent = stream.sender.send_both(header.encode(), payload);
         let until = deadline_in(&*site.clock, STALL_MAX * 2);
         match timeout_at(&*site.clock, until, sent).await {
             Some(Ok(())) => {}
             Some(Err(error)) => {
-                // Who reads no further has said why: its disk may be full.
+                // A node that stops reading sends the reason first, such as a full disk.
                 let until = deadline_in(&*site.clock, REASON_AWAITED);
                 let reply = timeout_at(&*site.clock, until, stream.receiver.next()).await;
                 let reason = reply.and_then(|reply| lane_result(&reply.ok()??).err());
                 return Err(reason.unwrap_or_else(|| failed(&error)));
             }
-            None => return Err(LaneError::Failed(format!("{} stalled", node.short()))),
+            None => {
+                return Err(LaneError::Failed(format!("the transfer to {} stalled", node.short())));
+            }
         }
         if last {
             stream.sender.finish().await.map_err(|error| failed(&error))?;
@@ -196,28 +201,33 @@ async fn remote_lane(
             let reply = timeout_at(&*site.clock, deadline, stream.receiver.next()).await;
             return match reply {
                 Some(Ok(Some(reply))) => lane_result(&reply),
-                Some(Ok(None)) => Err(LaneError::Failed("no answer to a seal".into())),
+                Some(Ok(None)) => {
+                    Err(LaneError::Failed("the stream ended without a response to the seal".into()))
+                }
                 Some(Err(error)) => Err(failed(&error)),
-                None => Err(LaneError::Failed(format!("{} did not seal in time", node.short()))),
+                None => Err(LaneError::Failed(format!(
+                    "timed out waiting for {} to seal the extent",
+                    node.short()
+                ))),
             };
         }
     }
-    // Dropping the stream unfinished tells the node to forget the extent.
-    Err(LaneError::Failed("the writer broke off".into()))
+    // Dropping the unfinished stream tells the node to discard the extent.
+    Err(LaneError::Failed("the writer aborted the extent".into()))
 }
 
-/// The error for a write that too few owners took.
+/// Builds the error for a write that did not reach its quorum.
 pub(super) fn too_few(plan: &ReplicaPlan, needed: usize, errors: Vec<LaneError>) -> BlobError {
     let mut reasons = Vec::new();
     let answered = plan.owners.len().saturating_sub(errors.len());
     let full = errors.iter().filter(|error| matches!(error, LaneError::Full(_))).count();
     for error in errors {
         match error {
-            // Only full disks stand in the way: trying again would not help.
+            // The full disks alone make a quorum impossible, so a retry would not help.
             LaneError::Full(reason) if plan.owners.len().saturating_sub(full) < needed => {
                 return BlobError::Full(reason);
             }
-            LaneError::Full(reason) => reasons.push(format!("no room: {reason}")),
+            LaneError::Full(reason) => reasons.push(format!("no space left: {reason}")),
             LaneError::Failed(reason) => reasons.push(reason),
         }
     }

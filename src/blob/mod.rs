@@ -1,31 +1,39 @@
-//! Bytes too large to lie beside their record: extents of checked chunks on their owners.
+//! Blob storage for bodies that are too large to store inline. A body is split into extents of
+//! checksummed chunks, and each extent is stored on its replicas.
+//!
+//! [`Blobs`] creates the components. [`BlobWriter`] writes extents, [`BlobReader`] reads them and
+//! [`BlobServer`] serves peers. [`ExtentRegistrar`] maintains the extent rows, [`ExtentFetcher`]
+//! repairs missing or corrupt extents, and [`ExtentProber`] reports their health.
 //!
 //! # Invariants
-//! 1. An extent is written once and never changes; its id is never used again.
-//! 2. An extent counts as written when W of its owners have synced its chunks and its seal.
-//! 3. A chunk leaves a disk checked and is checked again by the gateway that serves it (I5).
-//! 4. Missing or damaged bytes under a live head are an error, never an empty answer.
+//! 1. An extent is written once and never changes. Its id is never reused.
+//! 2. An extent counts as written when W of its replicas have synced its chunks and its seal.
+//! 3. A chunk is verified when it is read from disk, and again by the gateway that serves it (I5).
+//! 4. If the bytes of a live object record are missing or corrupt, the read fails. It never returns
+//!    an empty body.
 //!
-//! # What can go wrong, and what answers it
-//! - *An owner dies in the middle of an extent.* Its lane fails; the writer goes on while W
-//!   lanes are left, and the head is committed only after W seals.
-//! - *An owner hangs.* Its lane's queue fills; after [`STALL_MAX`] the lane is given up.
-//! - *The gateway dies in the middle.* The stream breaks off without a seal; owners forget the
-//!   chunks, which no index ever named.
-//! - *The client sends a bad digest.* The writer is dropped before the last seal; nothing was
+//! # Failure handling
+//! - *A replica crashes during the write of an extent.* Its lane (the stream of chunks to that
+//!   replica) fails. The writer continues while W lanes remain, and the object record is committed
+//!   only after W seals.
+//! - *A replica hangs.* Its lane's queue fills up, and the lane is abandoned after [`STALL_MAX`].
+//! - *The gateway crashes during the write.* The stream ends without a seal, and the replicas
+//!   discard the chunks, which were never indexed.
+//! - *The client sends a wrong digest.* The writer is dropped before the last seal, and nothing is
 //!   committed.
-//! - *A reader's source dies or its chunk is damaged.* The reader goes on at the same chunk with
-//!   the next owner.
-//! - *A client reads slowly, or not at all.* Its reader asks for no more than there is room for, so
-//!   that nothing of it is in the way of other transfers; and what was read ahead for it is dropped.
-//! - *Bytes are missing, or rot, at an owner.* Its row of the extent is flagged in the same batch
-//!   that queues a fetch; the fetcher brings a good copy from whoever has one.
-//! - *Nothing names an extent any more.* Its row is made to say so, and whoever merges that
-//!   forgets the bytes in the same batch; compaction gives their room back.
+//! - *The source of a read crashes or has a corrupt chunk.* The reader resumes at the same chunk on
+//!   the next replica.
+//! - *A client reads slowly or stops reading.* Its reader requests only the chunks that it can
+//!   buffer, so it does not block other transfers. Its read-ahead buffer is dropped.
+//! - *A replica's bytes are missing or corrupt.* One batch flags the replica's extent row and
+//!   queues a fetch. The fetcher then copies the bytes from any node that has them intact.
+//! - *An extent is no longer referenced.* Its row is marked as deleted. Each replica deletes the
+//!   bytes in the batch that merges that row, and compaction reclaims the space.
 //!
-//! Two tables are about extents. `extents` and `chunks` say which bytes this disk *has*, and are
-//! derived from its segments. The replicated table of [`ExtentRow`]s says which bytes *should*
-//! exist: an owner keeps an extent's bytes if and only if its own live row says so.
+//! Two kinds of tables describe extents. The local `extents` and `chunks` tables are derived from
+//! the segments and record the bytes that a node *has*. The replicated table of [`ExtentRow`]s
+//! records the bytes that *should* exist. A replica stores an extent's bytes if and only if its own
+//! row for the extent is live.
 
 mod at_hand;
 mod attached;

@@ -1,8 +1,10 @@
-//! Chunks on their way from the reader of a body to its client, and how many of them there may be.
+//! The read-ahead buffer between a body's reader task and its client.
 //!
-//! A download always has room for the chunk that its client waits for. Room for more is lent out of what the node has
-//! for all downloads, to each as much as its client takes in [`HORIZON`]. What a client leaves lying is dropped, and read
-//! again when it goes on. So a slow client costs the chunk that is being sent to it, and nobody ever waits for a loan.
+//! A download can always buffer the chunk that its client is waiting for. Further capacity is
+//! borrowed from a node-wide budget, up to the amount that the client consumes within [`HORIZON`].
+//! If the client stops reading, its buffered chunks are dropped and are read again when it resumes.
+//! A slow client therefore costs only the chunk that is being sent to it, and no download ever
+//! waits for the budget.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -20,26 +22,27 @@ use crate::store::StoreError;
 use super::error::BlobError;
 use super::extent::CHUNK_BYTES;
 
-/// The most that one download is lent: twice what a stream may have in flight, so a peer always has chunks to send.
+/// Maximum number of chunks that one download may borrow. It is twice a stream's in-flight limit,
+/// so that a peer always has chunks to send.
 const LOAN_MAX: u32 = 16;
 
-/// What a client takes in this time is read ahead for it.
+/// The read-ahead target, as time at the client's current rate.
 const HORIZON: Duration = Duration::from_millis(250);
 
-/// Chunks of which a client takes none for so long are dropped.
+/// How long a client may take no chunk before its buffer is dropped.
 const LYING_MAX: Duration = Duration::from_secs(1);
 
-/// Over so many chunks a client's pace is judged: sockets take them in bursts.
+/// Number of chunks over which a client's rate is averaged, because sockets accept data in bursts.
 const PACE_CHUNKS: u32 = 16;
 
 static LENT_BYTES: LazyLock<prometheus::IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_read_ahead_bytes",
-        "Memory that downloads may fill ahead of their clients.",
+        "Bytes of memory currently reserved for reading ahead of download clients.",
     )
 });
 
-/// The memory in which all downloads of a node read ahead.
+/// The read-ahead budget shared by all downloads on a node.
 pub(super) struct ReadAhead {
     chunks: u32,
     lent: Mutex<Lent>,
@@ -48,7 +51,7 @@ pub(super) struct ReadAhead {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Lent {
     chunks: u32,
-    /// Downloads that would like to read ahead.
+    /// Number of downloads that want to read ahead.
     wishing: u32,
 }
 
@@ -58,14 +61,15 @@ impl ReadAhead {
     }
 }
 
-/// What one download has of it.
+/// One download's share of the budget.
 struct Loan {
     of: Arc<ReadAhead>,
     own: Lent,
 }
 
 impl Loan {
-    /// Keeps `promised` chunks of the loan, and makes them `wished` if there are so many, and that is a fair share.
+    /// Resizes the loan toward `wished` chunks, limited by the free budget and a fair share, but
+    /// never below `promised`. Returns the new size.
     fn renew(&mut self, promised: u32, wished: u32) -> u32 {
         let mut all = self.of.lent.lock();
         let others =
@@ -85,7 +89,7 @@ impl Drop for Loan {
     }
 }
 
-/// What the two ends of a download share.
+/// The state shared by the two ends of a download.
 struct Download {
     clock: Arc<dyn Clock>,
     between: Mutex<Between>,
@@ -95,32 +99,35 @@ struct Download {
 
 struct Between {
     ready: VecDeque<Bytes>,
-    /// Chunks that the reader may bring.
+    /// Number of further chunks that the reader may send.
     room: u32,
-    /// For all of these but the one that is asked for.
+    /// The loan, which covers all buffered and permitted chunks except the one that the client is
+    /// waiting for.
     loan: Loan,
-    /// Whether the client waits: then there will be no more room before it got a chunk.
+    /// Whether the client is waiting. In that case, the credit does not grow until the client
+    /// receives a chunk.
     is_awaited: bool,
-    /// Bytes that the client has got.
+    /// Bytes delivered to the client.
     taken: u64,
-    /// What comes after the chunks that are ready, if the reader brings no more.
+    /// The reader's final result, which is delivered after the buffered chunks.
     end: Option<Result<(), BlobError>>,
 }
 
-/// The reader's end. Its task is to end with the client's end.
+/// The reader's end of a download. The reader task must be cancelled when the client's end is
+/// dropped.
 pub(super) struct Outbox(Arc<Download>);
 
-/// The client's end.
+/// The client's end of a download.
 pub(super) struct Inbox {
     download: Arc<Download>,
     bytes: u64,
-    /// When the client got its last chunk.
+    /// The time at which the client received its last chunk.
     served: Option<Monotonic>,
-    /// How long it takes to come for the next one, on average.
+    /// The moving average of the time until the client requests the next chunk.
     pace: Duration,
 }
 
-/// The two ends of a download of so many bytes.
+/// Creates the two ends of a download of length `bytes`.
 pub(super) fn download(of: &Arc<ReadAhead>, clock: Arc<dyn Clock>, bytes: u64) -> (Outbox, Inbox) {
     let loan = Loan { of: Arc::clone(of), own: Lent::default() };
     let between =
@@ -134,7 +141,8 @@ pub(super) fn download(of: &Arc<ReadAhead>, clock: Arc<dyn Clock>, bytes: u64) -
 }
 
 impl Outbox {
-    /// Lets `read` bring all from the byte that it is given on, and anew if what it read ahead was dropped.
+    /// Runs `read`, which sends the body from a given byte offset. Restarts it whenever the
+    /// buffered chunks are dropped.
     pub(super) async fn fill<F>(&self, read: impl Fn(u64) -> F)
     where
         F: Future<Output = Result<(), BlobError>>,
@@ -155,7 +163,8 @@ impl Outbox {
         }
     }
 
-    /// Resolves when chunks were dropped that lay here for [`LYING_MAX`], with the bytes that came before them.
+    /// Waits until the client has taken no buffered chunk for [`LYING_MAX`], and then drops the
+    /// buffer. Returns the offset at which reading must resume.
     async fn drop_what_is_left_lying(&self) -> u64 {
         let mut lay_behind = None;
         loop {
@@ -173,7 +182,8 @@ impl Outbox {
         }
     }
 
-    /// For how many chunks there is room, once that is `least`, or the client waits for what there is room for.
+    /// Waits until the reader may send `least` chunks, or at least one chunk if the client is
+    /// waiting. Returns the number that it may send.
     pub(super) async fn room(&self, least: u32) -> u32 {
         loop {
             {
@@ -186,7 +196,7 @@ impl Outbox {
         }
     }
 
-    /// Hands a chunk on, once there is room for it.
+    /// Waits for credit and then buffers a chunk.
     pub(super) async fn send(&self, chunk: Bytes) {
         self.room(1).await;
         let mut between = self.0.between.lock();
@@ -206,7 +216,7 @@ impl Drop for Outbox {
 }
 
 impl Inbox {
-    /// The next chunk; `None` after the last, and after an error.
+    /// Returns the next chunk, or `None` after the last chunk or an error.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, BlobError>> {
         if let Some(served) = self.served.take() {
             let away = self.download.clock.monotonic().since(served);
@@ -229,7 +239,8 @@ impl Inbox {
         }
     }
 
-    /// Gives the reader room for the chunk that is asked for now, and for as many behind it as can be borrowed.
+    /// Grants the reader credit for the requested chunk, and for as many further chunks as can be
+    /// borrowed.
     fn make_room(&self, between: &mut Between) {
         let taken_soon = HORIZON.as_micros() / self.pace.as_micros().max(1);
         let left = self.bytes.saturating_sub(between.taken).div_ceil(CHUNK_BYTES as u64);
@@ -256,7 +267,7 @@ mod tests {
     };
     use crate::env::{Clock, OsClock};
 
-    /// A download whose reader is as quick as can be.
+    /// A download with an infinitely fast reader.
     struct Quick {
         outbox: Outbox,
         inbox: Inbox,
@@ -269,7 +280,7 @@ mod tests {
             Self { outbox, inbox }
         }
 
-        /// The client takes a chunk; returns how many were read ahead then.
+        /// Takes one chunk as the client, and returns the number of chunks that are then buffered.
         fn take(&mut self) -> usize {
             let mut next = Box::pin(self.inbox.next());
             let early = next.as_mut().now_or_never();
@@ -320,7 +331,7 @@ mod tests {
             for byte in u8::try_from(from).unwrap()..20 {
                 outbox.send(Bytes::from(vec![byte])).await;
             }
-            Err(BlobError::Full("its end".to_owned()))
+            Err(BlobError::Full("end of test data".to_owned()))
         };
         let pause_after = async |bytes: usize| {
             if [2, 12].contains(&bytes) {
@@ -340,7 +351,7 @@ mod tests {
 
         let got = tokio::select! {
             biased;
-            () = outbox.fill(read) => panic!("the reader ends with its client only"),
+            () = outbox.fill(read) => panic!("the reader must not finish before its client"),
             got = client => got,
         };
 

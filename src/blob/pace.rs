@@ -1,9 +1,11 @@
-//! A peer sends no more of an extent than its reader has room for.
+//! Credit-based flow control for extent reads. A peer sends only the chunks that the reader can
+//! buffer.
 //!
-//! All transfers from a peer share one connection, and what has arrived and was not read counts
-//! against the window of all. A download whose client is slow reads nothing for long: if its chunks
-//! waited in its stream, some thirty such clients would stop everything that comes from that peer.
-//! So the reader tells how far it has room, and reads at once whatever comes.
+//! All transfers from a peer share one connection, and unread data counts against that connection's
+//! receive window. A download with a slow client may read nothing for a long time. If its chunks
+//! waited in the stream, about thirty such clients would block all traffic from that peer. The
+//! reader therefore announces how many chunks it can buffer, and reads every chunk as soon as it
+//! arrives.
 
 use std::ops::Range;
 
@@ -12,11 +14,13 @@ use crate::net::{BulkReceiver, BulkSender, HandlerError};
 use super::sink::Sink;
 use super::wire::RoomUpTo;
 
-/// Chunks that are asked for at once, unless fewer are left: as many as one hop to the disk reads.
+/// Minimum number of chunks granted at once, unless fewer remain. It equals the size of one disk
+/// read.
 const ASKED_MIN: u32 = 4;
 
-/// Up to which chunk to ask now, if `next` comes next and the chunks `left` were not asked for yet:
-/// not beyond their start while there is little room. If `next` is among them, waits for room.
+/// Returns the exclusive end of the chunks to request, where `next` is the next expected chunk and
+/// `left` holds the unrequested chunks. Returns `left.start` while the sink has little capacity.
+/// Waits for capacity if `next` itself is unrequested.
 pub(super) async fn ask_up_to(next: u32, left: &Range<u32>, sink: &Sink<'_>) -> u32 {
     let least = ASKED_MIN.min(left.end.saturating_sub(left.start));
     let is_idle = left.start <= next;
@@ -25,25 +29,25 @@ pub(super) async fn ask_up_to(next: u32, left: &Range<u32>, sink: &Sink<'_>) -> 
     if is_idle || until >= left.start.saturating_add(least) { until } else { left.start }
 }
 
-/// The side that reads.
+/// The reader's side of flow control.
 pub(super) struct Asker {
     sender: Box<dyn BulkSender>,
-    /// The chunks that were not asked for yet.
+    /// The chunks that have not been requested yet.
     left: Range<u32>,
 }
 
 impl Asker {
-    /// Asks on `sender`, by which all chunks before `left` were asked for already.
+    /// Creates the reader's side on `sender`. All chunks before `left` have already been requested.
     pub(super) async fn new(mut sender: Box<dyn BulkSender>, left: Range<u32>) -> Self {
         if left.is_empty() {
-            // If the peer does not hear it, what comes from there, or does not come, tells.
+            // If this fails, the error also appears on the receiving half of the stream.
             drop(sender.finish().await);
         }
         Self { sender, left }
     }
 
-    /// Looks whether `sink` has room for more behind `next`, which is to come next: then
-    /// [`Asker::tell`] is to be called.
+    /// Returns whether `sink` can accept more chunks, where `next` is the next expected chunk. If
+    /// it can, the caller must call [`Asker::tell`].
     pub(super) async fn has_more_room(&mut self, next: u32, sink: &Sink<'_>) -> bool {
         if self.left.is_empty() {
             return false;
@@ -54,9 +58,9 @@ impl Asker {
         has_more
     }
 
-    /// Tells the peer of it. That may take as long as the peer reads nothing.
+    /// Sends the new credit to the peer. This blocks for as long as the peer is not reading.
     pub(super) async fn tell(&mut self) {
-        // As above.
+        // If this fails, the error also appears on the receiving half of the stream.
         drop(match self.left.is_empty() {
             true => self.sender.finish().await,
             false => self.sender.send(RoomUpTo(self.left.start).encode()).await,
@@ -64,8 +68,8 @@ impl Asker {
     }
 }
 
-/// The side that sends: waits until its reader has room for the chunk `next`, and returns the first
-/// one for which it has none.
+/// Waits, on the sending side, until the reader has granted credit for chunk `next`. Returns the
+/// first chunk that has no credit.
 pub(super) async fn room_for(
     next: u32,
     reader: &mut dyn BulkReceiver,
@@ -75,10 +79,10 @@ pub(super) async fn room_for(
         match RoomUpTo::decode(&told) {
             Some(RoomUpTo(until)) if until > next => return Ok(until),
             Some(_) => {}
-            None => return Err(failed("a reader's room cannot be read".into())),
+            None => return Err(failed("cannot decode the reader's flow control message".into())),
         }
     }
-    // It has room for all that is left.
+    // The reader closed its side, which grants credit for all remaining chunks.
     Ok(u32::MAX)
 }
 
@@ -99,7 +103,7 @@ mod tests {
     use crate::env::OsClock;
     use crate::net::{BulkReceiver, BulkSender, PeerError};
 
-    /// What a reader tells, in order; `None` is its end.
+    /// The messages that a reader has sent, in order. `None` marks the end of the stream.
     #[derive(Clone, Default)]
     struct Told(Arc<Mutex<VecDeque<Option<Bytes>>>>);
 
@@ -131,7 +135,8 @@ mod tests {
         }
     }
 
-    /// A download that may read so many chunks ahead, and whose client waits for the first.
+    /// Creates a download that may read `ahead` chunks ahead and whose client is waiting for the
+    /// first chunk.
     fn awaited(ahead: u32) -> (Outbox, Inbox) {
         let (outbox, mut client) =
             download(&ReadAhead::new(ahead), Arc::new(OsClock::new()), u64::MAX);
@@ -157,7 +162,11 @@ mod tests {
 
         for next in 1..=10 {
             outbox.send(Bytes::new()).await;
-            assert_eq!(can_go_on(next), next < 10, "the client has read nothing: {next}");
+            assert_eq!(
+                can_go_on(next),
+                next < 10,
+                "the client has not read anything yet; next chunk: {next}"
+            );
         }
         assert!(told.take().is_empty());
 
@@ -170,7 +179,7 @@ mod tests {
             client.next().await.unwrap().unwrap();
         }
         assert!(can_go_on(12));
-        assert_eq!(told.take(), [None], "there is room for the rest");
+        assert_eq!(told.take(), [None], "all remaining chunks must be granted");
     }
 
     #[tokio::test(start_paused = true)]

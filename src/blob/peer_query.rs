@@ -1,4 +1,4 @@
-//! Queries that ask one node what it stores of one extent.
+//! Queries for what one node stores of one extent.
 
 use crate::codec::{decode_message, encode_message};
 use crate::env::deadline_in;
@@ -8,7 +8,7 @@ use crate::types::{ExtentId, NodeId};
 use super::context::BlobContext;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, Rival, STALL_MAX};
 
-/// Whether a node has an extent, as far as it knows.
+/// Returns whether `node` stores the extent and knows of no corruption in it.
 pub(super) async fn node_has_extent(
     context: &BlobContext,
     node: NodeId,
@@ -27,7 +27,8 @@ pub(super) async fn node_has_extent(
     Ok(matches!(reply, BlobReply::Held))
 }
 
-/// Which fragment a node has, if it has one. It may give way if that is the rival's.
+/// Returns the number of the fragment that `node` stores, if any. If `rival` has the same fragment,
+/// the node may switch to another one.
 pub(super) async fn query_fragment(
     context: &BlobContext,
     node: NodeId,
@@ -46,6 +47,6 @@ pub(super) async fn query_fragment(
     match decode_message(&answer.body).map_err(|error| error.to_string())? {
         BlobReply::Keeps { fragment } => Ok(Some(fragment)),
         BlobReply::NotHeld => Ok(None),
-        other => Err(format!("unexpected answer {other:?}")),
+        other => Err(format!("unexpected response {other:?}")),
     }
 }

@@ -1,10 +1,11 @@
-//! Batched queries of which nodes store which extents. A probe reads indexes only, never the bytes.
+//! The extent prober. It queries in batches which nodes store which extents, and reads only
+//! indexes, never extent data.
 //!
 //! # Failure handling
-//! - *A peer does not answer.* Its extents are unknown, never absent.
+//! - *A peer does not respond.* Its extents are reported as unknown, never as absent.
 //! - *A peer runs a release without batched probes.* It is queried one extent at a time.
-//! - *An extent moves during the probe.* Bytes move from former replicas to current ones, so a second pass queries the
-//!   former replicas first.
+//! - *An extent moves during the probe.* Data moves from former replicas to current ones, so a
+//!   second pass queries the former replicas first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,16 +37,16 @@ pub struct RoutedExtent {
     pub routing: Bytes,
 }
 
-/// What a node has of an extent.
+/// The part of an extent that a node stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Share {
-    /// All of it.
+    /// A full replica.
     Copy,
-    /// The fragment of that number.
+    /// The fragment with this number.
     Fragment(u8),
-    /// Nothing, or something damaged.
+    /// The node has no data, or its data is corrupt.
     Nothing,
-    /// It did not answer, for this reason.
+    /// The query failed with this error.
     Unknown(String),
 }
 
@@ -65,7 +66,7 @@ impl Probe {
         ExtentHealth::of(self.extent.code, self.replicas.len(), &states)
     }
 
-    /// Whether nodes other than the current replicas could change the verdict.
+    /// Returns whether nodes other than the current replicas could change the result.
     fn needs_second_pass(&self) -> bool {
         match self.health().availability {
             Availability::Complete => false,
@@ -75,7 +76,8 @@ impl Probe {
     }
 }
 
-/// Queries the nodes that may store an extent, without reading its bytes.
+/// The component that queries the nodes that may store an extent, without reading the extent's
+/// data.
 #[derive(Clone)]
 pub struct ExtentProber {
     context: Arc<BlobContext>,
@@ -86,10 +88,11 @@ impl ExtentProber {
         Self { context: Arc::clone(context) }
     }
 
-    /// The health of each of `extents`, in order, for a bucket with replication factor `n` and this `level`.
+    /// Returns the health of each of `extents`, in order, for a bucket with replication factor `n`
+    /// and consistency level `level`.
     ///
     /// # Errors
-    /// If the cluster is not initialized.
+    /// Returns an error if the cluster is not initialized.
     pub async fn extent_health(
         &self,
         extents: &[RoutedExtent],
@@ -107,10 +110,11 @@ impl ExtentProber {
         Ok(probes.iter().map(Probe::health).collect())
     }
 
-    /// What each owner has of an extent that is placed by `routing`, if the rows of its object have `n` copies.
+    /// Returns the part of an extent that each of its replicas stores. `routing` is the extent's
+    /// routing key, and `n` is its object's replication factor.
     ///
     /// # Errors
-    /// Before `cluster init`.
+    /// Returns an error if the cluster is not initialized.
     pub async fn shares(
         &self,
         extent: ExtentRef,
@@ -191,7 +195,7 @@ impl ExtentProber {
         }
     }
 
-    /// One state for each of `extents`.
+    /// Returns the state of each of `extents` on `node`.
     async fn states_at(
         &self,
         layout: &Layout,
@@ -202,7 +206,7 @@ impl ExtentProber {
         let is_up = node == self.context.me()
             || self.context.coordinator.peers().liveness(node) == Liveness::Up;
         if !is_up && layout.course().lost.contains(&node) {
-            // The operator removed the node while it was down, so it does not return.
+            // The operator removed the node while it was down, so it will not return.
             return vec![LocalState::Absent; extents.len()];
         }
         for batch in extents.chunks(PROBE_EXTENTS_MAX).filter(|_| is_up) {
@@ -248,7 +252,7 @@ impl ExtentProber {
         Some(states)
     }
 
-    /// What this node stores of each of `extents`; `None` while the node shuts down.
+    /// Returns the local state of each of `extents`, or `None` if the node is shutting down.
     pub(super) async fn local_states(&self, extents: Vec<ExtentId>) -> Option<Vec<LocalState>> {
         let prober = self.clone();
         let look_up =

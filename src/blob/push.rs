@@ -1,4 +1,4 @@
-//! Bringing an extent's bytes to a peer that owns it: the delivery of what was kept for it.
+//! Extent handoff. It sends an extent that this node stored on behalf of a replica to that replica.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 /// A callback for a local chunk that cannot be read. It receives the extent, the chunk number and the error.
 pub(super) type ReadErrorHandler<'a> = dyn Fn(ExtentId, u32, &StoreError) + Sync + 'a;
 
-/// Hands extents off from this node to their replicas.
+/// The component that hands extents off from this node to their replicas.
 pub(super) struct ExtentPusher<'a> {
     context: &'a Arc<BlobContext>,
     on_read_error: &'a ReadErrorHandler<'a>,
@@ -38,24 +38,29 @@ impl<'a> ExtentPusher<'a> {
         Self { context, on_read_error }
     }
 
-    /// Brings an extent to `owner`, unless it has it.
+    /// Sends an extent to `owner`, unless that replica already has it.
     pub(super) async fn push_extent(
         &self,
         owner: NodeId,
         row: &RowKey,
         record: &[u8],
     ) -> Result<(), String> {
-        let extent = extent_of(row).ok_or("no extent's row")?;
+        let extent = extent_of(row).ok_or("the row key does not contain an extent id")?;
         let wanted = decode_format::<ExtentRow>(record).map_err(|error| error.to_string())?;
         if wanted.state == ExtentState::Gone {
             return Ok(());
         }
         if let Some(coded) = &wanted.coded {
-            // Which fragment it is to have only the owner finds out.
+            // Only the replica can determine which fragment it needs, so a fragment is never
+            // pushed.
             let is_done = node_has_extent(self.context, owner, extent).await?
                 || self.is_fragment_spare(extent, coded.code).await?
                 || self.is_fragment_garbage(row, &wanted).await;
-            return if is_done { Ok(()) } else { Err("it has not got its fragment yet".into()) };
+            return if is_done {
+                Ok(())
+            } else {
+                Err("the replica has not fetched its fragment yet".into())
+            };
         }
         let here = self.context.segments.find(extent, SHARE);
         if matches!(here, Ok(None)) || node_has_extent(self.context, owner, extent).await? {
@@ -81,12 +86,15 @@ impl<'a> ExtentPusher<'a> {
         stream.sender.finish().await.map_err(|error| error.to_string())?;
         let deadline = deadline_in(clock, STALL_MAX * 6);
         let reply = timeout_at(clock, deadline, stream.receiver.next()).await;
-        let reply =
-            reply.ok_or("no answer to a seal in time")?.map_err(|error| error.to_string())?;
-        lane_result(&reply.ok_or("no answer to a seal")?).map_err(|error| match error {
-            LaneError::Full(reason) => format!("no room: {reason}"),
-            LaneError::Failed(reason) => reason,
-        })
+        let reply = reply
+            .ok_or("timed out waiting for the response to the seal")?
+            .map_err(|error| error.to_string())?;
+        lane_result(&reply.ok_or("the stream ended without a response to the seal")?).map_err(
+            |error| match error {
+                LaneError::Full(reason) => format!("no space left: {reason}"),
+                LaneError::Failed(reason) => reason,
+            },
+        )
     }
 
     async fn push_chunks(
@@ -100,7 +108,9 @@ impl<'a> ExtentPusher<'a> {
             let until = chunks.min(number.saturating_add(HOP_CHUNKS));
             let read = self.context.segments.read_many(extent, SHARE, number..until).await;
             let read = read.map_err(|error| error.to_string())?;
-            let read = read.filter(|read| !read.is_empty()).ok_or("it was forgotten meanwhile")?;
+            let read = read
+                .filter(|read| !read.is_empty())
+                .ok_or("the extent was deleted during the transfer")?;
             for chunk in read {
                 let (crc, payload) = chunk.map_err(|error| {
                     (self.on_read_error)(extent, number, &error);
@@ -113,7 +123,7 @@ impl<'a> ExtentPusher<'a> {
         Ok(())
     }
 
-    /// Sends one piece; the owner takes it at its own pace, but not for ever.
+    /// Sends one piece. The replica sets the pace, subject to a timeout.
     async fn push_piece(
         &self,
         stream: &mut BulkStream,
@@ -124,12 +134,14 @@ impl<'a> ExtentPusher<'a> {
         let sent = stream.sender.send_both(header.encode(), payload);
         match timeout_at(clock, deadline_in(clock, STALL_MAX * 6), sent).await {
             Some(sent) => sent.map_err(|error| error.to_string()),
-            None => Err("the owner takes nothing more".into()),
+            None => Err("timed out sending to the replica".into()),
         }
     }
 
-    /// Whether the owners of an extent lose nothing if this node goes: it has no fragment, or an owner has a good copy
-    /// of the same one. Not all owners can get a fragment where a writer died before enough were sealed.
+    /// Returns whether this node's fragment is redundant, which is the case if the node has no
+    /// fragment or a replica has an intact copy of the same one. This check is needed because some
+    /// replicas can never rebuild a fragment if the writer crashed before enough fragments were
+    /// sealed.
     async fn is_fragment_spare(&self, extent: ExtentId, code: Code) -> Result<bool, String> {
         let here = self.context.sealed_record(extent).map_err(|error| error.to_string())?;
         let Some(here) = here else { return Ok(true) };
@@ -141,14 +153,15 @@ impl<'a> ExtentPusher<'a> {
             let is_same =
                 query_fragment(self.context, owner, extent, None).await == Ok(Some(here.fragment));
             if is_same && node_has_extent(self.context, owner, extent).await == Ok(true) {
-                probe::sometimes("a fragment goes that an owner has, too");
+                probe::sometimes("a fragment is dropped because a replica has the same one");
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Whether this node may drop its fragment of an extent that the replicas have not taken over.
+    /// Returns whether this node may drop its fragment of an extent that the replicas have not
+    /// taken over.
     async fn is_fragment_garbage(&self, row: &RowKey, record: &ExtentRow) -> bool {
         let (Some(id), Ok(layout)) = (extent_of(row), self.context.coordinator.layout()) else {
             return false;

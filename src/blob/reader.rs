@@ -1,4 +1,5 @@
-//! Reading: one verified copy, chunk by chunk, from whichever owner has it.
+//! The blob reader. It streams verified chunks from one replica at a time, and fails over to the
+//! next replica on an error.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,10 +29,10 @@ use super::registrar::ExtentRegistrar;
 use super::sink::{Placed, Progress, Sink};
 use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
 
-/// Times that all owners are tried before a read gives up.
+/// Number of times that every source is tried before a read fails.
 const ROUNDS: usize = 2;
 
-/// Reads the bytes of extents from whichever nodes store them. Cloning is cheap.
+/// The component that reads extents from the nodes that store them. Cloning is cheap.
 #[derive(Clone)]
 pub struct BlobReader {
     context: Arc<BlobContext>,
@@ -56,9 +57,11 @@ impl BlobReader {
         }
     }
 
-    /// The bytes of `range` of a body that consists of `extents`, each placed by its own id.
+    /// Streams `range` of a body that consists of `extents`, each of which is placed by its own id.
+    /// `n` is the object's replication factor.
     ///
-    /// What is not at hand is read ahead as far as the stream's pace calls for, until it is dropped.
+    /// Chunks that are not in the page cache are read ahead at the consumer's rate until the stream
+    /// is dropped.
     #[must_use]
     pub fn read(
         &self,
@@ -75,7 +78,8 @@ impl BlobReader {
         self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
     }
 
-    /// The bytes of `range` of a body attached to the object that `routing` places.
+    /// Streams `range` of an attached body. `routing` is its object's routing key, and `n` is the
+    /// replication factor.
     #[must_use]
     pub fn read_attached(
         &self,
@@ -100,7 +104,8 @@ impl BlobReader {
         read_cached(Arc::clone(&self.context), extents, range, fallback)
     }
 
-    /// As [`Self::read_placed`], by a task that asks disks and peers before the client asks it.
+    /// Reads `range` in a separate task, which requests chunks from disks and peers before the
+    /// client needs them.
     fn read_ahead(
         &self,
         extents: Vec<Placed>,
@@ -148,8 +153,8 @@ impl BlobReader {
         Ok(())
     }
 
-    /// Delivers a part of one extent, changing nodes where one fails; false if the sink takes no
-    /// more.
+    /// Sends a range of one extent to `sink`, and fails over between nodes as needed. Returns false
+    /// if the sink stops accepting chunks.
     pub(super) async fn deliver_extent(
         &self,
         placed: &Placed,
@@ -165,7 +170,9 @@ impl BlobReader {
         let mut progress = Progress::new(placed.extent, range);
         let mut reasons = Vec::new();
         let mut useless = Useless::default();
-        // One of several disks may hang while the node goes on. It is waited for only after others were asked.
+        // On a node with several disks, one disk may hang while the node keeps running. The first
+        // local read therefore has a timeout, so that other nodes are tried before this read waits
+        // indefinitely.
         let mut patience = self.context.segments.are_several().then_some(STALL_MAX);
         for node in self.sources(&plan, placed, n) {
             let asked_from = progress.next();
@@ -178,7 +185,7 @@ impl BlobReader {
                 Ok(Delivered::All) => return Ok(true),
                 Ok(Delivered::SinkClosed) => return Ok(false),
                 Err(Unread { reason, copy }) => {
-                    tracing::debug!(extent = %placed.extent.id, %node, reason, "next node");
+                    tracing::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
                     reasons.push(format!("{}: {reason}", node.short()));
                     if progress.next() != asked_from {
                         useless.damaged.clear();
@@ -194,8 +201,8 @@ impl BlobReader {
         Err(BlobError::Unreadable { extent, reason })
     }
 
-    /// Who may have a copy, in the order in which they are asked: the owners, nearest first;
-    /// those who may have stood in for one; then all of them once more.
+    /// Returns the nodes to try, in order: the replicas (nearest first), then fallback nodes and
+    /// former replicas, and then the same list again.
     fn sources(&self, plan: &ReplicaPlan, placed: &Placed, n: usize) -> Vec<NodeId> {
         let mut owners = plan.nearest_first(self.context.me(), &**self.context.coordinator.peers());
         if self.context.segments.is_out(placed.extent.id, SHARE) {
@@ -214,20 +221,20 @@ impl BlobReader {
     ) -> Result<Delivered, Unread> {
         let clock = &*self.context.coordinator.site().clock;
         while let Some(first) = progress.next() {
-            // A few chunks for each hop to the disk's threads; no more, or memory grows.
+            // Each disk read fetches only a few chunks, which bounds memory use.
             let hop = HOP_CHUNKS.min(progress.last + 1 - first);
             let until = first + sink.room(hop).await.min(hop);
             let read = self.context.segments.read_many(progress.extent.id, SHARE, first..until);
             let read = match patience.map(|patience| deadline_in(clock, patience)) {
-                Some(deadline) => {
-                    timeout_at(clock, deadline, read).await.ok_or("its disk hangs")?
-                }
+                Some(deadline) => timeout_at(clock, deadline, read)
+                    .await
+                    .ok_or("the local disk read timed out")?,
                 None => read.await,
             };
             let chunks = read.map_err(|error| self.unread_own(placed, &error))?;
             let Some(chunks) = chunks.filter(|chunks| !chunks.is_empty()) else {
                 self.registrar.missed(placed.extent.id, &placed.routing);
-                return Err(Unread { reason: "not here".into(), copy: TheirCopy::Absent });
+                return Err(Unread { reason: "extent not found".into(), copy: TheirCopy::Absent });
             };
             for chunk in chunks {
                 let (crc, payload) = chunk.map_err(|error| self.unread_own(placed, &error))?;
@@ -239,7 +246,7 @@ impl BlobReader {
         Ok(Delivered::All)
     }
 
-    /// A chunk of this node could not be read: if it is damaged, it is fetched anew.
+    /// Converts a local read error, and queues the extent for repair if it is corrupt.
     fn unread_own(&self, placed: &Placed, error: &StoreError) -> Unread {
         if !matches!(error, StoreError::Damaged { .. }) {
             return error.to_string().into();
@@ -272,14 +279,16 @@ impl BlobReader {
         while let Some(expected) = progress.next() {
             if asker.has_more_room(expected, sink).await {
                 let deadline = deadline_in(clock, STALL_MAX);
-                timeout_at(clock, deadline, asker.tell()).await.ok_or("it does not listen")?;
+                timeout_at(clock, deadline, asker.tell())
+                    .await
+                    .ok_or("timed out sending flow control credit")?;
             }
             let mut pieces = Vec::with_capacity(2);
             while pieces.len() < 2 {
                 let deadline = deadline_in(clock, STALL_MAX);
                 let piece = timeout_at(clock, deadline, receiver.next())
                     .await
-                    .ok_or("no bytes in time")?
+                    .ok_or("timed out waiting for data")?
                     .map_err(|error| error.to_string())?
                     .ok_or("the stream ended early")?;
                 if pieces.is_empty() {
@@ -289,11 +298,11 @@ impl BlobReader {
             }
             let (payload, header) = (pieces.pop(), pieces.pop());
             let (Some(payload), Some(header)) = (payload, header) else {
-                return Err("a piece is missing".into());
+                return Err("a chunk header or payload is missing".into());
             };
             let crc = match PieceHeader::decode(&header) {
                 Some(PieceHeader::Chunk { crc, .. }) if crc.matches(&payload) => crc,
-                _ => return Err("a chunk does not match its checksum".into()),
+                _ => return Err("chunk checksum mismatch".into()),
             };
             if !progress.pass((crc, payload), sink).await? {
                 return Ok(Delivered::SinkClosed);
@@ -303,8 +312,8 @@ impl BlobReader {
     }
 }
 
-/// Those of `extents` that `range` touches, and where it lies in these: a huge object has tens of
-/// thousands of them.
+/// Returns the extents that overlap `range`, and the range relative to the first of them. A very
+/// large object has tens of thousands of extents.
 fn cut_to(range: Range<u64>, extents: &[ExtentRef]) -> (&[ExtentRef], Range<u64>) {
     let (mut first, mut start) = (0, 0_u64);
     while let Some(extent) = extents.get(first)
@@ -327,37 +336,37 @@ fn refuse_bad_header(header: &[u8], expected: u32) -> Result<(), Unread> {
     match PieceHeader::decode(header) {
         Some(PieceHeader::Chunk { number, .. }) if number == expected => Ok(()),
         Some(PieceHeader::Missing) => {
-            Err(Unread { reason: "not there".into(), copy: TheirCopy::Absent })
+            Err(Unread { reason: "extent not found".into(), copy: TheirCopy::Absent })
         }
         Some(PieceHeader::Damaged) => {
-            Err(Unread { reason: "damaged there".into(), copy: TheirCopy::Damaged })
+            Err(Unread { reason: "corrupt chunk".into(), copy: TheirCopy::Damaged })
         }
-        _ => Err("an unexpected piece".into()),
+        _ => Err("unexpected chunk header".into()),
     }
 }
 
-/// Why a node did not deliver.
+/// The reason why a read from one node failed.
 struct Unread {
     reason: String,
     copy: TheirCopy,
 }
 
-/// What a node that did not deliver said of its copy.
+/// The state of a node's copy, as far as a failed read revealed it.
 #[derive(Clone, Copy)]
 enum TheirCopy {
-    /// It has none.
+    /// The node has no copy.
     Absent,
-    /// The chunk that it was asked for fails its check.
+    /// The requested chunk is corrupt.
     Damaged,
-    /// Nothing: it may have a good one.
+    /// The node may have an intact copy.
     Unknown,
 }
 
-/// Nodes that have not what is still wanted of an extent.
+/// The nodes that are known to be unable to provide the next chunk.
 #[derive(Default)]
 struct Useless {
     absent: BTreeSet<NodeId>,
-    /// Of these the next chunk is damaged; another one may be good.
+    /// Nodes on which the next chunk is corrupt. Their later chunks may be intact.
     damaged: BTreeSet<NodeId>,
 }
 

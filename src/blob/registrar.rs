@@ -1,18 +1,24 @@
-//! The registrar: makes replicated rows of what was sealed on this node.
+//! The extent registrar. It creates the replicated rows for extents sealed on this node, and queues
+//! repairs for extents that turn out to be missing or corrupt.
 //!
-//! A seal makes bytes durable and answers the writer; that the extent *should* exist is said by
-//! its replicated row, which every owner derives from its own seal, so that it costs no message.
+//! A seal makes the bytes durable and acknowledges the write. The replicated row records that the
+//! extent *should* exist. Each replica derives that row from its own seal, so registration needs no
+//! messages.
 //!
-//! # What can go wrong, and what answers it
-//! - *A crash between seal and row.* What waits to be registered is a row of its own
-//!   ([`Family::Fresh`](crate::store::Family)), derived from the seal; it is taken up again.
-//! - *The row is there already*, brought by an exchange before the bytes came, or says that the
-//!   extent is gone. It is looked at again: a flag is taken away, or the bytes are forgotten.
-//! - *This node stands in for an owner.* The seal says for whom; the row is written as a guest
-//!   with a hint. If there are too many hints, the extent waits here: its bytes are durable. If it
-//!   waited for so long that its partition is closed to it, it is brought to its owner at once.
-//! - *The row was purged.* What comes so late belongs to a write that failed long ago, or whose
-//!   object is gone: it is kept aside, and collected once nothing names it.
+//! # Failure handling
+//! - *The node crashes between the seal and the row.* Each unregistered extent has a row in
+//!   [`Family::Fresh`](crate::store::Family), which is derived from the seal, so registration
+//!   resumes after the restart.
+//! - *The row already exists*, because anti-entropy delivered it before the bytes arrived or
+//!   because the extent was deleted. The row is re-evaluated, which either clears its missing flag
+//!   or deletes the bytes.
+//! - *This node is a fallback node.* The seal names the intended replica, and the row is written as
+//!   a hinted row. If there are too many hints, registration waits; the bytes are already durable.
+//!   If it waits until the partition's fence rejects the hint, the extent is handed off to its
+//!   replica immediately.
+//! - *The row was purged.* An extent that arrives this late belongs to a write that failed long ago
+//!   or to a deleted object. It is set aside, and garbage collection deletes it once it is
+//!   unreferenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,25 +43,29 @@ use super::push::ExtentPusher;
 use super::wanted::forget;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_extents_registered_total", "Sealed extents made replicated rows of.")
+    metrics::counter(
+        "quorate_extents_registered_total",
+        "Number of sealed extents that were registered in the replicated extent table.",
+    )
 });
 
-/// Extents registered at once: they share commits.
+/// Number of extents registered concurrently, so that they share commits.
 const BATCH: usize = 64;
 
-/// A pause in which more extents gather, so that their rows share a commit.
+/// Delay that lets more extents accumulate, so that their rows share a commit.
 const GATHER: Duration = Duration::from_millis(200);
 
-/// After an extent could not be registered.
+/// Delay before a failed registration is retried.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
 
-/// Extents that may fail in one pass before the pass is broken off.
+/// Number of failed extents at which a pass is aborted.
 const FAILED_MAX: usize = 4096;
 
-/// Extents kept aside because their rows were purged; more wait until some of these are collected.
+/// Maximum number of extents set aside because their rows were purged. Further ones wait until
+/// garbage collection removes some.
 const OUTLIVED_MAX: usize = 10_000;
 
-/// Rows that reads asked to be looked at, at once.
+/// Maximum number of concurrent row checks triggered by reads that missed an extent.
 const LOOKING_MAX: usize = 64;
 
 /// The registrar's in-memory state. Losing it does not affect correctness.
@@ -63,19 +73,20 @@ const LOOKING_MAX: usize = 64;
 struct RegistrarState {
     /// Extents whose rows were purged before their bytes were registered here.
     outlived: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
-    /// Extents whose rows are being looked at.
+    /// Extents whose rows are being checked.
     looking: Mutex<BTreeSet<ExtentId>>,
 }
 
-/// What became of one extent.
+/// The outcome of registering one extent.
 enum Registered {
-    /// It has a row, or its bytes are forgotten.
+    /// The extent has a row, or its bytes were deleted.
     Settled,
-    /// Its row was purged.
+    /// The extent's row was purged.
     Outlived,
 }
 
-/// Keeps this node's extent rows consistent with the bytes on its disks.
+/// The component that keeps this node's extent rows consistent with the bytes on its disks. Cloning
+/// is cheap.
 #[derive(Clone)]
 pub struct ExtentRegistrar {
     context: Arc<BlobContext>,
@@ -87,7 +98,7 @@ impl ExtentRegistrar {
         Self { context: Arc::clone(context), state: Arc::default() }
     }
 
-    /// Registers what is sealed here.
+    /// Returns the worker that registers sealed extents.
     pub(super) fn worker(&self) -> Worker {
         let step: Step<Self> = |registrar| registrar.register_sealed_here().map(Some).boxed();
         Worker::new("extent registrar", self.once_something_is_sealed(), self.clone(), step)
@@ -101,16 +112,16 @@ impl ExtentRegistrar {
     async fn register_sealed_here(&self) -> Next {
         let registered = self.register_pending().await;
         if let Err(error) = &registered {
-            tracing::debug!(%error, "extents wait to be registered");
+            tracing::debug!(%error, "extent registration failed; will retry");
             return Next::after(TRY_AGAIN).telling(&registered);
         }
         self.once_something_is_sealed()
     }
 
-    /// Registers everything that waits for it. What cannot be registered does not stop the rest.
+    /// Registers all unregistered extents. A failure for one extent does not stop the others.
     ///
     /// # Errors
-    /// If something could not be registered; it is tried again later.
+    /// Returns the first registration error. The failed extents are retried later.
     pub async fn register_pending(&self) -> Result<(), ReplicationError> {
         let mut failed = BTreeSet::new();
         let mut first_error = None;
@@ -153,23 +164,30 @@ impl ExtentRegistrar {
                 Registered::Outlived => {
                     let mut outlived = self.state.outlived.lock();
                     if outlived.len() >= OUTLIVED_MAX {
-                        // It stays noted as fresh, until some of those were collected.
-                        let reason = format!("{OUTLIVED_MAX} extents wait to be collected already");
+                        // The extent stays unregistered until garbage collection has removed some
+                        // of the others.
+                        let reason = format!(
+                            "{OUTLIVED_MAX} extents are already waiting for garbage collection"
+                        );
                         return Err(ReplicationError::Busy(reason));
                     }
                     outlived.insert(extent, sealed);
                     return Ok(());
                 }
             },
-            Ok(_) => tracing::error!(%extent, fragment, "a fragment of an unknown kind was sealed"),
-            Err(error) => tracing::error!(%extent, %error, "a sealed extent's record is damaged"),
+            Ok(_) => {
+                tracing::error!(%extent, fragment, "found a sealed extent with an unknown fragment number")
+            }
+            Err(error) => {
+                tracing::error!(%extent, %error, "found a sealed extent with a corrupt record")
+            }
         }
-        probe::crash_point("extent registered, not noted");
+        probe::crash_point("extent row written but extent not yet marked as registered");
         self.context.segments.registered(extent, fragment, &mut batch);
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
-    /// Makes the row of an extent that is sealed here, or looks at it again if it is there.
+    /// Creates the row of a locally sealed extent, or re-evaluates the row if it exists.
     async fn register(
         &self,
         extent: ExtentId,
@@ -193,7 +211,7 @@ impl ExtentRegistrar {
         Ok(if stands { Registered::Settled } else { Registered::Outlived })
     }
 
-    /// Writes the row here; tells if the extent was brought to its owner instead.
+    /// Writes the row locally. Returns `Some` if the extent was handed off to its replica instead.
     async fn write_row(
         &self,
         row: &RowKey,
@@ -204,7 +222,8 @@ impl ExtentRegistrar {
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
         let purpose = match record.hinted_for {
             Some(owner) => Purpose::Hinted { owner, begun: record.begun },
-            // Its bytes were acknowledged already: no fence keeps them out.
+            // The bytes were already acknowledged, so the row is written as a repair, which
+            // bypasses the fence.
             None => Purpose::Repair,
         };
         let (live, n, inline) = (Bytes::from(live), record.owners(), Bytes::new());
@@ -219,7 +238,8 @@ impl ExtentRegistrar {
         }
     }
 
-    /// Brings an extent that came too late for a hint to its owner at once, and forgets it here.
+    /// Hands an extent that is too late for a hint off to its replica immediately, and deletes it
+    /// locally.
     async fn hand_over(
         &self,
         owner: NodeId,
@@ -242,22 +262,24 @@ impl ExtentRegistrar {
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
-    /// Registers an extent that is sealed here and has no row, as those of the first release.
+    /// Registers a locally sealed extent that has no row, such as an extent written by the first
+    /// release.
     pub(super) async fn register_sealed(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         self.register(extent, &record).await.map(drop)
     }
 
-    /// Extents on this disk whose rows were purged: to be forgotten once nothing names them.
+    /// Returns the local extents whose rows were purged. The caller deletes each one once it is
+    /// unreferenced.
     #[must_use]
     pub fn purged_extents(&self) -> BTreeMap<ExtentId, ExtentRecord> {
         self.state.outlived.lock().clone()
     }
 
-    /// Forgets the bytes of an outlived extent that nothing names.
+    /// Deletes the bytes of an unreferenced extent whose row was purged.
     ///
     /// # Errors
-    /// If storage fails.
+    /// Returns an error if local storage fails.
     pub async fn delete_purged(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         forget(&self.context.segments, extent, &mut batch);
@@ -279,8 +301,8 @@ impl ExtentRegistrar {
         ExtentPusher::new(&self.context, &on_read_error).push_extent(replica, row, record).await
     }
 
-    /// A read did not find an extent here. If a row says that it should be here, its bytes are
-    /// fetched.
+    /// Reports that a read did not find an extent locally. If the extent has a live row on this
+    /// node, a fetch is queued in the background.
     pub(super) fn missed(&self, extent: ExtentId, routing: &Bytes) {
         {
             let mut looking = self.state.looking.lock();
@@ -292,14 +314,14 @@ impl ExtentRegistrar {
         let (registrar, routing) = (self.clone(), routing.clone());
         let work = async move {
             if let Err(error) = registrar.look_for(extent, routing).await {
-                tracing::warn!(%extent, %error, "a missing extent could not be queued");
+                tracing::warn!(%extent, %error, "failed to queue a missing extent for repair");
             }
             registrar.state.looking.lock().remove(&extent);
         };
         self.context.coordinator.site().tasks.spawn("missing extent", work.boxed()).detach();
     }
 
-    /// Queues an extent whose row says that it should be here, if it is not queued.
+    /// Queues a fetch for a missing extent that has a live row and is not yet queued.
     pub(super) async fn look_for(
         &self,
         extent: ExtentId,
@@ -316,15 +338,17 @@ impl ExtentRegistrar {
         if live && !queued { replica.refresh(&row, partition).await } else { Ok(()) }
     }
 
-    /// A chunk cannot be served; if it is damaged, the extent is fetched anew.
+    /// Reports that a local chunk could not be read, and queues the extent for repair if the chunk
+    /// is corrupt.
     pub(super) fn note_unserved(&self, extent: ExtentId, chunk: u32, error: &StoreError) {
-        tracing::warn!(%extent, chunk, %error, "a chunk is not served");
+        tracing::warn!(%extent, chunk, %error, "failed to read a chunk");
         if matches!(error, StoreError::Damaged { .. }) {
             self.doubt(extent);
         }
     }
 
-    /// Doubts an extent of which a chunk failed its check here, so that it is fetched anew.
+    /// Marks an extent with a corrupt local chunk as suspect, and queues its repair in the
+    /// background.
     pub(super) fn doubt(&self, extent: ExtentId) {
         if !self.context.companion.doubt(extent) {
             return;
@@ -332,8 +356,8 @@ impl ExtentRegistrar {
         let registrar = self.clone();
         let work = async move {
             if let Err(error) = registrar.queue_doubted(extent).await {
-                // The next read or scrub finds it again.
-                tracing::warn!(%extent, %error, "a damaged extent could not be queued");
+                // The next read or scrub detects the corruption again.
+                tracing::warn!(%extent, %error, "failed to queue a corrupt extent for repair");
                 registrar.context.companion.trust(extent);
             }
         };
@@ -350,8 +374,8 @@ impl ExtentRegistrar {
         }
     }
 
-    /// Looks again whether the bytes of a row of this node are here; makes the row if there is
-    /// none and there are bytes.
+    /// Re-evaluates whether the bytes of a local extent row are present. Creates the row first if
+    /// the extent is sealed but has no row.
     pub(super) async fn look_again(
         &self,
         extent: ExtentId,

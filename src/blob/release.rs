@@ -12,11 +12,11 @@ use super::context::BlobContext;
 use super::extent::{ExtentRef, NewBytes, ObjectName, extent_row};
 use super::extent_row::ExtentRow;
 
-/// Says for ever that an extent of `object`, whose own rows have `n` copies, should not exist; `row` is where that
-/// is said.
+/// Permanently marks an extent as deleted in its row `row`. `n` is the replication factor of
+/// `object`.
 ///
 /// # Errors
-/// If it does not get to a quorum of the owners of that row.
+/// Returns an error if the write does not reach a quorum of the row's replicas.
 pub(super) async fn free_extent(
     context: &BlobContext,
     row: &RowKey,
@@ -33,7 +33,7 @@ pub(super) async fn free_extent(
     context.coordinator.write(row, write).await.map(drop)
 }
 
-/// Frees, in the background, extents that were written for `bytes` and that no record has ever named.
+/// Frees, in the background, extents that were written for `bytes` and were never referenced.
 pub(super) fn discard_extents(
     context: &Arc<BlobContext>,
     extents: Vec<ExtentRef>,
@@ -47,8 +47,9 @@ pub(super) fn discard_extents(
         for extent in extents {
             let row = extent_row(Bytes::copy_from_slice(extent.id.as_bytes()), extent.id);
             if let Err(error) = free_extent(&owned, &row, extent, (&bytes.object, bytes.n)).await {
-                // It is found as an orphan, once the purge floor rises.
-                tracing::debug!(extent = %extent.id, %error, "an unnamed extent stays");
+                // Garbage collection finds the extent as an orphan once the purge watermark passes
+                // it.
+                tracing::debug!(extent = %extent.id, %error, "failed to free an unreferenced extent");
             }
         }
     };

@@ -1,16 +1,17 @@
-//! The scrubber: reads everything that this node holds, once in a long while, and looks whether
-//! this node holds everything that its rows say.
+//! The scrubber. It periodically verifies every extent on this node, and checks that the node has
+//! the bytes for all its extent rows.
 //!
-//! # What can go wrong, and what answers it
-//! - *A chunk rots that nobody reads.* It is found here and fetched anew, before the other copies
-//!   rot too.
-//! - *Bytes vanish without a trace* (a lost file, an index restored from elsewhere). Their row is
-//!   found without them, and they are fetched.
-//! - *The node is restarted often, or something cannot be looked at.* Where the round stands is
-//!   durable, and it goes on there.
-//! - *What is left of a dead upload is fetched while it is thrown away*, because its row came from
-//!   elsewhere. Whether there is anything to keep is looked at in the moment of deletion.
-//! - *Terabytes are held.* The round is spread evenly over the interval.
+//! # Failure handling
+//! - *A chunk that is never read becomes corrupt.* The scrubber detects it and queues a repair
+//!   before the other replicas are also corrupted.
+//! - *Bytes disappear silently*, for example after a lost file or an index restored from elsewhere.
+//!   The scrubber finds the row without its bytes and queues a fetch.
+//! - *The node restarts often, or an error aborts a round.* The round's cursor is durable, so the
+//!   round resumes from it.
+//! - *The remnant of an interrupted upload is being fetched while the scrubber deletes it*, because
+//!   its row arrived from another node. The deletion atomically checks that there is no data to
+//!   retain.
+//! - *The node stores terabytes.* The round is spread evenly over the interval.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,30 +32,36 @@ use super::registrar::ExtentRegistrar;
 use super::wanted::Wanted;
 
 static SCRUBBED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_scrubbed_bytes_total", "Bytes of extents read by the scrubber.")
+    metrics::counter("quorate_scrubbed_bytes_total", "Bytes of extents that the scrubber verified.")
 });
 
 static DAMAGED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_scrub_damaged_total", "Extents that the scrubber found damaged.")
+    metrics::counter(
+        "quorate_scrub_damaged_total",
+        "Number of corrupt extents that the scrubber found.",
+    )
 });
 
 static ROUNDS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_scrub_rounds_total", "Rounds in which everything was read once.")
+    metrics::counter(
+        "quorate_scrub_rounds_total",
+        "Number of completed scrub rounds. A round verifies every extent on the node once.",
+    )
 });
 
-/// Where the round stands, in [`Family::Local`].
+/// The key of the round's cursor in [`Family::Local`].
 const CURSOR_KEY: &[u8] = b"scrub_cursor";
 
-/// Extents, or rows, looked at in one go.
+/// Number of extents or rows read per page.
 const PAGE: usize = 128;
 
-/// Pauses are not shorter than this: many small extents share one.
+/// Minimum pause. The pauses for small extents are accumulated until they reach it.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// Before a round that broke off goes on.
+/// Delay before an aborted round resumes.
 const TRY_AGAIN: Duration = Duration::from_secs(600);
 
-/// Periodically verifies every extent on this node.
+/// The worker state for periodically verifying every extent on this node.
 pub(super) struct Scrubber {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
@@ -74,7 +81,7 @@ impl Scrubber {
         }
     }
 
-    /// Scrubs, a round in each `interval`.
+    /// Returns the worker, which completes one round per `interval`.
     pub(super) fn worker(self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration)> =
             |(scrubber, interval)| scrubber.scrub_next(*interval).map(Some).boxed();
@@ -87,7 +94,7 @@ impl Scrubber {
         let begun = clock.monotonic();
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
-            tracing::error!(%error, "the scrubber's round broke off");
+            tracing::error!(%error, "scrub round failed");
             return Next::after(TRY_AGAIN.min(interval)).telling(&scrubbed);
         }
         ROUNDS.inc();
@@ -133,8 +140,8 @@ impl Scrubber {
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
 
-    /// Reads one extent and returns how many bytes that were. Of those that cannot be found whole `wanted`
-    /// have a row.
+    /// Verifies one extent and returns its size in bytes. `wanted` holds the unreadable extents
+    /// that have a row.
     async fn scrub_extent(
         &self,
         held: HeldExtent,
@@ -148,25 +155,25 @@ impl Scrubber {
                 self.see_to_row(extent).await?;
                 return Ok(verified.verified_bytes);
             }
-            // That is known, and all of that disk is fetched.
+            // The disk is offline, and disk recovery already fetches all its extents.
             Err(_) if self.context.segments.is_out(extent, fragment) => return Ok(0),
             Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}
             Err(error) => return Err(error.into()),
         }
         if self.context.sealed_record(extent)?.is_none() && !wanted.contains(&extent) {
-            // An upload that a crash ended, in a span that it damaged: nothing was ever made of it,
-            // unless it is fetched just now, and then it stays.
+            // This is an interrupted upload in a corrupt part of a segment, and it was never
+            // registered. It is retained if a concurrent fetch has just sealed it.
             self.context.segments.forget_unsealed(extent, fragment).await?;
             return Ok(0);
         }
         DAMAGED.inc();
-        tracing::warn!(%extent, "the scrubber found damage");
+        tracing::warn!(%extent, "scrubber found a corrupt extent");
         self.registrar.doubt(extent);
         Ok(held.length.unwrap_or_default())
     }
 
-    /// Extents of the first release have no row until they are met here, and of a coded one another owner may have the
-    /// same fragment.
+    /// Registers an extent from the first release, which has no row until it is scrubbed. For an
+    /// erasure-coded extent, also checks that no other replica has the same fragment.
     async fn see_to_row(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
         if record.coded.is_some() {
@@ -178,7 +185,8 @@ impl Scrubber {
         self.registrar.register_sealed(extent).await
     }
 
-    /// Looks for rows that say that bytes are here which are not; names those of which something was here.
+    /// Queues fetches for rows whose bytes are missing. Returns the extents among them that have an
+    /// unreadable index entry.
     async fn scrub_rows(&self) -> Result<BTreeSet<ExtentId>, ReplicationError> {
         let mut suspects = BTreeSet::new();
         let mut from = Some(Vec::new());
@@ -201,7 +209,8 @@ impl Scrubber {
     }
 }
 
-/// Rows of a page whose extents are not here, and where the next page begins.
+/// Returns the rows in one page whose extents are missing locally, and the key at which the next
+/// page starts.
 fn lost_rows(
     meta: &dyn MetaStore,
     segments: &Disks,

@@ -19,7 +19,7 @@ use super::probe::ExtentProber;
 use super::registrar::ExtentRegistrar;
 use super::wire::{BlobReply, BlobRequest, PROBE_EXTENTS_MAX, PieceHeader};
 
-/// Serves extent reads, writes and queries from peers.
+/// The component that serves extent reads, writes and queries from peers.
 pub struct BlobServer {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
@@ -42,10 +42,11 @@ impl BlobServer {
         }
     }
 
-    /// Answers a peer that sends a whole small extent.
+    /// Handles a peer's unary request, which is either the write of a small extent or a query.
     ///
     /// # Errors
-    /// [`HandlerError`] for messages that cannot be read.
+    /// Returns an error if the request is malformed or needs a stream, or if the node is shutting
+    /// down.
     pub async fn serve_call(&self, request: Message) -> Result<Message, HandlerError> {
         let refused = |reason: String| HandlerError::Refused(reason);
         let decoded = decode_message(&request.body).map_err(|error| refused(error.to_string()))?;
@@ -54,7 +55,11 @@ impl BlobServer {
                 let body = request.attachment;
                 let chunks = body.len().div_ceil(CHUNK_BYTES);
                 if checksums.len() != chunks {
-                    return Err(refused(format!("{} checksums, {chunks} chunks", checksums.len())));
+                    return Err(refused(format!(
+                        "the number of checksums ({}) does not match the number of chunks \
+                         ({chunks})",
+                        checksums.len()
+                    )));
                 }
                 reply_of(keep_whole(&self.context, extent, &checksums, &body, record).await)
             }
@@ -77,7 +82,7 @@ impl BlobServer {
                 BlobReply::Probed { states: states.ok_or_else(stopping)? }
             }
             BlobRequest::Put { .. } | BlobRequest::Get { .. } | BlobRequest::Fragment { .. } => {
-                return Err(refused("this request needs a stream of its own".into()));
+                return Err(refused("this request must be sent on a bulk stream".into()));
             }
         };
         encode_message(&reply)
@@ -85,10 +90,11 @@ impl BlobServer {
             .map_err(|error| HandlerError::Failed(error.to_string()))
     }
 
-    /// Serves a peer's bulk transfer.
+    /// Handles a peer's bulk transfer.
     ///
     /// # Errors
-    /// [`HandlerError`] breaks the stream off.
+    /// Returns an error if the request is malformed or the transfer fails. The error aborts the
+    /// stream.
     pub async fn serve_bulk(&self, header: Bytes, stream: BulkStream) -> Result<(), HandlerError> {
         let request =
             decode_message(&header).map_err(|error| HandlerError::Refused(error.to_string()))?;
@@ -104,7 +110,7 @@ impl BlobServer {
             | BlobRequest::Holds { .. }
             | BlobRequest::Probe { .. }
             | BlobRequest::Which { .. } => {
-                Err(HandlerError::Refused("this request is sent by a call".into()))
+                Err(HandlerError::Refused("this request must be sent as a unary call".into()))
             }
         }
     }
@@ -143,7 +149,7 @@ impl BlobServer {
                 Some(PieceHeader::Seal { chunks }) => {
                     return Ok(self.context.segments.seal(extent, SHARE, chunks, payload).await?);
                 }
-                _ => return Err(LaneError::Failed("malformed piece".into())),
+                _ => return Err(LaneError::Failed("malformed chunk or seal".into())),
             }
         }
     }
@@ -157,7 +163,8 @@ impl BlobServer {
     ) -> Result<(), HandlerError> {
         let failed = |error: crate::net::PeerError| HandlerError::Failed(error.to_string());
         if self.context.own_coded(extent).is_some() {
-            // Whoever takes it for a copy would take a fragment for the whole.
+            // The reader expects a full replica and would mistake this fragment for the whole
+            // extent.
             let missing = PieceHeader::Missing.encode();
             stream.sender.send(missing).await.map_err(failed)?;
             return stream.sender.finish().await.map_err(failed);
@@ -198,8 +205,8 @@ impl BlobServer {
     }
 }
 
-/// What is sent in the place of a chunk that cannot be read. One that could not be looked at may be
-/// good, so it breaks the transfer off.
+/// Returns the header to send instead of an unreadable chunk. An error other than corruption aborts
+/// the transfer, because the chunk may be intact.
 fn in_place_of(error: &StoreError) -> Result<Bytes, HandlerError> {
     match error {
         StoreError::Damaged { .. } => Ok(PieceHeader::Damaged.encode()),

@@ -32,17 +32,18 @@ use super::stranded::{Blocked, Reference, Stranded, StrandedExtent};
 use super::wanted::ExtentCompanion;
 use super::writer::BlobWriter;
 
-/// Acknowledged attached bodies, of up to 1 MiB, whose last owner is still waited for.
+/// Maximum number of acknowledged attached bodies (up to 1 MiB each) that are still being sent to a
+/// slow replica.
 const LATE_BODIES_MAX: usize = 48;
 
-/// How thoroughly a node looks after its bytes.
+/// Settings for background scrubbing and repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpkeepSettings {
-    /// The time in which everything that is held is read and checked once; zero: never.
-    /// Default 14 days.
+    /// The period in which the scrubber verifies every extent once. Zero disables scrubbing.
+    /// Default: 14 days.
     pub scrub_interval: Duration,
-    /// Bytes that are fetched in a second at most, all fetches together. By default 256 MiB while the cluster has
-    /// clients, and else all that disks and network give.
+    /// Maximum total fetch rate in bytes per second. Default: 256 MiB/s while the cluster is
+    /// serving clients, and unlimited otherwise.
     pub fetch_rate: Option<ByteCount>,
 }
 

@@ -11,11 +11,11 @@ use crate::types::{ByteCount, ExtentId};
 use super::extent::{CHUNK_BYTES, ExtentRef, SHARE, chunk_at};
 use super::outbox::Outbox;
 
-/// Where checked chunks go.
+/// The destination of verified chunks.
 pub(super) enum Sink<'a> {
-    /// To a client, cut to the range that it asked for.
+    /// A client, which receives the chunks trimmed to its requested range.
     Client(&'a Outbox),
-    /// Into this node's log, whole and with their checksums.
+    /// The local segment log, which receives whole chunks with their checksums.
     Log { segments: &'a Disks, extent: ExtentId, failure: Option<StoreError> },
 }
 
@@ -24,24 +24,25 @@ impl<'a> Sink<'a> {
         Self::Log { segments, extent, failure: None }
     }
 
-    /// Why nothing more is taken.
+    /// Returns the reason why the sink stopped accepting chunks.
     pub(super) fn failure(&self) -> String {
         match self {
             Self::Log { failure: Some(failure), .. } => failure.to_string(),
-            Self::Log { .. } | Self::Client(_) => "nobody wants it any more".to_owned(),
+            Self::Log { .. } | Self::Client(_) => "the read was cancelled".to_owned(),
         }
     }
 
-    /// For how many chunks there is room, once that is `least`, or as much as it will get. It stays free.
+    /// Waits until the sink can accept `least` chunks, or as many as it will offer for now, and
+    /// returns that number. The capacity is not reserved.
     pub(super) async fn room(&self, least: u32) -> u32 {
         match self {
             Self::Client(outbox) => outbox.room(least).await,
-            // The log makes room at the pace of the disk.
+            // The segment log applies its own backpressure at the speed of the disk.
             Self::Log { .. } => u32::MAX,
         }
     }
 
-    /// Takes a chunk; false if it takes no more.
+    /// Accepts a chunk. Returns false if the sink accepts no more.
     async fn take(&mut self, number: u32, crc: Crc32c, payload: Bytes, cut: Range<usize>) -> bool {
         match self {
             Self::Client(outbox) => {
@@ -57,14 +58,14 @@ impl<'a> Sink<'a> {
     }
 }
 
-/// An extent and what was hashed to find its owners.
+/// An extent with the routing key that determines its replicas.
 #[derive(Clone, Debug)]
 pub(crate) struct Placed {
     pub(crate) extent: ExtentRef,
     pub(crate) routing: Bytes,
 }
 
-/// How much of an extent's range was delivered.
+/// The position of a read within one extent.
 pub(super) struct Progress {
     pub(super) extent: ExtentRef,
     range: Range<u64>,
@@ -73,29 +74,30 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// `range` is not empty and lies within the extent.
+    /// Starts a read of `range`, which must be non-empty and within the extent.
     pub(super) fn new(extent: ExtentRef, range: Range<u64>) -> Self {
         let (upcoming, last) = (chunk_at(range.start), chunk_at(range.end.saturating_sub(1)));
         Self { extent, range, upcoming, last }
     }
 
-    /// The chunks that are still to come.
+    /// Returns the numbers of the remaining chunks.
     pub(super) fn chunks(&self) -> Range<u32> {
         self.upcoming..self.last.saturating_add(1)
     }
 
-    /// Of those chunks, whole.
+    /// Returns the untrimmed size of the remaining chunks.
     pub(super) fn bytes_to_come(&self) -> ByteCount {
         let start_of = |chunk| (u64::from(chunk) * CHUNK_BYTES as u64).min(self.extent.length);
         ByteCount(start_of(self.chunks().end).saturating_sub(start_of(self.upcoming)))
     }
 
-    /// The next of them.
+    /// Returns the number of the next chunk, if any remain.
     pub(super) fn next(&self) -> Option<u32> {
         (self.upcoming <= self.last).then_some(self.upcoming)
     }
 
-    /// Cuts the next chunk to the range and hands it on; false if nobody takes it.
+    /// Trims the next chunk to the range and sends it to `sink`. Returns false if the sink accepts
+    /// no more.
     pub(super) async fn pass(
         &mut self,
         (crc, payload): (Crc32c, Bytes),
@@ -106,17 +108,21 @@ impl Progress {
         Ok(sink.take(number, crc, payload, cut).await)
     }
 
-    /// Goes past the next chunk, and says which of its bytes lie in the range.
+    /// Advances past the next chunk, and returns the part of it that is within the range.
     pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
         let start = u64::from(self.upcoming) * CHUNK_BYTES as u64;
         let whole = (self.extent.length - start).min(CHUNK_BYTES as u64);
         if payload.len() as u64 != whole {
-            return Err(format!("chunk {} has {} bytes", self.upcoming, payload.len()));
+            return Err(format!(
+                "chunk {} has an unexpected length of {} bytes",
+                self.upcoming,
+                payload.len()
+            ));
         }
         let from = self.range.start.saturating_sub(start);
         let to = (self.range.end - start).min(whole);
         let (Ok(from), Ok(to)) = (usize::try_from(from), usize::try_from(to)) else {
-            return Err("a chunk too long for memory".into());
+            return Err("the chunk is too large to fit in memory".into());
         };
         self.upcoming += 1;
         Ok(from..to)

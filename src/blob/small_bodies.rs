@@ -1,26 +1,29 @@
-//! Room for the bytes that clients put into rows: those of small objects, and values.
+//! The free space guard for client data that is stored in rows, such as inline objects and
+//! key-value entries.
 //!
-//! # What can go wrong, and what answers it
-//! - *Clients fill the disk with small objects.* These take the room that is needed to forget any,
-//!   as extents would. So new ones are refused while there is still a reserve.
-//! - *An object is deleted then.* That is a row too: it passes, also if it is a delete marker, or a head
-//!   that names an older version as the current one. Only what brings a client's bytes is refused.
-//! - *Other owners took in what this node refused.* It is brought here, and passes as long as bytes of
-//!   extents would. Then it waits as these do: nothing could be deleted here without the last room.
+//! # Failure handling
+//! - *Clients fill the disk with small objects.* Like extents, these could use up the space that
+//!   deletion needs. New ones are therefore rejected when only the reserve is left.
+//! - *An object is deleted while the disk is full.* The deletion also writes a row, and it is
+//!   accepted. So are delete markers and object records that promote an older version. Only writes
+//!   that carry client data are rejected.
+//! - *Other replicas accepted a write that this node rejected.* Repair delivers it, and it is
+//!   accepted under the same limit as repaired extents. Beyond that limit it waits, because the
+//!   remaining space is needed for deletions.
 
 use std::sync::Arc;
 
 use crate::replication::{Guard, Incoming, ReplicationError, TableId, Verdict};
 use crate::store::Disks;
 
-/// Rows are written to a log, and to a table from there.
+/// Write amplification of a row, which is written to the write-ahead log and later to an SST file.
 const WRITTEN_TIMES: u64 = 2;
 
-/// Refuses clients' small bodies when only the reserve is left of the disk.
+/// A guard that rejects inline client data when only the disk's reserve is left.
 pub struct SmallBodies(Disks);
 
 impl SmallBodies {
-    /// Looks at the disk that has the tables, and at what the node may hold.
+    /// Creates a guard that checks the metadata store's disk and the node's capacity limit.
     #[must_use]
     pub fn beside(segments: &Disks) -> Arc<dyn Guard> {
         Arc::new(Self(segments.clone()))
@@ -37,7 +40,7 @@ impl Guard for SmallBodies {
             (TableId::Objects | TableId::Kv | TableId::Registers, Some(_)) => {
                 self.0.check_room_for_rows(bytes)?;
             }
-            // Rows of larger objects are small, but there is no end of them.
+            // The rows of larger objects are small, but their number is unbounded.
             (
                 TableId::Objects
                 | TableId::Kv

@@ -1,12 +1,15 @@
-//! Stranded extents: those that this node could not fetch, or could not hand off to their replicas.
+//! The set of stranded extents, which are extents that this node could not fetch or could not hand
+//! off to their replicas.
 //!
-//! A failed PUT can leave too few fragments to reconstruct. Such an extent is garbage, but it cannot be deleted before
-//! the purge watermark passes it, because its PUT may still be in flight. The catalog therefore checks whether an
-//! object refers to each stranded extent. An unreferenced extent does not count as missing and delays no layout change.
+//! A failed PUT can leave too few fragments to reconstruct. Such an extent is garbage, but it
+//! cannot be deleted before the purge watermark passes it, because its PUT may still be in flight.
+//! The catalog therefore checks whether an object refers to each stranded extent. An unreferenced
+//! extent does not count as missing and does not delay layout changes.
 //!
 //! # Invariants
-//! 1. An extent counts as missing until a quorum read showed that no object refers to it.
-//! 2. An unreferenced extent stays in the fetch queue and is checked again, so a PUT that commits late is repaired.
+//! 1. An extent counts as missing until a quorum read has shown that no object refers to it.
+//! 2. An unreferenced extent stays in the fetch queue and is checked again, so a PUT that commits
+//!    late is repaired.
 //! 3. A fragment is dropped early only if its extent is unreferenced and cannot be reconstructed.
 
 use std::collections::BTreeMap;
@@ -26,7 +29,7 @@ use super::extent::{ExtentRef, ObjectName, extent_of};
 use super::extent_row::ExtentRow;
 use super::wire::STALL_MAX;
 
-/// The most extents that are tracked. Further ones count as missing.
+/// Maximum number of tracked extents. Further extents count as missing.
 const TRACKED_MAX: usize = 100_000;
 
 /// How long an extent must be unreferenced before its fragment is dropped. Within this time a writer has sealed its
@@ -42,7 +45,7 @@ pub struct StrandedExtent {
     pub object: ObjectName,
     /// The replication factor of that object's metadata.
     pub n: usize,
-    /// When its PUT began.
+    /// The time at which the extent's PUT started.
     pub begun: HybridTime,
 }
 
@@ -67,7 +70,7 @@ struct Entry {
     row: RowKey,
     partition: Partition,
     blocked: Blocked,
-    /// The last result, and when the checks first had that result.
+    /// The result of the last reference check, and the time at which that result was first seen.
     checked: Option<(Reference, Monotonic)>,
 }
 
@@ -115,23 +118,24 @@ impl Stranded {
         self.entries.lock().remove(extent);
     }
 
-    /// Whether a queued extent is known to be unreferenced.
+    /// Returns whether a queued extent is known to be unreferenced.
     pub(super) fn is_unreferenced(&self, extent: ExtentId) -> bool {
         let entries = self.entries.lock();
         entries.all.get(&extent).is_some_and(|entry| entry.is_unfetchable(Reference::Unreferenced))
     }
 
-    /// The number of queued extents of a partition that are known to be unreferenced.
+    /// Returns the number of queued extents in `partition` that are known to be unreferenced.
     pub(super) fn unreferenced_in(&self, partition: Partition) -> u64 {
         self.entries.lock().unreferenced.get(&partition).copied().unwrap_or(0)
     }
 
-    /// The same for all partitions.
+    /// Returns the number of queued extents in all partitions that are known to be unreferenced.
     pub(super) fn unreferenced(&self) -> u64 {
         self.entries.lock().unreferenced.values().sum()
     }
 
-    /// Tracks an extent for which an operation failed. Extents of the first release name no object and are skipped.
+    /// Tracks an extent for which an operation failed. Extents written by the first release do not
+    /// record their object and are skipped.
     pub(super) fn track(
         &self,
         (row, partition): (&RowKey, Partition),
@@ -151,7 +155,7 @@ impl Stranded {
         self.added.notify_one();
     }
 
-    /// All stranded extents, each with the result of its last reference check.
+    /// Returns all stranded extents, each with the result of its last reference check.
     pub(super) fn list(&self) -> Vec<(StrandedExtent, Option<Reference>)> {
         let entries = self.entries.lock();
         let listed =
@@ -159,7 +163,7 @@ impl Stranded {
         entries.all.values().map(listed).collect()
     }
 
-    /// The number of extents that objects refer to and that this node failed to fetch.
+    /// Returns the number of referenced extents that this node failed to fetch.
     pub(super) fn unfetchable_count(&self) -> usize {
         let entries = self.entries.lock();
         entries.all.values().filter(|entry| entry.is_unfetchable(Reference::Referenced)).count()

@@ -1,18 +1,18 @@
-//! Bytes that this node should hold: the extents' companion, and the durable queue of what it
-//! must fetch.
+//! The write hook of the extent table, and the durable queue of extents that this node must fetch.
 //!
-//! # What can go wrong, and what answers it
-//! - *A live row comes without its bytes.* The same batch flags the row and queues a fetch, so
-//!   that neither can be lost without the other.
-//! - *Bytes come after their row, or while it is decided on.* Whoever sealed them looks at the row
-//!   again afterwards (`Replica::refresh`), which takes flag and fetch away.
-//! - *A row says that the extent is gone while its bytes still come in.* Their seal looks at the
-//!   row too, and they are forgotten.
-//! - *A chunk rots.* The extent is doubted: its row is flagged as if its bytes were not here,
-//!   until all chunks were read and found good, or were written again. What is still good of it
-//!   is served meanwhile, and never thrown away.
-//! - *A crash while an extent is doubted.* The queued fetch says so.
-//! - *A power cut keeps a seal and loses a chunk.* The log says so: the extent is doubted from the start.
+//! # Failure handling
+//! - *A live row arrives without its bytes.* One batch flags the row and queues a fetch, so neither
+//!   change can be lost without the other.
+//! - *The bytes arrive after their row, or while it is being written.* The row is re-evaluated
+//!   after the seal (`Replica::refresh`), which clears the flag and the queued fetch.
+//! - *The extent is deleted while its bytes are still arriving.* The row is also re-evaluated after
+//!   that seal, and the bytes are deleted.
+//! - *A chunk is corrupt.* The extent becomes *suspect*. Its row is flagged as if the bytes were
+//!   missing, until all chunks have been verified or rewritten. In the meantime, its intact chunks
+//!   are served and are never discarded.
+//! - *The node crashes while an extent is suspect.* The queued fetch records that state.
+//! - *A power failure preserves a seal but loses a chunk.* Recovery of the segment log reports
+//!   this, and the extent is suspect from startup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,21 +32,21 @@ use super::extent::{SHARE, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::stranded::Stranded;
 
-/// Extents that may be doubted at once; others are found again by the next read or scrub.
+/// Maximum number of suspect extents. A later read or scrub detects any further ones again.
 const DOUBTED_MAX: usize = 100_000;
 
-/// Why an extent is fetched.
+/// The reason why an extent must be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum FetchReason {
-    /// Its bytes are not here.
+    /// The extent is not stored locally.
     #[serde(rename = "m")]
     Missing,
-    /// A part of them is damaged here.
+    /// Part of the local copy is corrupt.
     #[serde(rename = "d")]
     Damaged,
 }
 
-/// A row of [`Family::Fetches`], under the key of the extent's row.
+/// A row of [`Family::Fetches`]. It has the same key as the extent's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FetchRow {
     #[serde(rename = "r")]
@@ -58,7 +58,7 @@ impl Format for FetchRow {
     const NUMBER: u16 = 1;
 }
 
-/// An extent that is to be fetched.
+/// An entry in the fetch queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Wanted {
     pub(super) partition: Partition,
@@ -67,7 +67,8 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// What the key of an extent's row stands for: partition, routing key, extent.
+    /// Parses the stored key of an extent row, which consists of the partition, the routing key and
+    /// the extent id.
     pub(super) fn parse(key: &[u8]) -> Option<Self> {
         let (partition, rest) = key.split_first_chunk::<4>()?;
         let (routing, extent) = rest.split_last_chunk::<16>()?;
@@ -81,7 +82,7 @@ impl Wanted {
     }
 }
 
-/// Goes with every change of an extent's row.
+/// The write hook that runs on every change to an extent row.
 pub struct ExtentCompanion {
     segments: Disks,
     rows: Rows,
@@ -91,10 +92,10 @@ pub struct ExtentCompanion {
 }
 
 impl ExtentCompanion {
-    /// A companion that doubts what was doubted before the node stopped.
+    /// Creates the hook and restores the set of suspect extents from before the restart.
     ///
     /// # Errors
-    /// If the queue cannot be read.
+    /// Returns an error if the fetch queue cannot be read.
     pub fn open(segments: Disks, rows: Rows) -> Result<Arc<Self>, StoreError> {
         let mut doubted = BTreeSet::new();
         let everything = KeyRange { start: Vec::new(), end: None };
@@ -106,22 +107,23 @@ impl ExtentCompanion {
             }
             Visit::Next
         })?;
-        // Before they are registered, and before anybody is told that they are here.
+        // Incomplete extents must be suspect before they are registered or reported to a peer as
+        // present.
         doubted.extend(segments.incomplete()?);
         let (doubted, queued, stranded) =
             (Mutex::new(doubted), Arc::default(), Stranded::default());
         Ok(Arc::new(Self { segments, rows, doubted, queued, stranded }))
     }
 
-    /// Doubts an extent from now on; false if it is doubted already. Its row must be looked at
-    /// again afterwards.
+    /// Marks an extent as suspect. Returns false if it is already suspect or the set is full. The
+    /// caller must then re-evaluate the extent's row.
     pub(super) fn doubt(&self, extent: ExtentId) -> bool {
         let mut doubted = self.doubted.lock();
         doubted.len() < DOUBTED_MAX && doubted.insert(extent)
     }
 
-    /// An extent's chunks were all read and found good, or written again. Its row must be looked
-    /// at again afterwards.
+    /// Clears the suspect mark after all chunks have been verified or rewritten. The caller must
+    /// then re-evaluate the extent's row.
     pub(super) fn trust(&self, extent: ExtentId) {
         self.doubted.lock().remove(&extent);
     }
@@ -130,18 +132,20 @@ impl ExtentCompanion {
         self.doubted.lock().contains(&extent)
     }
 
-    /// Calls when something is queued.
+    /// Returns a signal that is notified when a fetch is queued.
     pub(super) fn queued(&self) -> &Arc<Notify> {
         &self.queued
     }
 
-    /// Whether the bytes are here as far as is known; else why they are to be fetched.
+    /// Returns the reason why the extent must be fetched, or `None` if it is believed to be present
+    /// and intact.
     fn lacks(&self, extent: ExtentId) -> Result<Option<FetchReason>, StoreError> {
         match self.segments.find(extent, SHARE) {
             Ok(Some(_)) if self.is_doubted(extent) => Ok(Some(FetchReason::Damaged)),
             Ok(Some(_)) => Ok(None),
             Ok(None) => Ok(Some(FetchReason::Missing)),
-            // It is not doubted: if its disk is back at the next start, it is as good as it was.
+            // The extent is not marked as corrupt, because it is still valid if its disk returns
+            // after a restart.
             Err(StoreError::Damaged { .. }) if self.segments.is_out(extent, SHARE) => {
                 Ok(Some(FetchReason::Missing))
             }
@@ -156,8 +160,8 @@ impl ExtentCompanion {
         self.stranded.remove(extent);
     }
 
-    /// Takes a fetch out of the queue if it is there. Deleting one that is not would leave a mark for
-    /// every extent, which each look through the queue would step over.
+    /// Removes a fetch from the queue if it is queued. An unconditional delete would leave a
+    /// RocksDB tombstone for every extent, and each scan of the queue would have to skip them.
     fn unqueue(&self, extent: ExtentId, key: Bytes, batch: &mut Batch) {
         if !matches!(self.rows.newest(Family::Fetches, &key), Ok(None)) {
             self.stranded.remove(extent);
@@ -173,7 +177,7 @@ impl Companion for ExtentCompanion {
         batch: &mut Batch,
     ) -> Result<BytesHere, ReplicationError> {
         let Some(extent) = extent_of(change.row) else {
-            let reason = format!("{} bytes are no extent's id", change.row.sort.len());
+            let reason = format!("invalid extent id length: {}", change.row.sort.len());
             return Err(ReplicationError::Damaged(reason));
         };
         let row = decode_format::<ExtentRow>(change.after)?;
@@ -195,26 +199,26 @@ impl Companion for ExtentCompanion {
     }
 
     fn discard(&self, row: &RowKey, _record: &[u8], batch: &mut Batch) {
-        // A fetch that is still queued finds that there is no row.
+        // If a fetch is still queued, the fetcher removes it when it finds no row.
         if let Some(extent) = extent_of(row) {
             self.forget(extent, batch);
         }
     }
 }
 
-/// Adds to `batch` what forgets the bytes and the record of an extent on this node.
+/// Adds the local deletion of an extent's bytes and record to `batch`.
 pub(super) fn forget(segments: &Disks, extent: ExtentId, batch: &mut Batch) {
     segments.forget(extent, SHARE, batch);
     batch.delete(Family::Extents, record_key(extent));
 }
 
-/// Where the record lies that an extent was sealed with.
+/// Returns the key of the record with which an extent was sealed.
 pub(super) fn record_key(extent: ExtentId) -> Vec<u8> {
     [&extent.as_bytes()[..], &[SHARE]].concat()
 }
 
-/// The first `max` extents that are to be fetched from the key `from` on, how many lie in the
-/// queue behind them, and where to go on.
+/// Returns up to `max` queue entries starting at the key `from`, and the key at which the next page
+/// starts.
 pub(super) fn queue_from(
     meta: &dyn MetaStore,
     from: Vec<u8>,
@@ -229,7 +233,7 @@ pub(super) fn queue_from(
         }
         match Wanted::parse(key) {
             Some(found) => wanted.push(found),
-            None => tracing::error!("a queued fetch cannot be read: it is left out"),
+            None => tracing::error!("skipped an unreadable entry in the fetch queue"),
         }
         Visit::Next
     })?;

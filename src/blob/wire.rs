@@ -1,4 +1,4 @@
-//! What gateways and owners say to each other about extents.
+//! The peer protocol for extents.
 
 use std::time::Duration;
 
@@ -11,22 +11,23 @@ use crate::types::{ExtentId, NodeId};
 
 use super::availability::LocalState;
 
-/// Requests about extents.
+/// The service id of extent requests.
 pub const BLOB_SERVICE: ServiceId = ServiceId(4);
 
-/// How long one owner may hold back the others before its lane is given up.
+/// How long one replica may stall a write before its lane is abandoned.
 pub const STALL_MAX: Duration = Duration::from_secs(5);
 
-/// The most extents in one probe request.
+/// Maximum number of extents in one probe request.
 pub(super) const PROBE_EXTENTS_MAX: usize = 512;
 
-/// The first message of a bulk stream, or a call.
+/// A unary request, or the first message of a bulk stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BlobRequest {
-    /// Chunks follow, then a seal.
+    /// Writes an extent. Its chunks and then its seal follow on the stream.
     Put { extent: ExtentId },
-    /// Wanted: these chunks, `first` to `last` inclusive, of an extent that is placed by
-    /// `routing`. There is room for those below `room`; for the others [`RoomUpTo`] is awaited.
+    /// Reads chunks `first` to `last` (inclusive) of an extent with the routing key `routing`. The
+    /// server may send the chunks below `room` immediately, and must wait for a [`RoomUpTo`]
+    /// message before it sends the others.
     Get {
         extent: ExtentId,
         first: u32,
@@ -36,60 +37,62 @@ pub(crate) enum BlobRequest {
         #[serde(default)]
         routing: Bytes,
     },
-    /// A whole small extent rides as the attachment, in chunks of these checksums.
+    /// Writes a small extent. The data is the message's attachment, and `checksums` has one entry
+    /// per chunk.
     PutWhole { extent: ExtentId, checksums: Vec<Crc32c>, record: Bytes },
-    /// Is all of this extent there?
+    /// Queries whether the node stores its complete part of this extent.
     Holds { extent: ExtentId },
-    /// Which fragment of it is there? If it is the rival's, one of the two is to give way.
+    /// Queries which fragment the node stores. If `rival` has the same fragment, one of the two
+    /// nodes must switch to another.
     Which { extent: ExtentId, rival: Option<Rival> },
-    /// Wanted: the chunks of these stripes in the fragment that is there, the end not included.
+    /// Reads the node's fragment for a half-open range of stripes.
     Fragment { extent: ExtentId, stripes: (u32, u32) },
-    /// Reports what the node stores of each of these extents.
+    /// Queries what the node stores of each of these extents.
     Probe { extents: Vec<ExtentId> },
 }
 
-/// An owner, and the fragment that it has.
+/// A replica and the fragment that it stores, sent to detect duplicate fragments.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Rival {
     pub(crate) node: NodeId,
     pub(crate) fragment: u8,
 }
 
-/// What comes before the chunks of a fragment.
+/// The header that precedes the chunks of a fragment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FragmentHeader {
-    /// Which one it is; 0 if there is none.
+    /// The fragment number, or 0 if the node has no fragment.
     pub(crate) fragment: u8,
-    /// The checksums of all chunks of data in the stripes that were asked for, in order.
+    /// The checksums of all data chunks in the requested stripes, in order.
     pub(crate) checksums: Vec<Crc32c>,
 }
 
-/// The answer to a put.
+/// The response to a write or query.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BlobReply {
     /// The extent is on stable storage.
     Sealed,
-    /// No room; the extent is not there.
+    /// The extent was not stored because the node has no free space.
     Full { reason: String },
-    /// It is not there.
+    /// The write failed.
     Failed { reason: String },
-    /// All of it is there, as far as is known.
+    /// The node stores its complete part of the extent and knows of no corruption.
     Held,
-    /// It is not there, or not all of it.
+    /// The node's part of the extent is missing or incomplete.
     NotHeld,
-    /// This fragment is there.
+    /// The node stores this fragment.
     Keeps { fragment: u8 },
     /// The state of each probed extent, in the order of the request.
     Probed { states: Vec<LocalState> },
 }
 
-/// Room for all chunks.
+/// Returns the default credit, which covers all chunks.
 const fn for_all() -> u32 {
     u32::MAX
 }
 
-/// What a reader sends to the node that serves it: it has room for the chunks below this one. When
-/// it has room for all that it wants, it ends its side instead.
+/// A flow control message from a reader, which grants credit for all chunks below this number. To
+/// grant all remaining chunks, the reader closes its side of the stream instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RoomUpTo(pub(crate) u32);
 
@@ -103,16 +106,16 @@ impl RoomUpTo {
     }
 }
 
-/// The piece that goes before each payload.
+/// The header that precedes each payload on a bulk stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PieceHeader {
     /// A chunk's payload follows.
     Chunk { number: u32, crc: Crc32c },
-    /// The extent record follows, and is the last piece.
+    /// The extent record follows and is the last payload.
     Seal { chunks: u32 },
-    /// The extent is not here.
+    /// The node does not store the extent.
     Missing,
-    /// The next chunk is damaged here.
+    /// The node's copy of the next chunk is corrupt.
     Damaged,
 }
 

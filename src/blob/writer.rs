@@ -1,18 +1,23 @@
-//! Writing: chunks to all owners of an extent in parallel, with bounded memory.
+//! The blob writer. It streams the chunks of each extent to all its replicas in parallel, with
+//! bounded memory.
 //!
-//! # What can go wrong, and what answers it
-//! - *An owner is known to be away.* Other ids are drawn until all owners look alive; if none is
-//!   found, at sloppy levels the next living node of the preference list takes the owner's lane
-//!   and owes it a delivery, at strict levels the lane is left out while a quorum remains.
-//! - *A lane breaks off at once.* At sloppy levels somebody else takes it over, as long as the
-//!   first chunks are still at hand.
-//! - *An owner falls silent.* Its lane is given up soon if enough others are left.
-//! - *A lane breaks off later.* The others go on while enough are left; the owner is told of the
-//!   extent by repair, soon, and fetches it.
-//! - *An owner leaves the partition meanwhile.* What it has sealed does not count: it may have handed on all else.
-//! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a plan has begun that
-//!   leaves too few nodes for its code.* The extent is copied to replicas before the write ends.
-//! - *The client goes away behind the first extents.* Nobody was told of these: they are made gone at once.
+//! # Failure handling
+//! - *A replica is known to be down.* The writer generates new extent ids until it finds one whose
+//!   replicas all appear to be up. If that fails at a sloppy level, the next live node in the
+//!   preference list takes the replica's lane and later hands the extent off. At a strict level,
+//!   the lane is omitted while a quorum remains.
+//! - *A lane fails early.* At sloppy levels, a fallback node takes over, provided that the first
+//!   chunks are still buffered.
+//! - *A replica stops responding.* Its lane is abandoned quickly if enough other lanes remain.
+//! - *A lane fails later.* The write continues while enough lanes remain. Repair soon informs the
+//!   replica, which then fetches the extent.
+//! - *A replica leaves the partition during the write.* Its seal does not count, because it may
+//!   already have finished its handoff.
+//! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a
+//!   new plan leaves too few nodes for its code.* The extent is copied to replicas before the write
+//!   finishes.
+//! - *The client disconnects after the first extents.* No record refers to those extents, so they
+//!   are freed immediately.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -40,51 +45,53 @@ use super::reader::BlobReader;
 use super::release::discard_extents;
 use super::wire::STALL_MAX;
 
-/// Extents that may be sealing behind the one being written.
+/// Maximum number of extents that are waiting for their seals while the next extent is written.
 const SEALING_MAX: usize = 2;
 
-/// Draws of an extent id in search of owners that all seem alive.
+/// Maximum number of extent ids generated in search of one whose replicas are all up.
 const DRAWS_MAX: usize = 16;
 
-/// How long the last fragment is awaited where the extent needs it to survive the loss of a zone.
+/// How long to wait for the last fragment if the extent needs it to survive the loss of a zone.
 const LAST_FRAGMENT_MAX: Duration = Duration::from_secs(3);
 
-/// An extent on its way to its owners.
+/// The write of one extent to its replicas.
 struct Flight {
     context: Arc<BlobContext>,
     id: ExtentId,
     plan: ReplicaPlan,
-    /// How many owners must have it before it counts as written.
+    /// Number of seals required for the extent to count as written.
     needed: usize,
-    /// How many must have it so that it need not be copied to replicas; at least `needed`.
+    /// Number of seals required to avoid copying the extent to replicas. It is at least `needed`.
     wanted: usize,
-    /// How its bytes are cut into fragments, if they are not copied.
+    /// The stripe encoder, or `None` if the extent is replicated.
     coding: Option<Coding>,
     length: u64,
     chunks: u32,
     lanes: Vec<Lane>,
     errors: Vec<LaneError>,
-    /// Everything so far, for those who take over a lane; `None` once it is too much.
+    /// All pieces sent so far, for replay to a fallback node. It is `None` once they exceed the
+    /// capacity of a lane.
     early: Option<Vec<Piece>>,
-    /// Living nodes that may take over lanes, best first.
+    /// Live fallback nodes that can take over a lane, in order of preference.
     spare: VecDeque<NodeId>,
-    /// Whether owners were told to seal it, and nobody waits for the last of them yet.
+    /// Whether the seal has been sent and no background task is tracking the remaining lanes yet.
     is_sealing: bool,
 }
 
-/// Writes a body as extents. Dropping it unfinished abandons what was not sealed.
+/// A writer that stores a body as extents. Dropping it before `finish` abandons the unsealed
+/// extents and frees the sealed ones.
 pub struct BlobWriter {
     context: Arc<BlobContext>,
-    /// Reads back erasure-coded extents that must be copied to replicas.
+    /// The reader for erasure-coded extents that must be copied to replicas.
     reader: BlobReader,
     bytes: NewBytes,
     pending: BytesMut,
-    /// The first chunks of the next extent, until it is known whether they fill a stripe.
+    /// The first chunks of the next extent, buffered until it is known whether they fill a stripe.
     first: Vec<Bytes>,
     current: Option<Flight>,
     sealing: Vec<Flight>,
     written: Vec<ExtentRef>,
-    /// Written extents that have fewer fragments than are wanted.
+    /// Written extents that have fewer durable fragments than they need to stay erasure-coded.
     incomplete: BTreeSet<ExtentId>,
 }
 
@@ -103,10 +110,10 @@ impl BlobWriter {
         }
     }
 
-    /// Takes more bytes, waiting while the owners' queues are full.
+    /// Appends `bytes`, and waits while the replicas' queues are full.
     ///
     /// # Errors
-    /// [`BlobError`] once fewer owners than a quorum are left.
+    /// Returns an error if fewer than a quorum of replicas remain.
     pub async fn push(&mut self, mut bytes: Bytes) -> Result<(), BlobError> {
         while !bytes.is_empty() {
             if self.pending.is_empty() && bytes.len() >= CHUNK_BYTES {
@@ -128,10 +135,11 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// Seals what was pushed; the extents are on stable storage at as many nodes as asked for.
+    /// Seals the remaining data and returns the extents. Each extent is then durable on as many
+    /// nodes as the consistency level requires.
     ///
     /// # Errors
-    /// [`BlobError`] if one of them did not get there.
+    /// Returns an error if any extent did not reach its quorum.
     pub async fn finish(mut self) -> Result<Vec<ExtentRef>, BlobError> {
         self.seal_all().await?;
         while let Some(at) = self.written.iter().position(|extent| self.is_at_risk(extent)) {
@@ -143,15 +151,15 @@ impl BlobWriter {
         Ok(std::mem::take(&mut self.written))
     }
 
-    /// As [`BlobWriter::finish`], for a writer without a code that was given one extent of that `length`.
+    /// Finishes a replicated write that must consist of a single extent of `length` bytes.
     async fn finish_replicas(mut self, length: u64) -> Result<ExtentRef, BlobError> {
         self.seal_all().await?;
         let extent = self.written.pop_if(|extent| extent.length == length);
-        let reason = "the copy of an extent has another length";
+        let reason = "the copy of an extent has a different length than the original";
         extent.ok_or_else(|| ReplicationError::Damaged(reason.to_owned()).into())
     }
 
-    /// Stores the bytes of `extent` as replicas, in a new extent.
+    /// Copies the bytes of `extent` into a new, replicated extent.
     async fn copy_to_replicas(&mut self, extent: ExtentRef) -> Result<ExtentRef, BlobError> {
         let bytes = NewBytes { code: None, ..self.bytes.clone() };
         let mut writer = Self::new(&self.context, &self.reader, bytes);
@@ -206,7 +214,7 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// Begins an extent with the chunks that are there.
+    /// Starts an extent with the buffered chunks.
     async fn begin_extent(&mut self) -> Result<(), BlobError> {
         let first = std::mem::take(&mut self.first);
         let code = self.bytes.code.filter(|_| Coding::is_worth_it(&self.bytes, first.len()));
@@ -231,7 +239,7 @@ impl BlobWriter {
 }
 
 impl Drop for BlobWriter {
-    /// Whoever finished has taken what was written.
+    /// Frees the written extents. After a successful `finish`, none are left here.
     fn drop(&mut self) {
         let sealing = self.sealing.iter();
         let sealing = sealing.map(Flight::extent);
@@ -241,8 +249,9 @@ impl Drop for BlobWriter {
 }
 
 impl Drop for Flight {
-    /// An extent that is given up while it is sealed may be sealed on some owners only, which say
-    /// that it should exist, until it is found to be an orphan.
+    /// Schedules repair for an extent that is abandoned while sealing. Only some replicas may have
+    /// sealed it, and their rows stay live until garbage collection identifies the extent as an
+    /// orphan.
     fn drop(&mut self) {
         if self.is_sealing {
             self.context.coordinator.note_missed(self.plan.partition, &self.plan.owners);
@@ -251,14 +260,15 @@ impl Drop for Flight {
 }
 
 impl Flight {
-    /// Opens a lane to each owner of a new extent. With a code, too few owners may be there: then these bytes are copied.
+    /// Opens a lane to each replica of a new extent. If too few nodes are available for `code`, the
+    /// extent is replicated instead.
     fn open(
         context: &Arc<BlobContext>,
         bytes: &NewBytes,
         code: Option<Code>,
     ) -> Result<Self, BlobError> {
         let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
-            // Nobody stands in for an owner: what is missing can be rebuilt.
+            // Fragments never go to fallback nodes, because a missing fragment can be rebuilt.
             let drawn = Drawn::new(context, code.fragments(), Level::Strict)?;
             let zone_load = context.coordinator.layout()?.zone_load(drawn.plan.partition, code);
             let quorums = (needed_for(code, bytes.level), wanted_for(code, bytes, zone_load));
@@ -296,7 +306,7 @@ impl Flight {
         Ok(flight)
     }
 
-    /// The extent as a head names it.
+    /// Returns the reference to this extent that an object record stores.
     fn extent(&self) -> ExtentRef {
         let code = self.coding.as_ref().map(|coding| coding.code);
         ExtentRef { id: self.id, length: self.length, code }
@@ -324,14 +334,13 @@ impl Flight {
         }
     }
 
-    /// A lane to somebody who takes over what was meant for `owner`, with all that was sent so
-    /// far on it.
+    /// Opens a lane to a fallback node for `owner`, and replays all pieces sent so far.
     fn substitute(&mut self, owner: NodeId) -> Option<Lane> {
         let early = self.early.as_ref()?;
         let node = self.spare.pop_front()?;
         let lane = Lane::open(&self.context, self.id, node, Some(owner), 0);
         for piece in early {
-            // There is room: no more is kept than a lane holds.
+            // The queue has capacity, because the replay buffer is never larger than a lane.
             lane.queue.try_send(piece.clone()).ok()?;
         }
         Some(lane)
@@ -351,7 +360,7 @@ impl Flight {
         let piece = Piece::Chunk { number, crc, payload: chunk };
         self.send_all(&|_| Some(piece.clone())).await?;
         match &mut self.early {
-            // One place is left for the seal.
+            // One queue slot is reserved for the seal.
             Some(early) if early.len() + 1 < LANE_CHUNKS => early.push(piece),
             early => *early = None,
         }
@@ -364,7 +373,7 @@ impl Flight {
         self.send_fragments(parity).await
     }
 
-    /// Sends each piece to the owner of its fragment.
+    /// Sends each piece to the node that stores its fragment.
     async fn send_fragments(&mut self, pieces: Vec<(u8, Piece)>) -> Result<(), BlobError> {
         let of = move |lane: &Lane| {
             let piece = pieces.iter().find(|(fragment, _)| *fragment == lane.fragment);
@@ -399,8 +408,8 @@ impl Flight {
         self.send_all(&seal).await
     }
 
-    /// Queues for each lane its piece, if there is one; a lane that is broken or stalls is taken over by somebody
-    /// else if it can be, or given up while enough are left.
+    /// Queues each lane's piece, if it has one. A failed or stalled lane is replaced by a fallback
+    /// node if possible. Otherwise it is abandoned, provided that enough lanes remain.
     async fn send_all(
         &mut self,
         piece: &(dyn Fn(&Lane) -> Option<Piece> + Sync),
@@ -437,8 +446,8 @@ impl Flight {
         Ok(())
     }
 
-    /// Waits for room in a lane's queue, and says whether the piece is in it. A node that fell silent is not
-    /// waited for if the `others` are enough.
+    /// Waits for capacity in a lane's queue, and returns whether the piece was queued. Does not
+    /// wait for an unresponsive node if the `others` form a quorum.
     async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
         let clock = &*self.context.coordinator.site().clock;
         let transport = self.context.coordinator.transport();
@@ -460,7 +469,8 @@ impl Flight {
         Ok(self.context.plan_at(self.id.as_bytes(), n, self.plan.level)?.owners)
     }
 
-    /// Waits until enough nodes have sealed; the others go on behind.
+    /// Waits until enough nodes have sealed the extent. The remaining lanes continue in the
+    /// background.
     async fn sealed(mut self) -> Result<Sealed, BlobError> {
         let mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>> =
             std::mem::take(&mut self.lanes).into_iter().map(verdict_of).collect();
@@ -474,9 +484,10 @@ impl Flight {
             };
             let Some((owner, verdict)) = next else { break };
             match verdict {
-                // One that left the partition meanwhile may have handed on all that it had, and not this.
+                // A node that has left the partition may have finished its handoff without this
+                // extent.
                 Ok(()) if !self.owners_now()?.contains(&owner) => {
-                    let reason = format!("{} owns these bytes no more", owner.short());
+                    let reason = format!("{} is no longer a replica of this extent", owner.short());
                     self.errors.push(LaneError::Failed(reason));
                 }
                 Ok(()) => {
@@ -497,8 +508,9 @@ impl Flight {
         Ok(outcome)
     }
 
-    /// Hears what becomes of the last lanes, and notes whose extent is missing then. Their chunks
-    /// are held by the lanes, which are bounded and end by themselves.
+    /// Collects the results of the remaining lanes in the background, and schedules repair for the
+    /// replicas that missed the extent. The lanes own their chunks, are bounded and end on their
+    /// own.
     fn go_on_behind(
         mut self,
         mut verdicts: FuturesUnordered<BoxFuture<'static, Verdict>>,
@@ -526,20 +538,21 @@ impl Flight {
 /// An extent that is durable on enough nodes to be read.
 struct Sealed {
     extent: ExtentRef,
-    /// Whether as many nodes have it as are wanted.
+    /// Whether enough nodes sealed the extent for it to stay in its current form.
     is_complete: bool,
 }
 
-/// An id for an extent, and the owners that it has.
+/// A new extent id and its replicas.
 struct Drawn {
     id: ExtentId,
     plan: ReplicaPlan,
-    /// How many of these seem to be away.
+    /// Number of replicas that appear to be down.
     down: usize,
 }
 
 impl Drawn {
-    /// Draws an id whose `n` owners all seem alive, if there is one.
+    /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
+    /// fewest replicas down.
     fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
         let entropy = &context.coordinator.site().entropy;
         let mut best: Option<Self> = None;
@@ -554,18 +567,18 @@ impl Drawn {
                 break;
             }
         }
-        best.ok_or_else(|| BlobError::Full("no owner was drawn".into()))
+        best.ok_or_else(|| BlobError::Full("no replica set could be selected".into()))
     }
 }
 
-/// What came of the lane that fills an owner's place.
+/// The result of a lane, with the replica that the lane wrote to or substituted for.
 type Verdict = (NodeId, Result<(), LaneError>);
 
-/// What comes of a lane on which everything was sent.
+/// Returns a future for the result of a lane after all its pieces have been queued.
 fn verdict_of(lane: Lane) -> BoxFuture<'static, Verdict> {
     async move {
         let owner = lane.owner();
-        let ended = || Err(LaneError::Failed("its lane ended".into()));
+        let ended = || Err(LaneError::Failed("the transfer ended without a result".into()));
         (owner, lane.verdict.await.unwrap_or_else(|_| ended()))
     }
     .boxed()

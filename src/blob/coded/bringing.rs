@@ -1,4 +1,5 @@
-//! How a node that lacks its fragment of an extent gets one: the one that no other owner has.
+//! Fragment rebuilding. A replica that lacks its fragment of an extent selects a fragment that no
+//! other replica has, and copies or decodes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,23 +25,26 @@ use super::gathering::{Gathering, windows};
 use super::serving::FragmentSource;
 use super::stripes::Stripes;
 
-/// Times that a node takes another fragment because somebody else took the same one meanwhile.
+/// Maximum number of attempts to select a fragment if another node concurrently takes the same one.
 const TRIES: usize = 3;
 
-/// Extents of which owners did not tell which fragment they have: they are asked again, so many at once.
+/// Number of extents rechecked per pass because some replicas did not report their fragment.
 const UNSETTLED_AT_ONCE: usize = 32;
 const UNSETTLED_MAX: usize = 100_000;
 
-/// What is known of the nodes that have fragments of an extent.
+/// The known assignment of an extent's fragments to nodes.
 struct Known<'a> {
     owners: &'a [NodeId],
     held: &'a BTreeMap<NodeId, u8>,
-    /// Owners that did not tell.
+    /// Replicas that did not respond.
     silent: &'a BTreeSet<NodeId>,
 }
 
-/// The fragment that `me` is to have: one that no other owner has. All who lack one choose by the same rule, so that
-/// each takes another: first those of nodes that are no owners any more, last what silent owners probably have.
+/// Selects a fragment for `me` that no other replica has.
+///
+/// All replicas without a fragment apply the same rule, so they select different ones. The
+/// fragments of former replicas come first, and those that unresponsive replicas probably have come
+/// last.
 fn number_for(me: NodeId, known: &Known<'_>, all: Stripes) -> u8 {
     let Known { owners, held, silent } = known;
     let others = owners.iter().filter(|owner| **owner != me);
@@ -60,12 +64,12 @@ fn number_for(me: NodeId, known: &Known<'_>, all: Stripes) -> u8 {
     free.get(rank).or(free.last()).copied().unwrap_or(1)
 }
 
-/// Rebuilds this node's fragments of erasure-coded extents and resolves duplicate fragments.
+/// The component that rebuilds this node's fragments and resolves duplicate fragments.
 #[derive(Clone)]
 pub(in crate::blob) struct FragmentRebuilder {
     context: Arc<BlobContext>,
     fragments: FragmentSource,
-    /// Coded extents of which not all owners told yet which fragment they have.
+    /// Extents for which some replicas have not yet reported their fragment.
     unsettled: Arc<Mutex<BTreeSet<ExtentId>>>,
 }
 
@@ -78,8 +82,8 @@ impl FragmentRebuilder {
         }
     }
 
-    /// The owners of an extent among whom this node is to have a fragment: those of today, or of the plan that gives it
-    /// a seat.
+    /// Returns the replica set in which this node needs a fragment. This is the current set, or the
+    /// target layout's set if only that set includes this node.
     fn owners_with_me(&self, routing: &[u8], n: usize) -> Result<Vec<NodeId>, ReplicationError> {
         let layout = self.context.coordinator.layout()?;
         let partition = layout.partition_of(routing);
@@ -89,19 +93,19 @@ impl FragmentRebuilder {
         Ok(then.filter(|then| then.contains(&self.context.me())).unwrap_or(now))
     }
 
-    /// How many bytes of an extent belong on this node's disk.
+    /// Returns the number of bytes of an extent that this node should store.
     pub(in crate::blob) fn length_here(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
         match (&row.coded, self.context.own_coded(extent)) {
             (None, _) => row.length,
             (Some(coded), Some((record, _))) => {
                 Stripes::new(coded.code, row.length).fragment_length(record.fragment)
             }
-            // Nothing is here that could have this length.
+            // No fragment is stored, so return a length that verification can never match.
             (Some(_), None) => u64::MAX,
         }
     }
 
-    /// Brings a fragment of an extent here, and seals it.
+    /// Copies or decodes a fragment of an extent, and seals it locally.
     pub(in crate::blob) async fn bring_fragment(
         &self,
         placed: &Placed,
@@ -110,7 +114,7 @@ impl FragmentRebuilder {
     ) -> Result<(), BlobError> {
         let extent = placed.extent.id;
         let Some(_arrival) = self.context.arrive(extent) else {
-            let reason = "it is being written here".to_owned();
+            let reason = "the extent is already being written on this node".to_owned();
             return Err(BlobError::Unreadable { extent, reason });
         };
         let owners = self.owners_with_me(&placed.routing, coded.code.fragments())?;
@@ -121,7 +125,7 @@ impl FragmentRebuilder {
                 Some((*node, (*told.as_ref().ok()?)?))
             };
             let held: BTreeMap<NodeId, u8> = told.iter().filter_map(has).collect();
-            // Those that are to be owners are not asked: they lack one, too.
+            // Future replicas are not queried, because they also lack a fragment.
             let is_silent = |owner: &&NodeId| matches!(told.get(owner), Some(Err(_)));
             let silent = owners.iter().filter(is_silent).copied().collect();
             let known = Known { owners: &owners, held: &held, silent: &silent };
@@ -134,7 +138,7 @@ impl FragmentRebuilder {
             if !self.is_held_before(extent, &owners, number).await {
                 break;
             }
-            probe::sometimes("a fragment that is held twice gives way");
+            probe::sometimes("a duplicate fragment is replaced");
         }
         Ok(())
     }
@@ -148,7 +152,7 @@ impl FragmentRebuilder {
     ) -> Result<(), BlobError> {
         let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
         let stopped = |error: crate::store::StoreError| BlobError::Replication(error.into());
-        // Nobody need send what would be refused.
+        // Check for free space first, to avoid transferring data that would be rejected.
         segments.check_headroom(0).map_err(stopped)?;
         let (all, wanted) = (gathering.stripes, BTreeSet::from([fragment]));
         let chunks = all.chunks(fragment);
@@ -166,8 +170,9 @@ impl FragmentRebuilder {
         segments.seal(extent, SHARE, chunks, record.into()).await.map_err(stopped)
     }
 
-    /// Whether an owner that comes before this node has the same fragment; those behind it are told to give way. If not
-    /// all can be asked, they are asked again later.
+    /// Returns whether an earlier replica in `owners` has the same fragment. The query tells later
+    /// replicas with that fragment to switch. If a replica is unreachable, the extent is rechecked
+    /// later.
     async fn is_held_before(&self, extent: ExtentId, owners: &[NodeId], fragment: u8) -> bool {
         let rival = Some(Rival { node: self.context.me(), fragment });
         let (mut is_held, mut has_asked_all) = (false, true);
@@ -193,7 +198,7 @@ impl FragmentRebuilder {
         is_held
     }
 
-    /// Whether `node` comes before this one among the owners of an extent.
+    /// Returns whether `node` precedes this node in the extent's replica set.
     fn is_behind(&self, extent: ExtentId, node: NodeId) -> bool {
         let fragments =
             self.context.own_coded(extent).map_or(0, |(_, coded)| coded.code.fragments());
@@ -202,8 +207,8 @@ impl FragmentRebuilder {
         place(node).zip(place(self.context.me())).is_some_and(|(theirs, mine)| theirs < mine)
     }
 
-    /// Takes another fragment of an extent instead of this node's, which an owner before it has too. The old one stays
-    /// until the new one is sealed.
+    /// Replaces this node's fragment because an earlier replica has the same one. The old fragment
+    /// is retained until the new one is sealed.
     async fn give_way(&self, extent: ExtentId) {
         let routing = Bytes::copy_from_slice(extent.as_bytes());
         let taken = async {
@@ -221,12 +226,13 @@ impl FragmentRebuilder {
             self.bring_fragment(&placed, &row, &coded).await
         };
         if let Err(error) = taken.await {
-            // The next scrub finds it again.
-            tracing::info!(%extent, %error, "a fragment that is held twice stays");
+            // The next scrub detects the duplicate again.
+            tracing::info!(%extent, %error, "failed to replace a duplicate fragment");
         }
     }
 
-    /// Looks whether another owner has the fragment that is here.
+    /// Checks whether another replica has the same fragment as this node, and resolves the
+    /// duplicate.
     pub(in crate::blob) async fn see_to_fragment(&self, extent: ExtentId) {
         let Some((record, coded)) = self.context.own_coded(extent) else { return };
         let owners = self.owners_with_me(extent.as_bytes(), coded.code.fragments());
@@ -238,7 +244,7 @@ impl FragmentRebuilder {
         }
     }
 
-    /// Asks again owners that did not tell which fragment they have.
+    /// Repeats the duplicate check for extents whose replicas did not all respond.
     pub(in crate::blob) async fn settle_fragments(&self) {
         let some: Vec<ExtentId> =
             self.unsettled.lock().iter().take(UNSETTLED_AT_ONCE).copied().collect();
@@ -250,8 +256,9 @@ impl FragmentRebuilder {
         }
     }
 
-    /// Which fragment this node has. If it is a rival's who comes before this node, it gives way; to a rival nothing is
-    /// said of a fragment that is damaged.
+    /// Returns the number of this node's fragment in response to a peer's query. If `rival`
+    /// precedes this node and has the same fragment, this node switches to another one. A suspect
+    /// fragment is not reported to a rival.
     pub(in crate::blob) fn tell_which(&self, extent: ExtentId, rival: Option<Rival>) -> Option<u8> {
         let (record, _) = self.context.own_coded(extent)?;
         if rival.is_some() && self.context.companion.is_doubted(extent) {
@@ -289,7 +296,7 @@ mod tests {
     #[test]
     fn a_newcomer_takes_the_fragment_of_the_one_that_leaves() {
         let all = Stripes::new("4+2".parse().unwrap(), 1 << 20);
-        // The third owner has left; its fragment was not that of its place.
+        // The third replica has left, and its fragment number did not match its position.
         let owners = [1, 2, 9, 4, 5, 6].map(node);
         let held = [(1, 3), (2, 2), (3, 1), (4, 4), (5, 5), (6, 6)];
         let held = held.map(|(owner, fragment)| (node(owner), fragment)).into();
@@ -301,7 +308,7 @@ mod tests {
     #[test]
     fn what_an_owner_that_is_away_may_have_is_taken_last() {
         let all = Stripes::new("4+2".parse().unwrap(), 1 << 20);
-        // The second owner is away; the third has just got the place of node 8, which has fragment 2.
+        // The second replica is down. The third has just replaced node 8, which has fragment 2.
         let owners = [1, 2, 9, 4, 5, 6].map(node);
         let held = [(1, 1), (8, 2), (4, 4), (5, 5), (6, 6)];
         let held = held.map(|(owner, fragment)| (node(owner), fragment)).into();
@@ -323,7 +330,7 @@ mod tests {
             let all = Stripes::new(code, 1 << 20);
             let count = data + parity;
             let owners: Vec<NodeId> = (1..=count).map(node).collect();
-            // Anybody may have any fragment.
+            // Any replica may have any fragment.
             let mut numbers: Vec<u8> = (1..=count).collect();
             numbers.sort_by_key(|number| order.rotate_left(u32::from(*number) * 7) ^ u64::from(*number));
             let has = |(at, _): &(usize, _)| lacking >> at & 1 == 0;

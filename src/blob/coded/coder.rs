@@ -1,8 +1,9 @@
-//! Reed-Solomon codes over chunks: only this file and `kernel.rs` know the crate that computes them.
+//! Reed-Solomon encoding and decoding of chunks. Only this file and `kernel.rs` depend on the
+//! Reed-Solomon crate.
 //!
-//! Which parity belongs to which data is a stored format: the field is GF(2^8) with the polynomial 0x11d, the matrix
-//! Vandermonde's, made systematic (Plank and Ding, "Note: Correction to the 1997 Tutorial on Reed-Solomon Coding").
-//! The vectors in the tests below pin both.
+//! The parity computation is part of the stored format. The field is GF(2^8) with the polynomial
+//! 0x11d, and the matrix is a Vandermonde matrix made systematic (Plank and Ding, "Note: Correction
+//! to the 1997 Tutorial on Reed-Solomon Coding"). The test vectors below pin both.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -15,12 +16,12 @@ use crate::types::Code;
 
 use super::kernel::Kernel;
 
-/// Each has its matrices, which take longer to compute than a stripe.
+/// The cached coder for each code. Computing a coder's matrices takes longer than coding a stripe.
 static CODERS: LazyLock<Mutex<BTreeMap<Code, Arc<Kernel>>>> = LazyLock::new(Mutex::default);
 
-/// Chunks that cannot be coded.
+/// An encoding or decoding failure.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("chunks cannot be coded {code}: {reason}")]
+#[error("cannot apply erasure code {code}: {reason}")]
 pub(super) struct Uncodable {
     code: Code,
     reason: String,
@@ -41,7 +42,7 @@ fn uncodable(code: Code, reason: &dyn std::fmt::Display) -> Uncodable {
     Uncodable { code, reason: reason.to_string() }
 }
 
-/// As many bytes as `length`, with zeros behind the chunk's own.
+/// Returns `chunk` padded with zeros to `length` bytes.
 fn padded(chunk: &[u8], length: usize) -> Vec<u8> {
     let mut whole = Vec::with_capacity(length);
     whole.extend_from_slice(chunk);
@@ -49,14 +50,17 @@ fn padded(chunk: &[u8], length: usize) -> Vec<u8> {
     whole
 }
 
-/// The parity of a stripe, in the order of its fragments, each as long as the longest chunk of `data`. Chunks that are
-/// short or missing at the end count as if zeros followed.
+/// Computes the parity chunks of a stripe in fragment order. Each is as long as the longest chunk
+/// of `data`. Short or missing chunks at the end are treated as zero-padded.
 pub(super) fn parity_of(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Uncodable> {
     let length = data.iter().map(Bytes::len).max().unwrap_or_default();
     if length == 0 || data.len() > code.data() {
-        return Err(uncodable(code, &format!("{} chunks of {length} bytes", data.len())));
+        return Err(uncodable(
+            code,
+            &format!("invalid stripe (chunks: {}, chunk length: {length})", data.len()),
+        ));
     }
-    // `encode_sep` writes all of them over.
+    // `encode_sep` overwrites every byte of these buffers.
     let mut parity: Vec<Scratch> = (0..code.parity()).map(|_| Scratch::new(length)).collect();
     let is_full = data.len() == code.data() && data.iter().all(|chunk| chunk.len() == length);
     let encoded = if is_full {
@@ -71,8 +75,9 @@ pub(super) fn parity_of(code: Code, data: &[Bytes]) -> Result<Vec<Bytes>, Uncoda
     Ok(parity.into_iter().map(Bytes::from).collect())
 }
 
-/// All chunks of a stripe, data first: `lengths` says how long each is, and `chunks` has any [`Code::data`] of them,
-/// counting those of no length.
+/// Reconstructs all chunks of a stripe, with the data chunks first. `lengths` gives the length of
+/// each chunk. `chunks` must contain at least [`Code::data`] of them, where zero-length chunks
+/// count as present.
 pub(super) fn rebuilt(
     code: Code,
     chunks: &[Option<Bytes>],
@@ -80,7 +85,10 @@ pub(super) fn rebuilt(
 ) -> Result<Vec<Bytes>, Uncodable> {
     let length = lengths.iter().copied().max().unwrap_or_default();
     if chunks.len() != code.fragments() || lengths.len() != chunks.len() || length == 0 {
-        return Err(uncodable(code, &format!("{} chunks of {length} bytes", chunks.len())));
+        return Err(uncodable(
+            code,
+            &format!("invalid stripe (chunks: {}, chunk length: {length})", chunks.len()),
+        ));
     }
     let known = |(chunk, own): (&Option<Bytes>, &usize)| match chunk {
         Some(chunk) => Some(padded(chunk, length)),
@@ -109,7 +117,7 @@ mod tests {
         Code::new(data, parity).unwrap()
     }
 
-    /// Bytes that are easy to compute again: of chunk i byte j is 31 i + 7 j + 1, modulo 256.
+    /// Returns a reproducible test chunk: byte j of chunk i is (31 i + 7 j + 1) mod 256.
     fn chunk(number: usize, length: usize) -> Bytes {
         (0..length).map(|at| u8::try_from((31 * number + 7 * at + 1) % 256).unwrap()).collect()
     }
@@ -135,7 +143,7 @@ mod tests {
     const PARITY_16_4: [&str; 4] =
         ["cfcaea2479f0f130", "fe52cbd858971d84", "bf0ba81954106955", "8fb9899c751c22b0"];
 
-    /// Multiplication in the field, by its definition.
+    /// Multiplies two field elements from first principles.
     fn product(mut one: u8, mut other: u8) -> u8 {
         let mut sum = 0;
         while other > 0 {
@@ -146,7 +154,7 @@ mod tests {
         sum
     }
 
-    /// The matrix is told by stripes of one 1 among zeros, and parity is linear in it.
+    /// Encoding unit vectors reveals the matrix, and parity must be linear in that matrix.
     #[test]
     fn parity_is_a_product_with_a_matrix_over_the_field() {
         let code = code(4, 2);
@@ -181,7 +189,8 @@ mod tests {
         ) {
             let code = code(data, parity);
             let present = present.min(code.data());
-            // The last stripe: some chunks are missing, the last that is there may be short.
+            // This models the last stripe, in which trailing chunks are missing and the last
+            // present chunk may be short.
             let length = |number: usize| if number + 1 < present || present == 1 { 40 } else { last };
             let chunks: Vec<Bytes> = (0..present).map(|it| chunk(it, length(it))).collect();
             let longest = chunks[0].len();

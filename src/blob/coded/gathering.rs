@@ -1,7 +1,9 @@
-//! Chunks of coded extents, from whoever has them: as they are if their owners are there, else decoded from others.
+//! The read path for erasure-coded extents. Chunks are read directly if their nodes are available,
+//! and are otherwise decoded from other fragments.
 //!
-//! Readers, and nodes that lack a fragment, ask for the same thing: some fragments of a few stripes. Those that have them
-//! are asked first. As soon as one of them fails, or is slow, others are asked too, until there are as many as data has.
+//! Client reads and fragment rebuilds make the same kind of request: some fragments of a few
+//! stripes. The nodes that store those fragments are queried first. As soon as one of them fails or
+//! is slow, further nodes are queried until k fragments are available.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -28,29 +30,30 @@ use super::coder::rebuilt;
 use super::serving::{Checked, FragmentSource, Sent, Unsent};
 use super::stripes::Stripes;
 
-/// Chunks of data that are asked for together: those of one node in one request.
+/// Number of data chunks requested together. Each node receives one request for its chunks in the
+/// window.
 const WINDOW_CHUNKS: usize = 8;
 
-/// Windows on their way at once.
+/// Maximum number of windows in flight.
 const WINDOWS: usize = 2;
 
-/// A node that has not answered for so long is slow: others are asked too.
+/// How long to wait for a response before further nodes are also queried.
 const SLOW: Duration = Duration::from_millis(300);
 
-/// Times that all nodes are asked before a read gives up.
+/// Number of times that every node is tried before a read fails.
 const ROUNDS: usize = 2;
 
-/// A node that may have a fragment.
+/// A node that may store a fragment.
 #[derive(Clone, Copy, Debug)]
 struct Source {
     node: NodeId,
-    /// The fragment that it has: guessed by its place until it told.
+    /// The node's fragment number, which is guessed from its position until it responds.
     fragment: Option<u8>,
-    /// It failed, or was slow: it is asked last.
+    /// Whether the node failed or was slow. Such nodes are queried last.
     is_poor: bool,
 }
 
-/// Some fragments of a few stripes, on their way here.
+/// The fragments received so far for a range of stripes.
 #[derive(Clone)]
 struct Window {
     stripes: Range<u32>,
@@ -58,17 +61,18 @@ struct Window {
     checksums: Vec<Crc32c>,
 }
 
-/// An extent whose fragments are asked for.
+/// A reader for the fragments of one extent.
 pub(super) struct Gathering {
     fragments: FragmentSource,
-    /// All nodes that may have a fragment.
+    /// All nodes that may store a fragment.
     keepers: Vec<NodeId>,
     extent: ExtentRef,
     pub(super) stripes: Stripes,
     sources: Mutex<Vec<Source>>,
 }
 
-/// Delivers a part of a coded extent; false if the sink takes no more.
+/// Sends a range of an erasure-coded extent to `sink`. Returns false if the sink stops accepting
+/// chunks.
 pub(in crate::blob) async fn deliver_coded(
     fragments: FragmentSource,
     placed: &Placed,
@@ -84,7 +88,7 @@ pub(in crate::blob) async fn deliver_coded(
             let end = window_end(code, unasked.start).min(unasked.end);
             let room = sink.room(if ahead.is_empty() { end - unasked.start } else { 0 }).await;
             let until = progress.chunks().start.saturating_add(room).min(end);
-            // Part of a window is asked for only if the client would have nothing else.
+            // A partial window is requested only if no other window is in flight.
             if until < end && !ahead.is_empty() {
                 break;
             }
@@ -92,7 +96,7 @@ pub(in crate::blob) async fn deliver_coded(
             unasked.start = until;
         }
         let Some((data, _task)) = ahead.pop_front() else { return Ok(true) };
-        let stopping = || gathering.unreadable("the node stops".to_owned());
+        let stopping = || gathering.unreadable("the node is shutting down".to_owned());
         for chunk in data.await.map_err(|_| stopping())?? {
             let passed = progress.pass(chunk, sink).await;
             if !passed.map_err(|reason| gathering.unreadable(reason))? {
@@ -102,18 +106,18 @@ pub(in crate::blob) async fn deliver_coded(
     }
 }
 
-/// Stripes that are asked for together.
+/// Returns the number of stripes in a window.
 fn window_stripes(code: Code) -> u32 {
     u32::try_from(WINDOW_CHUNKS / code.data()).unwrap_or(1).max(1)
 }
 
-/// The first chunk behind the window that `chunk` lies in.
+/// Returns the first chunk after the window that contains `chunk`.
 fn window_end(code: Code, chunk: u32) -> u32 {
     let chunks = window_stripes(code) * u32::try_from(code.data()).unwrap_or(1);
     (chunk / chunks + 1).saturating_mul(chunks)
 }
 
-/// These stripes, as many at once as are asked for together.
+/// Splits `stripes` into windows.
 pub(super) fn windows(code: Code, stripes: Range<u32>) -> Vec<Range<u32>> {
     let step = window_stripes(code);
     let begin = (stripes.start..stripes.end).step_by(step as usize);
@@ -145,20 +149,20 @@ impl Gathering {
         })
     }
 
-    /// Begins to fetch what [`Gathering::data`] returns. It is read whatever the client does: what waits in streams is in
-    /// the way of all other transfers.
+    /// Spawns a task that runs [`Gathering::data`]. The task reads regardless of the client's
+    /// progress, because unread data in a stream would block other transfers.
     fn begin_window(
         self: &Arc<Self>,
         chunks: Range<u32>,
     ) -> (oneshot::Receiver<Result<Vec<Checked>, BlobError>>, TaskHandle) {
         let (tell, told) = oneshot::channel();
         let gathering = Arc::clone(self);
-        // The reader may be gone; then nobody wants it.
+        // The send fails only if the read was cancelled.
         let work = async move { drop(tell.send(gathering.data(chunks).await)) };
         (told, self.fragments.context.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()))
     }
 
-    /// These chunks of data, in order.
+    /// Reads a range of data chunks, in order.
     async fn data(&self, chunks: Range<u32>) -> Result<Vec<Checked>, BlobError> {
         let stripes = self.stripes.around(&chunks);
         let places: Vec<(u32, u8)> = chunks.map(|chunk| self.stripes.place(chunk)).collect();
@@ -171,7 +175,7 @@ impl Gathering {
         found.ok_or_else(|| self.unreadable("a chunk is missing".to_owned()))
     }
 
-    /// The chunks of the `wanted` fragments in some stripes.
+    /// Reads the chunks of the `wanted` fragments for a range of stripes.
     pub(super) async fn fetch(
         &self,
         stripes: Range<u32>,
@@ -181,7 +185,8 @@ impl Gathering {
         if together.is_ok() || stripes.len() < 2 {
             return together;
         }
-        // A node whose chunk of one stripe is damaged may have that of the next.
+        // Retry stripe by stripe, because a node with a corrupt chunk in one stripe may have an
+        // intact chunk in the next.
         let mut fragments: BTreeMap<u8, Vec<Checked>> = BTreeMap::new();
         for stripe in stripes {
             let found = self.fetch_together(stripe..stripe.saturating_add(1), wanted).await?;
@@ -210,11 +215,12 @@ impl Gathering {
             }
             if window.fragments.len() >= self.stripes.code.data() {
                 let decoded = self.decode(window.clone(), wanted).await;
-                // All data was compared with the seals' checksums, so it is the parity that is not what it should be.
+                // All data chunks were checked against the checksums in the seals, so a decoding
+                // mismatch must come from a bad parity fragment.
                 if decoded.is_ok() || !window.leave_parity_out(self.stripes) {
                     return decoded;
                 }
-                answers.reasons.push("what was rebuilt fails its check".to_owned());
+                answers.reasons.push("checksum mismatch in decoded data".to_owned());
             }
             while !self.is_enough(&window, &awaited, wanted)
                 && let Some(source) = left.pop_front()
@@ -242,7 +248,8 @@ impl Gathering {
                     }
                 }
                 Some(None) => {}
-                // Others are asked as if these had failed; whoever comes first is taken.
+                // Query further nodes as if the pending ones had failed, and use whichever
+                // responses arrive first.
                 None => {
                     let mut sources = self.sources.lock();
                     let is_slow = |node| awaited.iter().any(|source| source.node == node);
@@ -254,8 +261,8 @@ impl Gathering {
         }
     }
 
-    /// Who is asked, in order: those that should have what is wanted, then the others, nearest first, then those that
-    /// were no good.
+    /// Returns the sources in query order: first those that should have a wanted fragment, then the
+    /// others (nearest first), and finally those that failed or were slow.
     fn in_order(&self, wanted: &BTreeSet<u8>) -> VecDeque<Source> {
         let mut sources = self.sources.lock().clone();
         let (peers, me) = (self.fragments.context.coordinator.peers(), self.fragments.context.me());
@@ -268,7 +275,8 @@ impl Gathering {
         sources.into()
     }
 
-    /// Whether what is here and what is awaited brings what is wanted.
+    /// Returns whether the received and pending fragments suffice to produce the `wanted`
+    /// fragments.
     fn is_enough(&self, window: &Window, awaited: &[Source], wanted: &BTreeSet<u8>) -> bool {
         let coming = awaited.iter().filter_map(|source| source.fragment);
         let all: BTreeSet<u8> = coming.chain(window.fragments.keys().copied()).collect();
@@ -276,7 +284,7 @@ impl Gathering {
         wanted.is_subset(&all) || all.len() + unknown >= self.stripes.code.data()
     }
 
-    /// Remembers what a node has, for the next stripes.
+    /// Updates a source from its response, for use in later windows.
     fn note(&self, node: NodeId, sent: &Result<Sent, Unsent>) {
         let mut sources = self.sources.lock();
         let Some(source) = sources.iter_mut().find(|source| source.node == node) else { return };
@@ -287,22 +295,22 @@ impl Gathering {
         }
     }
 
-    /// Rebuilds what is wanted of a window that has as many fragments as data has.
+    /// Decodes the `wanted` fragments from a window that has at least k fragments.
     async fn decode(
         &self,
         window: Window,
         wanted: &BTreeSet<u8>,
     ) -> Result<BTreeMap<u8, Vec<Checked>>, BlobError> {
-        probe::sometimes("a fragment is rebuilt from others");
+        probe::sometimes("a fragment is decoded from other fragments");
         let (stripes, wanted) = (self.stripes, wanted.clone());
         let decode = move || window.decoded(stripes, &wanted);
         let tasks = &self.fragments.context.coordinator.site().tasks;
         let decoded = blocking(tasks, decode).await;
-        let decoded = decoded.unwrap_or_else(|| Err("the node stops".to_owned()));
+        let decoded = decoded.unwrap_or_else(|| Err("the node is shutting down".to_owned()));
         decoded.map_err(|reason| self.unreadable(reason))
     }
 
-    /// Which fragment each node has that may have one; an error for those that did not tell.
+    /// Queries every source for its fragment number. A node that does not respond maps to an error.
     pub(super) async fn holders(&self) -> BTreeMap<NodeId, Result<Option<u8>, String>> {
         let nodes: Vec<NodeId> = self.sources.lock().iter().map(|source| source.node).collect();
         let asked = nodes.into_iter().map(|node| async move {
@@ -319,7 +327,8 @@ impl Gathering {
         told
     }
 
-    /// Why chunks cannot be had: nobody has enough, if all nodes said what they have.
+    /// Builds the error for a failed read. It is `Nowhere` if every candidate node gave a definite
+    /// response, and `Unreadable` otherwise.
     fn failed(&self, answers: &Answers) -> BlobError {
         let reason = answers.reasons.join("; ");
         match self.keepers.iter().all(|node| answers.told.contains(node)) {
@@ -333,11 +342,12 @@ impl Gathering {
     }
 }
 
-/// What nodes answered that were asked for chunks.
+/// The responses of the nodes that were queried for chunks.
 #[derive(Default)]
 struct Answers {
     reasons: Vec<String>,
-    /// Those that said what they have, be it nothing, or damaged.
+    /// Nodes that gave a definite response, including a report that the fragment is absent or
+    /// corrupt.
     told: BTreeSet<NodeId>,
 }
 
@@ -345,8 +355,8 @@ impl Answers {
     fn note(&mut self, node: NodeId, sent: &Result<Sent, Unsent>) {
         let reason = match sent {
             Ok(_) => None,
-            Err(Unsent::Absent) => Some("not there"),
-            Err(Unsent::Damaged) => Some("damaged there"),
+            Err(Unsent::Absent) => Some("fragment not found"),
+            Err(Unsent::Damaged) => Some("corrupt chunk"),
             Err(Unsent::Failed(why)) => {
                 self.reasons.push(format!("{}: {why}", node.short()));
                 return;
@@ -358,14 +368,15 @@ impl Answers {
 }
 
 impl Window {
-    /// These stripes, with the fragments that have no chunk in any of them.
+    /// Creates a window for `stripes`. Fragments that have no chunk in these stripes count as
+    /// already received.
     fn new(all: Stripes, stripes: Range<u32>) -> Self {
         let is_empty = |fragment: &u8| all.chunks(*fragment) <= stripes.start;
         let empty = all.fragments().filter(is_empty).map(|fragment| (fragment, Vec::new()));
         Self { fragments: empty.collect(), stripes, checksums: Vec::new() }
     }
 
-    /// Takes in what a node sent, if it is all of it.
+    /// Adds a node's response if it is complete and matches the checksums in the seal.
     fn add(&mut self, all: Stripes, sent: Sent) {
         let end = all.chunks(sent.fragment).min(self.stripes.end);
         let lengths = (self.stripes.start..end).map(|at| all.chunk_length(at, sent.fragment));
@@ -380,7 +391,7 @@ impl Window {
         }
     }
 
-    /// Leaves a fragment of parity out; false if there is none.
+    /// Removes one parity fragment. Returns false if the window has none.
     fn leave_parity_out(&mut self, all: Stripes) -> bool {
         let parity = self.fragments.keys().copied().find(|it| all.chunk(0, *it).is_none());
         parity.is_some_and(|parity| self.fragments.remove(&parity).is_some())
@@ -402,10 +413,10 @@ impl Window {
             for (fragment, chunk) in all.fragments().zip(whole) {
                 let crc = Crc32c::of(&chunk);
                 let at = all.chunk(0, fragment).map(|at| first + at as usize);
-                // Parity is right if all data is.
+                // The parity is correct if all data chunks are correct.
                 let is_right = at.is_none_or(|at| self.checksums.get(at) == Some(&crc));
                 if !is_right && !chunk.is_empty() {
-                    return Err(format!("what was rebuilt of stripe {stripe} fails its check"));
+                    return Err(format!("checksum mismatch in decoded stripe {stripe}"));
                 }
                 if wanted.contains(&fragment) && !chunk.is_empty() {
                     decoded.entry(fragment).or_default().push((crc, chunk));

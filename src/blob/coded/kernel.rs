@@ -53,7 +53,7 @@ pub(super) enum Kernel {
 }
 
 impl Kernel {
-    /// The fastest implementation that this CPU can run.
+    /// Creates the fastest implementation that this CPU can run.
     pub(super) fn new(code: Code) -> Result<Self, Error> {
         let (data, parity) = (code.data(), code.parity());
         if can_run_simd_code() {
@@ -61,8 +61,9 @@ impl Kernel {
         }
         tracing::warn!(
             %code,
-            "selected slow erasure coding, because this CPU cannot run the binary's SIMD code; a \
-             binary compiled with RUST_REED_SOLOMON_ERASURE_ARCH=nehalem needs only SSE4.2 for it"
+            "selected the slow portable erasure coder because this CPU cannot run the binary's \
+             SIMD code; rebuild with RUST_REED_SOLOMON_ERASURE_ARCH=nehalem to require only \
+             SSE4.2"
         );
         ReedSolomon::new(data, parity).map(Self::Portable)
     }

@@ -1,29 +1,37 @@
-//! Bytes kept as fragments instead of copies: with a [`Code`](crate::types::Code) `k+m` an extent has k fragments of
-//! data and m of parity, each on another of its owners, and any k of them bring all bytes back.
+//! Erasure coding of extents. With a [`Code`](crate::types::Code) `k+m`, an extent has k data
+//! fragments and m parity fragments, each on a different node. Any k fragments can reconstruct the
+//! extent.
 //!
-//! Data chunk j lies whole in fragment 1 + (j mod k), so that a small range asks one node, and nothing is decoded while
-//! the owners of the data are there. What has fewer chunks than fragments of data is kept as copies.
+//! Data chunk j is stored unchanged in fragment 1 + (j mod k). A small range read therefore
+//! contacts one node, and no decoding is needed while the nodes with the data fragments are up. An
+//! extent with fewer than k chunks is replicated instead.
 //!
 //! # Invariants
-//! 1. A coded extent counts as written when all owners but one have synced their fragments and seals, and with one
-//!    fragment of parity when all have ([`needed_for`]). So one owner that is away stops nobody, and what was
-//!    acknowledged bears m - 1 losses at once, and m as soon as the last owner has its fragment. Where one zone
-//!    holds m fragments, an extent that lacks a fragment is stored as replicas instead ([`wanted_for`]).
-//! 2. A node keeps at most one fragment of an extent. Which one, only its own disk says: no layout remembers it, so
-//!    owners may change their places. Others guess it by the owner's place, and hear it with each answer.
-//! 3. Only chunks that match their checksum enter a decoder. Every seal has the checksums of all data chunks, and what
-//!    was decoded is served, or stored, only if it matches these.
+//! 1. An erasure-coded extent counts as written when all nodes but one have synced their fragments
+//!    and seals, or all nodes if m = 1 ([`needed_for`]). With m > 1, one unavailable node therefore
+//!    does not block writes. An acknowledged extent tolerates m - 1 losses immediately, and m
+//!    losses once the last node has its fragment. If one zone holds m fragments, an extent that
+//!    lacks a fragment is stored as replicas instead ([`wanted_for`]).
+//! 2. A node stores at most one fragment of an extent, and only its own disk records the fragment
+//!    number. The layout does not, so replicas may change positions. Other nodes guess the number
+//!    from the replica's position, and learn the actual number from each response.
+//! 3. Only chunks that match their checksum enter a decoder. Every seal contains the checksums of
+//!    all data chunks, and decoded data is served or stored only if it matches them.
 //!
-//! # What can go wrong, and what answers it
-//! - *More owners are away than a put can do without.* Other ids are drawn, as for copies; if no set of owners is whole
-//!   enough, these bytes are kept as copies.
-//! - *An owner of data is away, or slow, or its chunk is damaged.* Others are asked, and what is missing is decoded.
-//! - *A newcomer has no fragment.* It takes the one that no owner has: from the node that leaves if that is there, else
-//!   decoded from k others ([`bringing`]).
-//! - *A writer died before k fragments were sealed.* Nothing can be decoded, and no head names the extent. A node that
-//!   leaves waits only until an owner has its fragment, and the collector frees them all.
-//! - *Two newcomers choose at once.* Each takes the one of its own place, or of its rank among those that have none. If
-//!   both have the same one all the same, the later in the list gives way.
+//! # Failure handling
+//! - *Too many replicas are down for a PUT.* The writer generates other extent ids, as it does for
+//!   replicated extents. If no replica set has enough live nodes, the extent is replicated.
+//! - *The node with a data fragment is down or slow, or its chunk is corrupt.* The reader requests
+//!   other fragments and decodes the missing chunks.
+//! - *A joining replica has no fragment.* It takes the fragment that no other replica has. It
+//!   copies that fragment from the leaving node if that node is up, and otherwise decodes it from k
+//!   others ([`FragmentRebuilder`]).
+//! - *A writer crashed before k fragments were sealed.* The extent cannot be decoded, and no object
+//!   record refers to it. A leaving node waits only until some replica has its fragment, and
+//!   garbage collection frees all fragments.
+//! - *Two joining replicas choose at the same time.* Each takes the fragment for its own position,
+//!   or for its rank among the replicas without a fragment. If they still choose the same one, the
+//!   replica that is later in the list switches.
 
 mod bringing;
 mod coder;

@@ -1,4 +1,5 @@
-//! What this node has of a coded extent, for itself and for its peers.
+//! Fragment transfer. This module reads a fragment from the local disks or from a peer, and serves
+//! the local fragment to peers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,27 +18,27 @@ use crate::types::{ExtentId, NodeId};
 
 use super::stripes::Stripes;
 
-/// The most stripes that are asked for at once.
+/// Maximum number of stripes served per request.
 const STRIPES_MAX: u32 = 64;
 
 /// A chunk that matches its checksum.
 pub(super) type Checked = (Crc32c, Bytes);
 
-/// What a node sent of some stripes: which fragment it has, and the chunks of it.
+/// One node's fragment number and its chunks for a range of stripes.
 pub(super) struct Sent {
     pub(super) fragment: u8,
-    /// The checksums of all chunks of data in these stripes.
+    /// The checksums of all data chunks in these stripes.
     pub(super) checksums: Vec<Crc32c>,
     pub(super) chunks: Vec<Checked>,
 }
 
-/// Why a node sent nothing.
+/// The reason why a node returned no chunks.
 pub(super) enum Unsent {
-    /// It has no fragment.
+    /// The node has no fragment.
     Absent,
-    /// A chunk of it is damaged there.
+    /// A chunk of the node's fragment is corrupt.
     Damaged,
-    /// It may have one.
+    /// The request failed, and the node may still have a fragment.
     Failed(String),
 }
 
@@ -47,7 +48,7 @@ impl From<String> for Unsent {
     }
 }
 
-/// Reads the chunks of a fragment from the local disks or from a peer.
+/// The component that reads the chunks of a fragment from the local disks or from a peer.
 #[derive(Clone)]
 pub(in crate::blob) struct FragmentSource {
     pub(super) context: Arc<BlobContext>,
@@ -59,7 +60,7 @@ impl FragmentSource {
         Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
-    /// What this node has of some stripes.
+    /// Reads this node's fragment for a range of stripes.
     pub(super) async fn own_fragment(
         &self,
         extent: ExtentId,
@@ -101,7 +102,7 @@ impl FragmentSource {
         }
     }
 
-    /// Sends a peer what this node has of some stripes.
+    /// Sends this node's fragment for a range of stripes to a peer.
     pub(in crate::blob) async fn serve_fragment(
         &self,
         extent: ExtentId,
@@ -130,7 +131,7 @@ impl FragmentSource {
         stream.sender.finish().await.map_err(|error| failed(&error))
     }
 
-    /// The chunks that a node has of some stripes.
+    /// Reads the fragment on `node` for a range of stripes.
     pub(super) async fn fragment_of(
         &self,
         node: NodeId,
@@ -152,10 +153,11 @@ impl FragmentSource {
         let mut next = async || {
             let deadline = deadline_in(clock, STALL_MAX);
             let piece = timeout_at(clock, deadline, stream.receiver.next()).await;
-            let piece = piece.ok_or_else(|| "no bytes in time".to_owned())?;
+            let piece = piece.ok_or_else(|| "timed out waiting for data".to_owned())?;
             piece.map_err(|error| error.to_string())
         };
-        let header = next().await?.ok_or_else(|| "no answer".to_owned())?;
+        let header =
+            next().await?.ok_or_else(|| "the stream ended without a response".to_owned())?;
         if PieceHeader::decode(&header) == Some(PieceHeader::Damaged) {
             return Err(Unsent::Damaged);
         }
@@ -167,11 +169,11 @@ impl FragmentSource {
         let mut chunks = Vec::new();
         while let Some(header) = next().await? {
             let Some(PieceHeader::Chunk { crc, .. }) = PieceHeader::decode(&header) else {
-                return Err("a chunk is damaged there".to_owned().into());
+                return Err("corrupt chunk".to_owned().into());
             };
-            let chunk = next().await?.ok_or_else(|| "a piece is missing".to_owned())?;
+            let chunk = next().await?.ok_or_else(|| "a chunk payload is missing".to_owned())?;
             if !crc.matches(&chunk) || chunks.len() >= stripes.len() {
-                return Err("a chunk does not match its checksum".to_owned().into());
+                return Err("chunk checksum mismatch".to_owned().into());
             }
             chunks.push((crc, chunk));
         }

@@ -1,15 +1,16 @@
-//! Which chunk of a coded extent lies where. Pure.
+//! Stripe geometry (pure). It maps the chunks of an erasure-coded extent to stripes and fragments.
 //!
-//! A stripe has as many chunks as there are fragments of data, one after the other, and the chunks of their parity. Each
-//! fragment has one chunk of each stripe, numbered like the stripe. The last stripe may be short: what it lacks counts as
-//! zeros and is stored nowhere.
+//! A stripe consists of k consecutive data chunks and their parity chunks. Each fragment holds one
+//! chunk of each stripe, and that chunk has the stripe's number. The last stripe may be short. Its
+//! missing bytes are treated as zeros and are not stored.
 
 use std::ops::Range;
 
 use crate::blob::extent::{CHUNK_BYTES, chunks_of};
 use crate::types::Code;
 
-/// The fragments of an extent of that length. They are numbered from 1, data first; 0 means a whole copy.
+/// The stripe geometry of an extent. Fragments are numbered from 1, with the data fragments first.
+/// Number 0 denotes a full replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::blob) struct Stripes {
     pub(super) code: Code,
@@ -25,50 +26,52 @@ impl Stripes {
         u32::try_from(self.code.data()).unwrap_or(u32::MAX)
     }
 
-    /// How many stripes there are.
+    /// Returns the number of stripes.
     pub(super) fn count(self) -> u32 {
         chunks_of(self.length).div_ceil(self.data())
     }
 
-    /// The stripes that these chunks lie in.
+    /// Returns the stripes that contain `chunks`.
     pub(super) fn around(self, chunks: &Range<u32>) -> Range<u32> {
         chunks.start / self.data()..chunks.end.div_ceil(self.data())
     }
 
-    /// Where a chunk of data lies: its stripe, and the number of its fragment.
+    /// Returns the stripe and fragment number of a data chunk.
     pub(super) fn place(self, chunk: u32) -> (u32, u8) {
         let fragment = u8::try_from(chunk % self.data()).unwrap_or(u8::MAX).saturating_add(1);
         (chunk / self.data(), fragment)
     }
 
-    /// The chunk of data that a fragment has in a stripe, whether there is one or not; `None` for parity.
+    /// Returns the number of the data chunk at this stripe and fragment, which may be past the end
+    /// of the extent. Returns `None` for a parity fragment.
     pub(super) fn chunk(self, stripe: u32, fragment: u8) -> Option<u32> {
         let index = u32::from(fragment).checked_sub(1).filter(|index| *index < self.data())?;
         stripe.checked_mul(self.data())?.checked_add(index)
     }
 
-    /// How long a chunk of a stripe is; zero if it has none in that fragment.
+    /// Returns the length in bytes of a fragment's chunk in a stripe, or 0 if there is no such
+    /// chunk.
     pub(super) fn chunk_length(self, stripe: u32, fragment: u8) -> usize {
-        // Parity is as long as the stripe's first chunk, of which none is longer.
+        // A parity chunk is as long as the stripe's first chunk, which is the longest.
         let chunk =
             self.chunk(stripe, fragment).or_else(|| self.chunk(stripe, 1)).unwrap_or(u32::MAX);
         let left = self.length.saturating_sub(u64::from(chunk) * CHUNK_BYTES as u64);
         usize::try_from(left).unwrap_or(usize::MAX).min(CHUNK_BYTES)
     }
 
-    /// How many chunks a fragment has.
+    /// Returns the number of chunks in a fragment.
     pub(in crate::blob) fn chunks(self, fragment: u8) -> u32 {
         let count = self.count();
         let is_last_there = count > 0 && self.chunk_length(count - 1, fragment) > 0;
         if is_last_there { count } else { count.saturating_sub(1) }
     }
 
-    /// How many bytes a fragment has.
+    /// Returns the length of a fragment in bytes.
     pub(in crate::blob) fn fragment_length(self, fragment: u8) -> u64 {
         (0..self.chunks(fragment)).map(|stripe| self.chunk_length(stripe, fragment) as u64).sum()
     }
 
-    /// The numbers of all fragments.
+    /// Returns all fragment numbers.
     pub(in crate::blob) fn fragments(self) -> impl Iterator<Item = u8> {
         1..=u8::try_from(self.code.fragments()).unwrap_or(u8::MAX)
     }
@@ -87,7 +90,7 @@ mod tests {
 
     #[test]
     fn chunks_go_round_among_the_fragments_of_data() {
-        // Two stripes: four chunks, and one of 5 bytes.
+        // The first stripe has four chunks, and the second has one chunk of 5 bytes.
         let stripes = Stripes::new("4+2".parse().unwrap(), 4 * CHUNK + 5);
 
         assert_eq!(stripes.count(), 2);

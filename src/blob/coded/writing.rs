@@ -1,4 +1,4 @@
-//! Cutting bytes into fragments on their way to the owners.
+//! The write path for erasure-coded extents: the stripe encoder and the write quorums.
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::types::Code;
 
 use super::coder::parity_of;
 
-/// How many owners must have synced their fragments before a write is acknowledged.
+/// Returns the number of fragments that must be synced before a write is acknowledged.
 pub(crate) fn needed_for(code: Code, level: Level) -> usize {
     match (code.parity(), level) {
         (1, _) | (_, Level::All) => code.fragments(),
@@ -19,9 +19,11 @@ pub(crate) fn needed_for(code: Code, level: Level) -> usize {
     }
 }
 
-/// How many fragments must be durable for the extent to stay erasure-coded, if one zone holds up to `zone_load` of them.
-/// A write that is acknowledged by two replicas survives the loss of a zone, so a code without a spare parity fragment
-/// needs all its fragments to match that.
+/// Returns the number of fragments that must be durable for the extent to stay erasure-coded, where
+/// one zone holds up to `zone_load` fragments.
+///
+/// A write that two replicas acknowledge survives the loss of a zone. A code without a spare parity
+/// fragment needs all its fragments to give the same guarantee.
 pub(in crate::blob) fn wanted_for(code: Code, bytes: &NewBytes, zone_load: usize) -> usize {
     match zone_load == code.parity() && bytes.level.writes(bytes.n) > 1 {
         true => code.fragments(),
@@ -29,7 +31,7 @@ pub(in crate::blob) fn wanted_for(code: Code, bytes: &NewBytes, zone_load: usize
     }
 }
 
-/// The code of an extent that is being written, and its last stripe so far.
+/// The encoder for an extent that is being written. It buffers the current stripe.
 pub(in crate::blob) struct Coding {
     pub(in crate::blob) code: Code,
     stripe: Vec<Bytes>,
@@ -37,7 +39,7 @@ pub(in crate::blob) struct Coding {
     stripes: u32,
 }
 
-/// A piece and the fragment that it belongs to.
+/// A piece with the number of the fragment that it belongs to.
 pub(in crate::blob) type Directed = (u8, Piece);
 
 fn directed(fragment: usize, number: u32, crc: Crc32c, payload: Bytes) -> Directed {
@@ -49,24 +51,25 @@ impl Coding {
         Self { code, stripe: Vec::new(), checksums: Vec::new(), stripes: 0 }
     }
 
-    /// Whether bytes are many enough for a code: those that do not fill a stripe are kept as copies.
+    /// Returns whether `chunks` is enough to start the extent. With an erasure code, that requires
+    /// a full stripe, and smaller data is replicated.
     pub(in crate::blob) fn is_worth_it(bytes: &NewBytes, chunks: usize) -> bool {
         bytes.code.is_none_or(|code| chunks >= code.data())
     }
 
-    /// Takes the next chunk of data, and says where it goes.
+    /// Adds the next data chunk, and returns it with its fragment number.
     pub(in crate::blob) fn take(&mut self, crc: Crc32c, chunk: Bytes) -> Directed {
         self.checksums.push(crc);
         self.stripe.push(chunk.clone());
         directed(self.stripe.len(), self.stripes, crc, chunk)
     }
 
-    /// Whether the stripe has all its data, so that its parity can be sent.
+    /// Returns whether the stripe has all its data chunks, so that its parity can be sent.
     pub(in crate::blob) fn is_full(&self) -> bool {
         self.stripe.len() == self.code.data()
     }
 
-    /// Ends the stripe: the parity of what came since the last one.
+    /// Ends the current stripe and returns its parity chunks.
     pub(in crate::blob) fn end_stripe(&mut self) -> Result<Vec<Directed>, BlobError> {
         let (code, data) = (self.code, std::mem::take(&mut self.stripe));
         if data.is_empty() {
@@ -83,7 +86,7 @@ impl Coding {
         Ok(numbered.map(piece).collect())
     }
 
-    /// What all seals say.
+    /// Returns the coding parameters that every seal stores.
     pub(in crate::blob) fn coded(&self) -> Coded {
         Coded::new(self.code, &self.checksums)
     }
