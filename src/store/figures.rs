@@ -6,8 +6,9 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge};
 
 use crate::env::metrics;
 
-pub(super) static COMMITS: LazyLock<IntCounter> =
-    LazyLock::new(|| metrics::counter("quorate_store_commits_total", "Number of row commits that were made durable."));
+pub(super) static COMMITS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_store_commits_total", "Number of row commits that were made durable.")
+});
 
 pub(super) static COMMIT_GROUPS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -17,8 +18,9 @@ pub(super) static COMMIT_GROUPS: LazyLock<IntCounter> = LazyLock::new(|| {
     )
 });
 
-pub(super) static COMMIT_QUEUE: LazyLock<IntGauge> =
-    LazyLock::new(|| metrics::gauge("quorate_store_commit_queue", "Number of row commits waiting to become durable."));
+pub(super) static COMMIT_QUEUE: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_store_commit_queue", "Number of row commits waiting to become durable.")
+});
 
 static WRITE_LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
     metrics::latencies(
@@ -42,15 +44,24 @@ pub(super) static SEGMENT_SYNCS: LazyLock<IntCounter> = LazyLock::new(|| {
 });
 
 pub(super) static SEALS: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_extents_sealed_total", "Number of extents that were sealed (made durable).")
+    metrics::counter(
+        "quorate_store_extents_sealed_total",
+        "Number of extents that were sealed (made durable).",
+    )
 });
 
 pub(super) static BYTES_APPENDED: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_segment_bytes_written_total", "Chunk bytes written to segment files.")
+    metrics::counter(
+        "quorate_store_segment_bytes_written_total",
+        "Chunk bytes written to segment files.",
+    )
 });
 
 pub(super) static BYTES_READ: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_segment_bytes_read_total", "Chunk bytes read from segment files and verified.")
+    metrics::counter(
+        "quorate_store_segment_bytes_read_total",
+        "Chunk bytes read from segment files and verified.",
+    )
 });
 
 /// The part of `BYTES_READ` that was read without switching to a blocking thread.
@@ -62,15 +73,24 @@ pub(super) static BYTES_READ_CACHED: LazyLock<IntCounter> = LazyLock::new(|| {
 });
 
 pub(super) static DAMAGED_READS: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_damaged_reads_total", "Number of chunk reads that failed with an I/O error or a checksum mismatch.")
+    metrics::counter(
+        "quorate_store_damaged_reads_total",
+        "Number of chunk reads that failed with an I/O error or a checksum mismatch.",
+    )
 });
 
 pub(super) static DAMAGED_ROWS: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_damaged_rows_total", "Number of row reads that failed because the metadata store is corrupt.")
+    metrics::counter(
+        "quorate_store_damaged_rows_total",
+        "Number of row reads that failed because the metadata store is corrupt.",
+    )
 });
 
 pub(super) static DAMAGED_SPANS: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_damaged_spans_total", "Number of corrupt byte ranges found in segment files at startup.")
+    metrics::counter(
+        "quorate_store_damaged_spans_total",
+        "Number of corrupt byte ranges found in segment files at startup.",
+    )
 });
 
 pub(super) static BYTES_COMPACTED: LazyLock<IntCounter> = LazyLock::new(|| {
@@ -88,5 +108,8 @@ pub(super) static BYTES_FREED: LazyLock<IntCounter> = LazyLock::new(|| {
 });
 
 pub(super) static SEGMENTS_REMOVED: LazyLock<IntCounter> = LazyLock::new(|| {
-    metrics::counter("quorate_store_segments_removed_total", "Number of segment files removed by compaction.")
+    metrics::counter(
+        "quorate_store_segments_removed_total",
+        "Number of segment files removed by compaction.",
+    )
 });

@@ -60,7 +60,8 @@ impl FolderDisk {
             return Err(StoreError::Io {
                 action: "use",
                 path: self.path.join(name),
-                reason: "a file name in a data directory must be a single path component".to_owned(),
+                reason: "a file name in a data directory must be a single path component"
+                    .to_owned(),
             });
         }
         Ok(self.path.join(name))
@@ -276,7 +277,10 @@ fn lock(folder: &File, path: &Path) -> Result<(), StoreError> {
 
 /// Retries `attempt` while it fails to take a lock, because a stopping process needs a moment to
 /// release its locks.
-#[expect(clippy::disallowed_methods, reason = "this is the real disk implementation, and the node has not started yet")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this is the real disk implementation, and the node has not started yet"
+)]
 pub(super) fn with_patience<T>(
     mut attempt: impl FnMut() -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
@@ -291,8 +295,7 @@ pub(super) fn with_patience<T>(
 
 fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
     if error == rustix::io::Errno::WOULDBLOCK {
-        let reason =
-            "another process holds the lock; stop that node first, or give this node its own \
+        let reason = "another process holds the lock; stop that node first, or give this node its own \
              directory";
         return StoreError::Io { action: "lock", path: path.to_owned(), reason: reason.to_owned() };
     }
@@ -315,7 +318,10 @@ mod tests {
         assert_eq!(file.read_new(0, 0).unwrap(), b"");
         let parts = file.read_parts(1, &[2, 4, 5, 1]).unwrap();
         assert_eq!(parts, ["12", "3456", "789", ""]);
-        assert!(parts[..3].iter().all(bytes::Bytes::is_unique), "each part must have its own allocation");
+        assert!(
+            parts[..3].iter().all(bytes::Bytes::is_unique),
+            "each part must have its own allocation"
+        );
     }
 
     #[test]

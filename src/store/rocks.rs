@@ -326,7 +326,9 @@ impl Opening<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let what = format!("cannot read acknowledged writes from the metadata store's write-ahead log ({refusal})");
+        let what = format!(
+            "cannot read acknowledged writes from the metadata store's write-ahead log ({refusal})"
+        );
         Err(damaged(self.path, &what))
     }
 
@@ -366,7 +368,8 @@ fn marks_of(database: &DB) -> Result<LogMarks, rocksdb::Error> {
 
 /// Returns the highest synced sequence number that the WAL files in `folder` record.
 fn synced_through(folder: &Path, marks: LogMarks) -> Result<u64, StoreError> {
-    let unreadable = |error: std::io::Error| StoreError::io("read the write-ahead log in", folder, &error);
+    let unreadable =
+        |error: std::io::Error| StoreError::io("read the write-ahead log in", folder, &error);
     let mut through = 0;
     for entry in std::fs::read_dir(folder).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();

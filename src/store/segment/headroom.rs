@@ -162,10 +162,18 @@ impl Headroom {
             let free = seen.free();
             match refuses {
                 true => {
-                    tracing::warn!(free, kept, "started rejecting client writes other than deletes because a disk is \
-                         nearly full")
+                    tracing::warn!(
+                        free,
+                        kept,
+                        "started rejecting client writes other than deletes because a disk is \
+                         nearly full"
+                    )
                 }
-                false => tracing::info!(free, kept, "resumed accepting client writes because the disk has free space again"),
+                false => tracing::info!(
+                    free,
+                    kept,
+                    "resumed accepting client writes because the disk has free space again"
+                ),
             }
         }
         match refuses {

@@ -452,7 +452,10 @@ fn check_chunk(
     payload: &Bytes,
 ) -> Result<(), StoreError> {
     if payload.len() > PAYLOAD_BYTES_MAX || chunk >= CHUNKS_MAX {
-        let reason = format!("chunk {chunk} ({} bytes) exceeds the limit on chunk number or size", payload.len());
+        let reason = format!(
+            "chunk {chunk} ({} bytes) exceeds the limit on chunk number or size",
+            payload.len()
+        );
         return Err(refused("append", key, reason));
     }
     if !crc.matches(payload) {
@@ -466,8 +469,10 @@ fn check_chunk(
 
 fn check_seal(key: FragmentKey, chunks: u32, record: &Bytes) -> Result<(), StoreError> {
     if chunks > CHUNKS_MAX || record.len() > RECORD_BYTES_MAX {
-        let reason =
-            format!("the chunk count ({chunks}) or the record size ({} bytes) exceeds its limit", record.len());
+        let reason = format!(
+            "the chunk count ({chunks}) or the record size ({} bytes) exceeds its limit",
+            record.len()
+        );
         return Err(refused("seal", key, reason));
     }
     Ok(())

@@ -246,7 +246,8 @@ fn check(
     record: &Bytes,
 ) -> Result<CheckedChunk, StoreError> {
     let segment = located.place.segment;
-    let what = || format!("chunk {chunk} of extent {} at offset {}", key.extent, located.place.offset);
+    let what =
+        || format!("chunk {chunk} of extent {} at offset {}", key.extent, located.place.offset);
     let header = RecordHeader::decode(record, disk, located.place)
         .ok_or_else(|| segment.damaged(format!("invalid record header for {}", what())))?;
     let expected = (Kind::Chunk, key, chunk, located.length);

@@ -568,7 +568,10 @@ fn runs_of(
         runs.push(*located);
     }
     if widened(chunks.len()) > u64::from(count) {
-        let reason = format!("the number of appended chunks ({}) exceeds the number in the seal ({count})", chunks.len());
+        let reason = format!(
+            "the number of appended chunks ({}) exceeds the number in the seal ({count})",
+            chunks.len()
+        );
         return Err(refused("seal", key, reason));
     }
     Ok(runs)

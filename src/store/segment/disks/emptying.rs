@@ -232,7 +232,8 @@ impl Disks {
     /// readable. Blocks.
     pub(super) fn fence(&self, slot: &Slot) {
         if let Some(log) = &slot.log {
-            let (path, reason) = (slot.entry.folder.clone().into(), "the disk was released".to_owned());
+            let (path, reason) =
+                (slot.entry.folder.clone().into(), "the disk was released".to_owned());
             log.inner.stop(&StoreError::Stopped { path, reason });
         }
         if let Spread::Several(neighbours) = &self.inner.spread {

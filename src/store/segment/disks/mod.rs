@@ -302,7 +302,8 @@ impl Disks {
     }
 
     fn no_disk(&self) -> StoreError {
-        let reason = "no disk in node.disks is usable; run quorate disk list for details".to_owned();
+        let reason =
+            "no disk in node.disks is usable; run quorate disk list for details".to_owned();
         StoreError::Stopped { path: self.inner.parts.folders.home.clone().into(), reason }
     }
 

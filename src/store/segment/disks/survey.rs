@@ -160,8 +160,10 @@ fn not_found(
 }
 
 fn twins(one: &str, other: &str) -> StoreError {
-    let reason = format!("it holds the same disk as {one}, or a copy of that disk; list only one of them in \
-         node.disks");
+    let reason = format!(
+        "it holds the same disk as {one}, or a copy of that disk; list only one of them in \
+         node.disks"
+    );
     StoreError::Io { action: "use", path: other.into(), reason }
 }
 
@@ -182,10 +184,12 @@ pub(super) fn examine(parts: &DisksParts, name: &str, roster: &Roster) -> Found 
             (Some(label), _) if roster.contains_key(&label.disk) => {
                 Found::Known(label.disk, folder)
             }
-            (Some(_), Some(_)) => Found::Unusable("the directory holds a disk that this node no longer uses".into()),
-            (None, Some(file)) => {
-                Found::Unusable(format!("the directory has no {LABEL_FILE} but contains other files, such as {file}"))
+            (Some(_), Some(_)) => {
+                Found::Unusable("the directory holds a disk that this node no longer uses".into())
             }
+            (None, Some(file)) => Found::Unusable(format!(
+                "the directory has no {LABEL_FILE} but contains other files, such as {file}"
+            )),
             (_, None) => Found::Blank(folder),
         })
     });
@@ -198,7 +202,9 @@ pub(super) fn read_label(folder: &dyn Disk) -> Result<Label, StoreError> {
     let label: Label = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
     match label.format {
         FORMAT => Ok(label),
-        other => Err(damaged(&format!("label format {other} was written by a newer release; upgrade this node"))),
+        other => Err(damaged(&format!(
+            "label format {other} was written by a newer release; upgrade this node"
+        ))),
     }
 }
 
