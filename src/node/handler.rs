@@ -44,7 +44,7 @@ impl Handler for Switchboard {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(short_answer),
             REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(short_answer),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
-            BLOB_SERVICE => self.blobs.serve_call(request).await,
+            BLOB_SERVICE => self.blobs.server().serve_call(request).await,
             DIRECTORY_SERVICE => self.catalog.serve(request).await,
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(short_answer),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
@@ -61,7 +61,7 @@ impl Handler for Switchboard {
         stream: BulkStream,
     ) -> Result<(), HandlerError> {
         match service {
-            BLOB_SERVICE => self.blobs.serve_bulk(header, stream).await,
+            BLOB_SERVICE => self.blobs.server().serve_bulk(header, stream).await,
             MEMBERSHIP_SERVICE | REPLICA_SERVICE | REPAIR_SERVICE | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.site().clock;
                 let taken_in = self.long_calls.take_in(clock, context, &header, stream).await;

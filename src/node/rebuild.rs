@@ -273,7 +273,7 @@ impl Node {
             let node = self.coordinator.site().node;
             if !met_enough(keepers.all(), node, &copies, &met)
                 || !met.keys().all(|source| synced.contains(source))
-                || self.blobs.lacks_to_be_had(partition).await?
+                || self.blobs.fetcher().has_recoverable_backlog(partition).await?
             {
                 continue;
             }

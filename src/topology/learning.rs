@@ -134,7 +134,7 @@ impl Topology {
         let Some(from) = from else { return Ok(Learned::Yes) };
         let bytes_are_coming =
             || Ok(Learned::NotYet("waiting for extent data to be fetched".to_owned()));
-        if self.blobs.has_yet_to_fetch(partition).await? {
+        if self.blobs.fetcher().has_untried_fetches(partition).await? {
             return bytes_are_coming();
         }
         let standings = Arc::clone(self.coordinator.replica().standings());
@@ -145,7 +145,12 @@ impl Topology {
         // Allow no missing extents on the first pass, because a few extents per partition may be
         // the entire data set.
         let is_first = self.way.lock().met.insert(partition);
-        if self.blobs.lacks_more_than(partition, if is_first { 0 } else { FEW_EXTENTS }).await? {
+        if self
+            .blobs
+            .fetcher()
+            .recoverable_backlog_exceeds(partition, if is_first { 0 } else { FEW_EXTENTS })
+            .await?
+        {
             return bytes_are_coming();
         }
         if met.pulled > FEW_ROWS {

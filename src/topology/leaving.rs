@@ -153,7 +153,7 @@ impl Topology {
         }
         // Create rows for bytes that were being fetched when their row was deleted, so that the
         // second pass hands them off.
-        self.blobs.register_what_is_fetched().await?;
+        self.blobs.fetcher().finish_and_register().await?;
         let is_swept = self.hand_on_all(layout).await? == 0;
         if is_swept {
             self.way.lock().swept = Some(Swept { plan: last_plan(layout), at: now });

@@ -329,7 +329,7 @@ impl Topology {
             moved: count(movement.moved),
             minimum: count(movement.minimum),
             bytes: self.bytes_of(layout, movement.moved),
-            least_seconds: most.map(|bytes| self.blobs.time_to_fetch(bytes).as_secs()),
+            least_seconds: most.map(|bytes| self.blobs.fetcher().min_fetch_time(bytes).as_secs()),
             warnings: self.warnings(layout, plan),
             dangers: self.dangers(layout, plan),
         }

@@ -221,7 +221,7 @@ impl Topology {
         let to_hand_on = self.to_leave(layout).into_iter().filter(|(partition, epoch)| {
             !way.cleared.get(partition).is_some_and(|cleared| cleared.is_done(*epoch))
         });
-        let fetches = self.blobs.fetches();
+        let fetches = self.blobs.fetcher().stats();
         let waits = way.waits.iter().take(WAITS_MAX);
         OwnTransfer {
             to_copy: count(self.to_learn(layout).count()),

@@ -88,7 +88,7 @@ impl Topology {
         }
         self.coordinator.replica().rows().barrier().await?;
         // Create the rows for extents that were sealed under the previous assignments.
-        self.blobs.register_now().await?;
+        self.blobs.registrar().register_pending().await?;
         standings.tenures.note_settled(layout.version());
         Ok(())
     }

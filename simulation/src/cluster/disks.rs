@@ -97,7 +97,7 @@ impl Cluster {
     /// record references the extent, the reads of the audit fail.
     async fn lacks_only_what_nobody_has(&self, node: &Node) -> anyhow::Result<bool> {
         for partition in node.coordinator.layout()?.partitions().iter() {
-            if node.blobs.lacks_to_be_had(partition).await? {
+            if node.blobs.fetcher().has_recoverable_backlog(partition).await? {
                 return Ok(false);
             }
         }

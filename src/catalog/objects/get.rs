@@ -117,18 +117,19 @@ impl ObjectReader {
             }
             BodyPlace::Attached(extent) => Box::pin(
                 self.blobs
+                    .reader()
                     .read_attached(*extent, self.routing.clone(), self.n, range)
                     .map_err(CatalogError::from),
             ),
-            BodyPlace::Extents(extents) => {
-                Box::pin(self.blobs.read(extents, self.n, range).map_err(CatalogError::from))
-            }
+            BodyPlace::Extents(extents) => Box::pin(
+                self.blobs.reader().read(extents, self.n, range).map_err(CatalogError::from),
+            ),
             BodyPlace::Manifest(list) => {
                 let (blobs, list, n) = (self.blobs.clone(), list.clone(), self.n);
                 let opened = async move {
                     let extents = load_manifest(&blobs, &list, n).await?;
                     Ok::<_, CatalogError>(
-                        blobs.read(&extents, n, range).map_err(CatalogError::from),
+                        blobs.reader().read(&extents, n, range).map_err(CatalogError::from),
                     )
                 };
                 Box::pin(once(opened).try_flatten())
@@ -187,7 +188,7 @@ pub(in crate::catalog) async fn load_manifest(
 ) -> Result<Vec<ExtentRef>, CatalogError> {
     let length = list.iter().map(|extent| extent.length).sum();
     let mut bytes = BytesMut::new();
-    let mut stream = blobs.read(list, n, 0..length);
+    let mut stream = blobs.reader().read(list, n, 0..length);
     while let Some(piece) = stream.next().await {
         bytes.extend_from_slice(&piece?);
     }

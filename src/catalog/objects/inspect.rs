@@ -277,7 +277,8 @@ impl Catalog {
     ) -> Result<Vec<Inspected>, CatalogError> {
         let (n, level) = (usize::from(bucket.n), bucket.level);
         let routed: Vec<Vec<RoutedExtent>> = stored.iter().map(StoredVersion::extents).collect();
-        let mut health = self.blobs.extent_health(&routed.concat(), n, level).await?.into_iter();
+        let mut health =
+            self.blobs.prober().extent_health(&routed.concat(), n, level).await?.into_iter();
         let now = self.coordinator.site().time_of_day().0;
         let mut all = Vec::with_capacity(stored.len());
         for (stored, routed) in stored.into_iter().zip(routed) {
@@ -288,7 +289,7 @@ impl Catalog {
             {
                 let listed = load_manifest(&self.blobs, list, n).await?;
                 let listed: Vec<RoutedExtent> = listed.iter().map(by_id).collect();
-                let health = self.blobs.extent_health(&listed, n, level).await?;
+                let health = self.blobs.prober().extent_health(&listed, n, level).await?;
                 version.extents.extend(listed.into_iter().zip(health));
             }
             let is_new = now.abs_diff(version.stored.written.millis()) < WRITE_GRACE_MILLIS;

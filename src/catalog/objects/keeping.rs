@@ -65,7 +65,8 @@ impl Catalog {
                 true => object_row(bucket, key).routing,
                 false => Bytes::copy_from_slice(extent.id.as_bytes()),
             };
-            let owners = self.blobs.shares(*extent, &routing, usize::from(bucket.n)).await?;
+            let owners =
+                self.blobs.prober().shares(*extent, &routing, usize::from(bucket.n)).await?;
             extents.push(KeptExtent { extent: *extent, owners });
         }
         let (size, copies, extents_count) = (object.size, self.replicas_of(bucket), all.len());

@@ -166,7 +166,7 @@ impl Catalog {
         let bytes = self.with_code_in_use(bytes).await;
         let n = bytes.n;
         let mut writer = self.blobs.writer(bytes.clone());
-        let mut old = self.blobs.read(&[extent], n, 0..extent.length);
+        let mut old = self.blobs.reader().read(&[extent], n, 0..extent.length);
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;
             let pause = u64::from(self.coordinator.replica().pause_millis());
@@ -190,7 +190,7 @@ impl Catalog {
         let until = deadline_in(&**clock, PROOF_MAX);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
         loop {
-            let shares = self.blobs.shares(extent, &routing, n).await?;
+            let shares = self.blobs.prober().shares(extent, &routing, n).await?;
             let layout = self.coordinator.layout()?;
             let is_there = |share: &Share| matches!(share, Share::Copy | Share::Fragment(_));
             let lost = &layout.course().lost;

@@ -390,7 +390,7 @@ impl GarbageCollector {
 
     /// Deletes local extent data whose row was purged, if the extent is unreferenced.
     async fn judge_outlived(&self, round: &mut Round) -> Result<(), CatalogError> {
-        for (extent, record) in self.catalog.blobs.outlived() {
+        for (extent, record) in self.catalog.blobs.registrar().purged_extents() {
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);
             let object = origin.object;
@@ -405,7 +405,7 @@ impl GarbageCollector {
             let candidate = Candidate { extent: extent_ref, holding: Holding::Own };
             let suspects = [Suspect { candidate, n, begun: record.begun }];
             if self.named(&object, n, &suspects).await.is_ok_and(|named| !named.contains(&extent)) {
-                self.catalog.blobs.forget_outlived(extent).await?;
+                self.catalog.blobs.registrar().delete_purged(extent).await?;
                 ORPHANS.inc();
             }
         }

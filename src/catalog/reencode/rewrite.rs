@@ -143,7 +143,7 @@ impl Catalog {
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         }
         let took = clock.monotonic().since(started);
-        clock.sleep(self.blobs.rest_after_copy(ByteCount(copy.length), took)).await;
+        clock.sleep(self.blobs.fetcher().pause_after_copy(ByteCount(copy.length), took)).await;
         Ok(copy)
     }
 

@@ -295,7 +295,9 @@ impl Catalog {
             return Ok(false);
         }
         let mut fragments = BTreeSet::new();
-        for (node, share) in self.blobs.shares(extent, &routing, usize::from(bucket.n)).await? {
+        for (node, share) in
+            self.blobs.prober().shares(extent, &routing, usize::from(bucket.n)).await?
+        {
             match share {
                 Share::Fragment(number) => drop(fragments.insert(number)),
                 Share::Nothing => {}
@@ -309,8 +311,11 @@ impl Catalog {
         // A node also reports no fragment if it cannot read the disk that stores the fragment. The
         // probe distinguishes the two cases.
         let probed = [RoutedExtent { extent, routing }];
-        let health =
-            self.blobs.extent_health(&probed, usize::from(bucket.n), Level::Strict).await?;
+        let health = self
+            .blobs
+            .prober()
+            .extent_health(&probed, usize::from(bucket.n), Level::Strict)
+            .await?;
         let has_moved = self.coordinator.layout()?.epoch(partition) != layout.epoch(partition);
         Ok(!has_moved && health.iter().all(|it| it.availability == Availability::Lost))
     }

@@ -145,7 +145,8 @@ impl Uploads<'_> {
             let bytes = match summary.size {
                 0 => futures_util::stream::empty().boxed(),
                 size => {
-                    let bytes = self.catalog.blobs.read(&extents, usize::from(bucket.n), 0..size);
+                    let bytes =
+                        self.catalog.blobs.reader().read(&extents, usize::from(bucket.n), 0..size);
                     bytes.map_err(CatalogError::from).boxed()
                 }
             };
