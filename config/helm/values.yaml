@@ -1,7 +1,7 @@
 # The number of pods, from 1 to 440. Changing it restarts no pod, and neither adds nor removes a cluster member:
 # - To grow, raise it, and then run `quorate node add` with the names of the new pods.
 # - To shrink, FIRST run `quorate node remove --wait` with the names of the last pods, and then lower it.
-# docs/kubernetes.md has the commands.
+# docs/guides/kubernetes.md has the commands.
 nodes: 3
 
 image:

@@ -9,7 +9,7 @@ import subprocess
 
 from cluster import clean_environment, free_port, until
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "proxies.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs" / "guides" / "reverse-proxies.md"
 # Debian's packages, unpacked beside the other clients: installing them would start services.
 UNPACKED = pathlib.Path(os.environ.get("E2E_SDKS", "/nowhere")) / "proxies"
 DOMAIN = "s3.localhost"

@@ -1,4 +1,4 @@
-"""The Helm chart: rendered by helm, and run as real nodes through the procedures of docs/kubernetes.md."""
+"""The Helm chart: rendered by helm, and run as real nodes through the procedures of docs/guides/kubernetes.md."""
 
 import json
 import os

@@ -19,7 +19,7 @@ IMAGE_DEFAULTS = {
 }
 USER, PASSWORD = "ada", "correct-horse"
 ROOT = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD}
-GUIDE = "docs/from-minio.md"
+GUIDE = "docs/guides/migrating-from-minio.md"
 
 
 class Service(Bare):

@@ -1,4 +1,4 @@
-"""The runbook in docs/secret-rotation.md, and the diagnosis of a wrong cluster secret."""
+"""The runbook in docs/operations/secret-rotation.md, and the diagnosis of a wrong cluster secret."""
 
 import json
 import os

@@ -19,7 +19,7 @@ use crate::types::{bare, text_of};
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
 /// The path of the migration guide, which error messages refer MinIO users to.
-pub const MIGRATION_GUIDE: &str = "docs/from-minio.md";
+pub const MIGRATION_GUIDE: &str = "docs/guides/migrating-from-minio.md";
 
 const ENV_FILE: &str = "MINIO_CONFIG_ENV_FILE";
 const AUTO_ENCRYPTION: &str = "MINIO_KMS_AUTO_ENCRYPTION";

@@ -62,7 +62,7 @@ const TOKEN_REJECTED: Kind = Kind {
 const PERMISSION_DENIED: Kind = Kind {
     label: "permission_denied",
     code: HealthCode::VaultPermissionDenied,
-    remedy: "grant the token the policy from docs/encryption.md (vault policy write), and check \
+    remedy: "grant the token the policy from docs/guides/vault.md (vault policy write), and check \
              vault.mount",
 };
 const KEY_UNUSABLE: Kind = Kind {
