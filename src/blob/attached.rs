@@ -96,8 +96,12 @@ pub(super) async fn put_attached(
     let mut spreading = Spreading::begin(&context.coordinator, &plan, body, SILENT_MAX);
     if !is_planted(Mutation::HeadBeforeBytes) && !spreading.reached().await {
         let refused = spreading.refused();
-        let errors = refused.answers.into_iter().filter_map(|told| told.remark).collect();
-        return Err(too_few(&plan, plan.writes(), errors));
+        let errors = refused
+            .answers
+            .into_iter()
+            .filter_map(|answer| Some((answer.node, answer.remark?.into())))
+            .collect();
+        return Err(too_few(context, &plan, plan.writes(), errors));
     }
     // Each pending message to a slow replica retains the whole body, so `late` limits the number of
     // such writes.

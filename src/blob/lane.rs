@@ -12,7 +12,7 @@ use crate::codec::{Crc32c, decode_message, encode_message};
 use crate::env::{deadline_in, timeout_at};
 use crate::replication::ReplicaPlan;
 use crate::store::StoreError;
-use crate::types::{ExtentId, NodeId};
+use crate::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
 
 use super::context::BlobContext;
 use super::error::BlobError;
@@ -37,6 +37,15 @@ pub(super) enum LaneError {
     Full(String),
     /// The write failed, or its outcome is unknown.
     Failed(String),
+}
+
+impl From<LaneError> for FailureCause {
+    fn from(error: LaneError) -> Self {
+        match error {
+            LaneError::Full(reason) => Self::DiskFull(reason),
+            LaneError::Failed(reason) => Self::Failed(reason),
+        }
+    }
 }
 
 impl From<StoreError> for LaneError {
@@ -121,10 +130,7 @@ impl Lane {
     pub(super) fn breach(&mut self) -> LaneError {
         match self.verdict.try_recv() {
             Ok(Err(error)) => error,
-            Ok(Ok(())) | Err(_) => LaneError::Failed(format!(
-                "the transfer to {} stalled or was aborted",
-                self.node.short()
-            )),
+            Ok(Ok(())) | Err(_) => LaneError::Failed("the transfer stalled or was aborted".into()),
         }
     }
 }
@@ -191,9 +197,7 @@ async fn remote_lane(
                 let reason = reply.and_then(|reply| lane_result(&reply.ok()??).err());
                 return Err(reason.unwrap_or_else(|| failed(&error)));
             }
-            None => {
-                return Err(LaneError::Failed(format!("the transfer to {} stalled", node.short())));
-            }
+            None => return Err(LaneError::Failed("the transfer stalled".into())),
         }
         if last {
             stream.sender.finish().await.map_err(|error| failed(&error))?;
@@ -205,10 +209,9 @@ async fn remote_lane(
                     Err(LaneError::Failed("the stream ended without a response to the seal".into()))
                 }
                 Some(Err(error)) => Err(failed(&error)),
-                None => Err(LaneError::Failed(format!(
-                    "timed out waiting for {} to seal the extent",
-                    node.short()
-                ))),
+                None => {
+                    Err(LaneError::Failed("timed out waiting for the extent to be sealed".into()))
+                }
             };
         }
     }
@@ -217,19 +220,25 @@ async fn remote_lane(
 }
 
 /// Builds the error for a write that did not reach its quorum.
-pub(super) fn too_few(plan: &ReplicaPlan, needed: usize, errors: Vec<LaneError>) -> BlobError {
-    let mut reasons = Vec::new();
+pub(super) fn too_few(
+    context: &BlobContext,
+    plan: &ReplicaPlan,
+    needed: usize,
+    errors: Vec<(NodeId, FailureCause)>,
+) -> BlobError {
+    let mut failures = ReplicaFailures::default();
     let answered = plan.owners.len().saturating_sub(errors.len());
-    let full = errors.iter().filter(|error| matches!(error, LaneError::Full(_))).count();
-    for error in errors {
-        match error {
+    let full =
+        errors.iter().filter(|(_, cause)| matches!(cause, FailureCause::DiskFull(_))).count();
+    for (node, cause) in errors {
+        match cause {
             // The full disks alone make a quorum impossible, so a retry would not help.
-            LaneError::Full(reason) if plan.owners.len().saturating_sub(full) < needed => {
+            FailureCause::DiskFull(reason) if plan.owners.len().saturating_sub(full) < needed => {
                 return BlobError::Full(reason);
             }
-            LaneError::Full(reason) => reasons.push(format!("no space left: {reason}")),
-            LaneError::Failed(reason) => reasons.push(reason),
+            cause => failures.push(node, cause),
         }
     }
-    BlobError::Unavailable { answered, needed, reason: reasons.join("; ") }
+    let reason = failures.render(&context.coordinator.peers().names());
+    BlobError::Unavailable { answered, needed, reason }
 }

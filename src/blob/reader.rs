@@ -15,7 +15,7 @@ use crate::env::{deadline_in, is_bulk, timeout_at};
 use crate::net::BulkStream;
 use crate::replication::ReplicaPlan;
 use crate::store::StoreError;
-use crate::types::{ByteCount, NodeId};
+use crate::types::{ByteCount, FailureCause, NodeId, ReplicaFailures};
 
 use super::at_hand::read_cached;
 use super::coded::{FragmentSource, deliver_coded};
@@ -168,7 +168,7 @@ impl BlobReader {
         }
         let plan = self.context.plan(&placed.routing, n)?;
         let mut progress = Progress::new(placed.extent, range);
-        let mut reasons = Vec::new();
+        let mut failures = ReplicaFailures::default();
         let mut useless = Useless::default();
         // On a node with several disks, one disk may hang while the node keeps running. The first
         // local read therefore has a timeout, so that other nodes are tried before this read waits
@@ -186,7 +186,11 @@ impl BlobReader {
                 Ok(Delivered::SinkClosed) => return Ok(false),
                 Err(Unread { reason, copy }) => {
                     tracing::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
-                    reasons.push(format!("{}: {reason}", node.short()));
+                    let cause = match copy {
+                        TheirCopy::Damaged => FailureCause::Corrupt(reason),
+                        TheirCopy::Absent | TheirCopy::Unknown => FailureCause::Failed(reason),
+                    };
+                    failures.push(node, cause);
                     if progress.next() != asked_from {
                         useless.damaged.clear();
                     }
@@ -194,7 +198,8 @@ impl BlobReader {
                 }
             }
         }
-        let (extent, reason) = (placed.extent.id, reasons.join("; "));
+        let extent = placed.extent.id;
+        let reason = failures.render(&self.context.coordinator.peers().names());
         if plan.keepers.all().iter().all(|node| useless.has(node)) {
             return Err(BlobError::Nowhere { extent, reason });
         }

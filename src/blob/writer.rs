@@ -34,7 +34,7 @@ use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::membership::Liveness;
 use crate::net::SILENCE_ASKED_EVERY;
 use crate::replication::{Level, ReplicaPlan, ReplicationError};
-use crate::types::{Code, ExtentId, NodeId};
+use crate::types::{Code, ExtentId, FailureCause, NodeId};
 
 use super::coded::{Coding, Stripes, needed_for, wanted_for};
 use super::context::BlobContext;
@@ -68,7 +68,7 @@ struct Flight {
     length: u64,
     chunks: u32,
     lanes: Vec<Lane>,
-    errors: Vec<LaneError>,
+    errors: Vec<(NodeId, FailureCause)>,
     /// All pieces sent so far, for replay to a fallback node. It is `None` once they exceed the
     /// capacity of a lane.
     early: Option<Vec<Piece>>,
@@ -326,8 +326,7 @@ impl Flight {
             } else if let Some(lane) = self.substitute(owner) {
                 self.lanes.push(lane);
             } else if alive >= self.needed {
-                let reason = format!("{} is down", owner.short());
-                self.errors.push(LaneError::Failed(reason));
+                self.errors.push((owner, FailureCause::Down));
             } else {
                 self.lanes.push(self.lane_to(place, owner));
             }
@@ -436,12 +435,17 @@ impl Flight {
                 kept.push(lane);
                 continue;
             }
-            self.errors.push(lane.breach());
+            self.errors.push((lane.node, lane.breach().into()));
             waiting.extend(self.substitute(lane.owner()));
         }
         self.lanes = kept;
         if self.lanes.len() < self.needed {
-            return Err(too_few(&self.plan, self.needed, std::mem::take(&mut self.errors)));
+            return Err(too_few(
+                &self.context,
+                &self.plan,
+                self.needed,
+                std::mem::take(&mut self.errors),
+            ));
         }
         Ok(())
     }
@@ -487,8 +491,8 @@ impl Flight {
                 // A node that has left the partition may have finished its handoff without this
                 // extent.
                 Ok(()) if !self.owners_now()?.contains(&owner) => {
-                    let reason = format!("{} is no longer a replica of this extent", owner.short());
-                    self.errors.push(LaneError::Failed(reason));
+                    let reason = "the node is no longer a replica of this extent".to_owned();
+                    self.errors.push((owner, FailureCause::Failed(reason)));
                 }
                 Ok(()) => {
                     sealed += 1;
@@ -501,7 +505,12 @@ impl Flight {
             }
         }
         if sealed < self.needed {
-            return Err(too_few(&self.plan, self.needed, std::mem::take(&mut self.errors)));
+            return Err(too_few(
+                &self.context,
+                &self.plan,
+                self.needed,
+                std::mem::take(&mut self.errors),
+            ));
         }
         let outcome = Sealed { extent: self.extent(), is_complete: sealed >= self.wanted };
         self.go_on_behind(verdicts, missed);
@@ -571,15 +580,17 @@ impl Drawn {
     }
 }
 
-/// The result of a lane, with the replica that the lane wrote to or substituted for.
-type Verdict = (NodeId, Result<(), LaneError>);
+/// The result of a lane, with the replica that the lane wrote to or substituted for. An error
+/// includes the node that failed, which may be a fallback node.
+type Verdict = (NodeId, Result<(), (NodeId, FailureCause)>);
 
 /// Returns a future for the result of a lane after all its pieces have been queued.
 fn verdict_of(lane: Lane) -> BoxFuture<'static, Verdict> {
     async move {
         let owner = lane.owner();
         let ended = || Err(LaneError::Failed("the transfer ended without a result".into()));
-        (owner, lane.verdict.await.unwrap_or_else(|_| ended()))
+        let result = lane.verdict.await.unwrap_or_else(|_| ended());
+        (owner, result.map_err(|error| (lane.node, error.into())))
     }
     .boxed()
 }

@@ -121,9 +121,9 @@ impl KeyCallError {
         Self::Failed("it sent an unexpected response".to_owned())
     }
 
-    /// Formats the error as a sentence about `node`.
-    pub(super) fn about_node(&self, node: NodeId) -> String {
-        format!("node {} {self}", node.short())
+    /// Formats the error as a sentence about the node called `name`.
+    pub(super) fn about_node(&self, name: &str) -> String {
+        format!("node {name} {self}")
     }
 }
 

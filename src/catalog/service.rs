@@ -225,7 +225,9 @@ impl Catalog {
         KmsClient { coordinator: &self.coordinator, outer_keys: &self.outer_keys }
     }
 
-    /// Replaces the node IDs in a message with node names.
+    /// Replaces the node IDs in a message with node names. This method remains only for
+    /// compatibility, because error messages already contain node names.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_names(&self, text: &str) -> String {
         with_names(text, &self.coordinator.peers().names())

@@ -168,7 +168,7 @@ async fn ask_within<A: DeserializeOwned>(
     let called = coordinator.transport().call(peer, DIRECTORY_SERVICE, request, deadline).await;
     let answer = called.map_err(|error| DirectoryError::Unavailable {
         outcome: if error.certainly_not_done() { Outcome::None } else { Outcome::Unknown },
-        reason: error.to_string(),
+        reason: format!("{}: {error}", coordinator.peers().name_of(peer)),
     })?;
     Ok(decode_message(&answer.body)?)
 }

@@ -130,7 +130,7 @@ impl Directory {
                     reason: format!(
                         "node {} has pending hinted handoffs or did not respond; retry when \
                          'quorate hints' shows none",
-                        member.node.short()
+                        self.coordinator.peers().name_of(member.node)
                     ),
                 });
             }

@@ -19,7 +19,8 @@ use crate::codec::murmur128;
 use crate::env::{Next, Step, Worker, blocking, probe};
 use crate::membership::Liveness;
 use crate::replication::{
-    FullCopyRows, Outcome, Purpose, ReplicationError, Resolution, RowKey, TableId, Undecided, Want,
+    FullCopyRows, Outcome, PeerView, Purpose, ReplicationError, Resolution, RowKey, TableId,
+    Undecided, Want,
 };
 use crate::ring::Partition;
 use crate::store::{Edition, StoreError};
@@ -107,8 +108,8 @@ struct Progress {
 }
 
 /// Builds the error for a peer that could not read its own replica.
-fn no_answer(peer: NodeId) -> DirectoryError {
-    let reason = format!("node {} cannot read its replica of the registry", peer.short());
+fn no_answer(peers: &dyn PeerView, peer: NodeId) -> DirectoryError {
+    let reason = format!("node {} cannot read its replica of the registry", peers.name_of(peer));
     DirectoryError::Unavailable { outcome: Outcome::None, reason }
 }
 
@@ -227,7 +228,7 @@ impl Directory {
             let request = DirectoryRequest::Rows { table, after: after.clone() };
             let reply = ask(&self.coordinator, peer, &request).await?;
             let DirectoryReply::Rows { mut rows } = reply else {
-                return Err(no_answer(peer));
+                return Err(no_answer(&**self.coordinator.peers(), peer));
             };
             let Some((last, _)) = rows.rows.last() else {
                 return Ok(merged);
@@ -250,7 +251,7 @@ impl Directory {
         let request = DirectoryRequest::Row { table, sort: sort.clone() };
         let DirectoryReply::Rows { mut rows } = ask(&self.coordinator, peer, &request).await?
         else {
-            return Err(no_answer(peer));
+            return Err(no_answer(&**self.coordinator.peers(), peer));
         };
         let own = self.one_row(table, sort).await?;
         rows.rows.retain(|row| !own.has(row, &rows.undecided));
@@ -261,8 +262,10 @@ impl Directory {
     async fn agrees(&self, peer: NodeId, table: TableId) -> Result<bool, DirectoryError> {
         let own = self.sum_of(table).await?.digest;
         let reply = ask(&self.coordinator, peer, &DirectoryRequest::Digest { table }).await?;
-        let DirectoryReply::Digest { digest } = reply else { return Err(no_answer(peer)) };
-        let digest = digest.try_into().map_err(|_| no_answer(peer))?;
+        let DirectoryReply::Digest { digest } = reply else {
+            return Err(no_answer(&**self.coordinator.peers(), peer));
+        };
+        let digest = digest.try_into().map_err(|_| no_answer(&**self.coordinator.peers(), peer))?;
         Ok(u128::from_le_bytes(digest) == own)
     }
 

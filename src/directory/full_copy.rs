@@ -5,7 +5,6 @@
 //! receive the change through [`exchange`](super::exchange).
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::sync::OwnedMutexGuard;
 
@@ -195,7 +194,8 @@ impl Directory {
             *node != coordinator.site().node
                 && coordinator.peers().liveness(*node) == Liveness::Down
         };
-        let away: Vec<String> = members.filter(is_away).map(|node| node.short()).collect();
+        let away: Vec<String> =
+            members.filter(is_away).map(|node| coordinator.peers().name_of(node)).collect();
         if away.len() <= reach.may_miss(layout.members().len()) {
             return Ok(());
         }
@@ -225,15 +225,10 @@ impl Directory {
         let away = members.iter().filter(|node| **node != me && !up(node)).count();
         let others = members.into_iter().filter(|node| *node != me);
         let asked = others.filter(|node| up(node) || away > may_miss);
-        let calls = asked.map(|node| {
-            let written = coordinator.replicate(node, row, ALL_MEMBERS, record.clone());
-            written.map(move |result| (node, result))
-        });
-        let failed: Vec<String> = join_all(calls)
-            .await
-            .into_iter()
-            .filter_map(|(node, result)| Some(format!("{}: {}", node.short(), result.err()?)))
-            .collect();
+        let calls = asked.map(|node| coordinator.replicate(node, row, ALL_MEMBERS, record.clone()));
+        // Each node is called once, and its error contains its name.
+        let errors = join_all(calls).await.into_iter().filter_map(Result::err);
+        let failed: Vec<String> = errors.map(|error| error.to_string()).collect();
         // The row is committed and the other members use it, even if the local write failed.
         kept.map_err(|error| DirectoryError::from(error).after_a_durable_step())?;
         let missed = failed.len() + if away > may_miss { 0 } else { away };

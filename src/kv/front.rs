@@ -96,10 +96,7 @@ impl KvFront {
         let started = self.shared.clock.monotonic();
         let method = request.method().clone();
         let (name, result) = self.serve(request).await;
-        let mut reply = result.unwrap_or_else(|mut error| {
-            error.message = self.shared.catalog.with_names(&error.message).into();
-            reply::error(&error, &method, &id)
-        });
+        let mut reply = result.unwrap_or_else(|error| reply::error(&error, &method, &id));
         if method == Method::HEAD {
             reply = without_body(reply);
         }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::env::Monotonic;
-use crate::types::{ByteCount, NodeId};
+use crate::types::{ByteCount, FailureCause, NodeId};
 
 /// Identifier of the service that handles a request. The values are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -29,11 +29,12 @@ impl From<Vec<u8>> for Message {
     }
 }
 
-/// Error from a request to a peer.
+/// Error from a request to a peer. The message does not identify the peer, so that the caller can
+/// prefix the peer's name.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PeerError {
     /// The request was never sent, so it had no effect.
-    #[error("peer {peer} is unreachable: {reason}")]
+    #[error("the node is unreachable: {reason}")]
     Unreachable {
         /// The destination of the request.
         peer: NodeId,
@@ -41,14 +42,14 @@ pub enum PeerError {
         reason: String,
     },
     /// No response arrived before the deadline. The request may have taken effect.
-    #[error("request to peer {peer} timed out")]
+    #[error("the request timed out")]
     TimedOut {
         /// The destination of the request.
         peer: NodeId,
     },
     /// The connection or stream failed after the request was sent. The request may have taken
     /// effect.
-    #[error("lost the connection to peer {peer}: {reason}")]
+    #[error("the connection was lost: {reason}")]
     Lost {
         /// The destination of the request.
         peer: NodeId,
@@ -56,7 +57,7 @@ pub enum PeerError {
         reason: String,
     },
     /// The peer rejected the request, so it had no effect.
-    #[error("peer {peer} rejected the request: {reason}")]
+    #[error("the request was rejected: {reason}")]
     Refused {
         /// The destination of the request.
         peer: NodeId,
@@ -64,7 +65,7 @@ pub enum PeerError {
         reason: String,
     },
     /// The peer's handler failed. The request may have taken effect.
-    #[error("request to peer {peer} failed: {reason}")]
+    #[error("the request failed: {reason}")]
     Failed {
         /// The destination of the request.
         peer: NodeId,
@@ -78,6 +79,17 @@ impl PeerError {
     #[must_use]
     pub const fn certainly_not_done(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::Refused { .. })
+    }
+}
+
+impl From<PeerError> for FailureCause {
+    fn from(error: PeerError) -> Self {
+        match error {
+            PeerError::Unreachable { reason, .. } => Self::Unreachable(reason),
+            PeerError::TimedOut { .. } => Self::TimedOut,
+            PeerError::Refused { .. } => Self::Rejected(error.to_string()),
+            PeerError::Lost { .. } | PeerError::Failed { .. } => Self::Failed(error.to_string()),
+        }
     }
 }
 

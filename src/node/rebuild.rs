@@ -169,7 +169,8 @@ impl Node {
         let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
         for &peer in Keepers::of_everybody(layout).all() {
             while peer != node && !self.directory.agrees_with(peer).await.unwrap_or(false) {
-                let what = format!("the buckets are not in sync with node {} yet", peer.short());
+                let name = self.coordinator.peers().name_of(peer);
+                let what = format!("the buckets are not in sync with node {name} yet");
                 self.wait_a_little(deadline, what).await?;
             }
         }

@@ -133,10 +133,8 @@ impl S3Front {
             }
             Err(error) => ("Refused", Err(error)),
         };
-        let mut reply = result.unwrap_or_else(|mut error| {
-            error.message = self.shared.catalog.with_names(&error.message).into();
-            reply::error(&error, &method, &resource, &ids)
-        });
+        let mut reply =
+            result.unwrap_or_else(|error| reply::error(&error, &method, &resource, &ids));
         // If the handler did not report a consistency level, as on errors, report the requested
         // level.
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {

@@ -199,8 +199,7 @@ pub struct OwnTransfer {
 
 impl Topology {
     pub(super) fn name(&self, node: NodeId) -> String {
-        let names = self.coordinator.peers().names();
-        names.get(&node).cloned().unwrap_or_else(|| node.short())
+        self.coordinator.peers().name_of(node)
     }
 
     pub(super) fn own_transfer(

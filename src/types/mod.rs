@@ -12,6 +12,7 @@ mod naming;
 mod network;
 mod plural;
 mod reencoding;
+mod replica_failures;
 mod written;
 mod zone;
 
@@ -19,9 +20,13 @@ pub use bytecount::{ByteCount, ParseByteCountError};
 pub use code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
-pub use naming::{with_causes, with_names};
+pub(crate) use naming::name_of;
+pub use naming::with_causes;
+#[doc(hidden)]
+pub use naming::with_names;
 pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
 pub use reencoding::ReencodingProgress;
+pub(crate) use replica_failures::{FailureCause, ReplicaFailures};
 pub use written::{NotText, Written, bare, text_of, times};
 pub use zone::Zone;

@@ -1,63 +1,75 @@
-//! Texts for people: nodes by their names, and each cause once.
+//! Helpers for user-facing messages: node names and error chains.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 
 use super::id::NodeId;
 
-/// `text` with the operator's names in place of nodes' ids, whole or [short](NodeId::short). What several
-/// tries met alike, between semicolons, is said once.
+/// Returns the operator-assigned name of `node`, or its [short ID](NodeId::short) if `names` has no
+/// entry for it.
+pub(crate) fn name_of(names: &BTreeMap<NodeId, String>, node: NodeId) -> String {
+    names.get(&node).cloned().unwrap_or_else(|| node.short())
+}
+
+/// Replaces full and [short](NodeId::short) node IDs in `text` with node names, and removes repeated
+/// parts between semicolons.
+///
+/// This function remains only for compatibility. Error messages already contain node names, and the
+/// replacement also affects user text that resembles an ID.
+#[doc(hidden)]
 #[must_use]
 pub fn with_names(text: &str, names: &BTreeMap<NodeId, String>) -> String {
     let is_hex = |c: char| c.is_ascii_hexdigit();
-    let name_of = |word: &str| {
-        let is_meant = |node: &NodeId| match word.len() {
+    let find_name = |word: &str| {
+        let has_id = |node: &NodeId| match word.len() {
             8 => node.short() == word,
             32 => node.to_string() == word,
             _ => false,
         };
-        names.iter().find(|(node, _)| is_meant(node)).map(|(_, name)| name.as_str())
+        names.iter().find(|(node, _)| has_id(node)).map(|(_, name)| name.as_str())
     };
-    let (mut told, mut rest) = (String::with_capacity(text.len()), text);
+    let (mut message, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(start) = rest.find(is_hex) {
         let (before, word) = rest.split_at(start);
         let (word, after) = word.split_at(word.find(|c| !is_hex(c)).unwrap_or(word.len()));
-        told.push_str(before);
-        told.push_str(name_of(word).unwrap_or(word));
+        message.push_str(before);
+        message.push_str(find_name(word).unwrap_or(word));
         rest = after;
     }
-    told.push_str(rest);
-    each_once(&told)
+    message.push_str(rest);
+    remove_repeated_parts(&message)
 }
 
-fn each_once(text: &str) -> String {
-    let mut told: Vec<&str> = Vec::new();
+/// Removes each semicolon-separated part that repeats an earlier part or the cause at its end.
+fn remove_repeated_parts(text: &str) -> String {
+    let mut parts: Vec<&str> = Vec::new();
     for part in text.split("; ") {
-        let is_end = |earlier: &&str| {
+        let repeats_part = |earlier: &&str| {
             earlier
                 .strip_suffix(part)
                 .is_some_and(|before| before.is_empty() || before.ends_with(": "))
         };
-        if !told.iter().any(is_end) {
-            told.push(part);
+        if !parts.iter().any(repeats_part) {
+            parts.push(part);
         }
     }
-    told.join("; ")
+    parts.join("; ")
 }
 
-/// What an error says, and after it what its causes add. Many say their cause themselves.
+/// Formats an error followed by its chain of sources. Skips a source whose message is already
+/// included, because many errors print their own source.
 #[must_use]
 pub fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let mut told = error.to_string();
+    let mut message = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let text = error.to_string();
-        if !told.contains(&text) {
-            told = format!("{told}: {text}");
+        if !message.contains(&text) {
+            message = format!("{message}: {text}");
         }
         cause = error.source();
     }
-    told
+    message
 }
 
 #[cfg(test)]
@@ -69,40 +81,40 @@ mod tests {
 
     #[derive(Debug, thiserror::Error)]
     #[error("cannot read 'a': {source}")]
-    struct Told {
+    struct ReadError {
         source: std::io::Error,
     }
 
     #[derive(Debug, thiserror::Error)]
     #[error("the node cannot start")]
-    struct Untold(#[source] Told);
+    struct StartError(#[source] ReadError);
 
     #[test]
-    fn nodes_are_called_by_their_names() {
+    fn known_node_ids_are_replaced_with_names() {
         let (known, unknown) = (NodeId::from_bytes([0xab; 16]), NodeId::from_bytes([0xcd; 16]));
         let names = BTreeMap::from([(known, "n1".to_owned())]);
 
         let text = format!("peer {known} is down; {}: no; {unknown}: deadbeef", known.short());
 
-        let told = with_names(&text, &names);
-        assert_eq!(told, format!("peer n1 is down; n1: no; {unknown}: deadbeef"));
+        let message = with_names(&text, &names);
+        assert_eq!(message, format!("peer n1 is down; n1: no; {unknown}: deadbeef"));
     }
 
     #[test]
-    fn what_several_tries_met_is_said_once() {
-        let text = "1 of 2 answered: n2 is away; n3 is away; n2 is away; n3 is away; away";
+    fn repeated_parts_are_removed() {
+        let text = "1 of 2 answered: n2 is down; n3 is down; n2 is down; n3 is down; down";
 
-        let told = with_names(text, &BTreeMap::new());
+        let message = with_names(text, &BTreeMap::new());
 
-        assert_eq!(told, "1 of 2 answered: n2 is away; n3 is away; away");
+        assert_eq!(message, "1 of 2 answered: n2 is down; n3 is down; down");
     }
 
     #[test]
-    fn each_cause_is_said_once() {
-        let told = Told { source: std::io::Error::other("it is gone") };
+    fn each_source_appears_once() {
+        let error = ReadError { source: std::io::Error::other("it is gone") };
 
-        assert_eq!(with_causes(&told), "cannot read 'a': it is gone");
-        let whole = "the node cannot start: cannot read 'a': it is gone";
-        assert_eq!(with_causes(&Untold(told)), whole);
+        assert_eq!(with_causes(&error), "cannot read 'a': it is gone");
+        let expected = "the node cannot start: cannot read 'a': it is gone";
+        assert_eq!(with_causes(&StartError(error)), expected);
     }
 }

@@ -401,7 +401,8 @@ fn a_sloppy_bucket_changes_its_level_with_all_members_only_and_says_who_is_missi
 
         let DirectoryError::Unavailable { outcome, reason } = refused else { panic!("{refused}") };
         assert_eq!(outcome, Outcome::None);
-        assert!(reason.contains(&World::node_id(3).short()), "{reason}");
+        let name = rig.node(1).coordinator.peers().name_of(World::node_id(3));
+        assert!(reason.contains(&name), "{reason}");
     });
 }
 
@@ -947,7 +948,8 @@ fn a_repeated_completion_does_not_undo_what_was_written_since_though_its_owners_
         rig.heal(&[3], &[1, 2]);
 
         let catalog = &rig.node(3).catalog;
-        while catalog.uploads().complete(&bucket, &key, upload, named.clone().into()).await.is_err() {
+        while catalog.uploads().complete(&bucket, &key, upload, named.clone().into()).await.is_err()
+        {
             rig.world().time().sleep(Duration::from_millis(10)).await;
         }
 
@@ -1261,7 +1263,8 @@ fn a_scan_shows_each_folder_once_and_fills_its_pages() {
         let keys: Vec<Key> = (0..2_000).map(|number| Key::new(name(number)).unwrap()).collect();
         for some in keys.chunks(100) {
             let how = || (Level::Quorum, KvBase::Anything);
-            let puts = some.iter().map(|key| node.catalog.kv().put(&bucket, key, how(), "v".into()));
+            let puts =
+                some.iter().map(|key| node.catalog.kv().put(&bucket, key, how(), "v".into()));
             for put in futures_util::future::join_all(puts).await {
                 put.unwrap();
             }

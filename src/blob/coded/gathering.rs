@@ -24,7 +24,7 @@ use crate::blob::sink::{Placed, Progress, Sink};
 use crate::codec::Crc32c;
 use crate::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
 use crate::membership::Liveness;
-use crate::types::{Code, NodeId};
+use crate::types::{Code, FailureCause, NodeId, ReplicaFailures};
 
 use super::coder::rebuilt;
 use super::serving::{Checked, FragmentSource, Sent, Unsent};
@@ -220,7 +220,8 @@ impl Gathering {
                 if decoded.is_ok() || !window.leave_parity_out(self.stripes) {
                     return decoded;
                 }
-                answers.reasons.push("checksum mismatch in decoded data".to_owned());
+                let cause = FailureCause::Corrupt("checksum mismatch in decoded data".to_owned());
+                answers.reasons.push(self.fragments.context.me(), cause);
             }
             while !self.is_enough(&window, &awaited, wanted)
                 && let Some(source) = left.pop_front()
@@ -330,7 +331,7 @@ impl Gathering {
     /// Builds the error for a failed read. It is `Nowhere` if every candidate node gave a definite
     /// response, and `Unreadable` otherwise.
     fn failed(&self, answers: &Answers) -> BlobError {
-        let reason = answers.reasons.join("; ");
+        let reason = answers.reasons.render(&self.fragments.context.coordinator.peers().names());
         match self.keepers.iter().all(|node| answers.told.contains(node)) {
             true => BlobError::Nowhere { extent: self.extent.id, reason },
             false => self.unreadable(reason),
@@ -345,7 +346,7 @@ impl Gathering {
 /// The responses of the nodes that were queried for chunks.
 #[derive(Default)]
 struct Answers {
-    reasons: Vec<String>,
+    reasons: ReplicaFailures,
     /// Nodes that gave a definite response, including a report that the fragment is absent or
     /// corrupt.
     told: BTreeSet<NodeId>,
@@ -353,17 +354,19 @@ struct Answers {
 
 impl Answers {
     fn note(&mut self, node: NodeId, sent: &Result<Sent, Unsent>) {
-        let reason = match sent {
+        let cause = match sent {
             Ok(_) => None,
-            Err(Unsent::Absent) => Some("fragment not found"),
-            Err(Unsent::Damaged) => Some("corrupt chunk"),
+            Err(Unsent::Absent) => Some(FailureCause::Failed("fragment not found".to_owned())),
+            Err(Unsent::Damaged) => Some(FailureCause::Corrupt("corrupt chunk".to_owned())),
             Err(Unsent::Failed(why)) => {
-                self.reasons.push(format!("{}: {why}", node.short()));
+                self.reasons.push(node, FailureCause::Failed(why.clone()));
                 return;
             }
         };
         self.told.insert(node);
-        self.reasons.extend(reason.map(|reason| format!("{}: {reason}", node.short())));
+        if let Some(cause) = cause {
+            self.reasons.push(node, cause);
+        }
     }
 }
 

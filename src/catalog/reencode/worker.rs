@@ -167,7 +167,6 @@ impl Reencoder {
             Ok(None) => task.schedule.end(pass, now),
             Ok(Some(cursor)) => task.schedule.pass = Some(Pass { cursor: cursor.clone(), ..pass }),
             Err(error) => {
-                let error = self.catalog.with_names(&error.to_string());
                 let failure = format!("bucket {} cannot be listed: {error}", task.bucket.name);
                 task.schedule.pass = Some(pass);
                 task.schedule.fail(Some(failure), now);
@@ -364,7 +363,6 @@ impl Reencoder {
         pass: &mut Pass,
     ) {
         FAILURES.inc();
-        let error = self.catalog.with_names(&error.to_string());
         let (bucket, key) = (&bucket.name, body.key.as_str());
         if pass.failure.is_none() {
             tracing::warn!(%bucket, key, %error, "re-encoding failed and will be retried");

@@ -78,7 +78,7 @@ impl KeyRotation<'_> {
         let counted = join_all(members.iter().map(|node| self.count_on(*node, deadline))).await;
         let (mut census, mut highest) = (KeyCensus::default(), Counts::new());
         for (counts, gap) in counted {
-            census.gaps.extend(gap.map(|gap| self.catalog.with_names(&gap)));
+            census.gaps.extend(gap);
             for (scope, count) in counts {
                 let known = highest.entry(scope).or_default();
                 *known = known.combined(count, u64::max);
@@ -103,14 +103,14 @@ impl KeyRotation<'_> {
             Some(deadline) => timeout_at(clock, deadline, counting).await,
             None => Some(counting.await),
         };
-        let name = node.short();
+        let name = || self.catalog.coordinator.peers().name_of(node);
         let gap = match outcome {
             Some(Ok(0)) => None,
             Some(Ok(corrupt)) => {
-                Some(format!("node {name} has corrupt records (count: {corrupt})"))
+                Some(format!("node {} has corrupt records (count: {corrupt})", name()))
             }
-            Some(Err(error)) => Some(error.about_node(node)),
-            None => Some(format!("node {name} did not finish counting within the time limit")),
+            Some(Err(error)) => Some(error.about_node(&name())),
+            None => Some(format!("node {} did not finish counting within the time limit", name())),
         };
         (counts, gap)
     }

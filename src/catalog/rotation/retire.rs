@@ -107,7 +107,9 @@ impl KeyRotation<'_> {
     async fn run_on_each(&self, nodes: &[NodeId], request: KeyRequest) -> Vec<String> {
         let calls = nodes.iter().map(|node| self.run_key_request(*node, request.clone()));
         let replies = nodes.iter().zip(join_all(calls).await);
-        let failures = replies.filter_map(|(node, reply)| Some(reply.err()?.about_node(*node)));
-        failures.map(|failure| self.catalog.with_names(&failure)).collect()
+        let peers = self.catalog.coordinator.peers();
+        replies
+            .filter_map(|(node, reply)| Some(reply.err()?.about_node(&peers.name_of(*node))))
+            .collect()
     }
 }

@@ -118,8 +118,8 @@ impl KeyRotation<'_> {
                 // A member that is down is reported in its turn.
                 Ok(_) | Err(KeyCallError::Down) => {}
                 Err(error) => {
-                    failures
-                        .push(self.catalog.with_names(&format!("*: {}", error.about_node(*node))));
+                    let name = self.catalog.coordinator.peers().name_of(*node);
+                    failures.push(format!("*: {}", error.about_node(&name)));
                 }
             }
         }
@@ -137,8 +137,9 @@ impl KeyRotation<'_> {
             Ok(_) => KeyCallError::unexpected_reply(),
             Err(error) => error,
         };
-        let failure = format!("*: {}, so its replicas were not checked", error.about_node(node));
-        RewrapPage { left: vec![self.catalog.with_names(&failure)], ..RewrapPage::default() }
+        let name = self.catalog.coordinator.peers().name_of(node);
+        let failure = format!("*: {}, so its replicas were not checked", error.about_node(&name));
+        RewrapPage { left: vec![failure], ..RewrapPage::default() }
     }
 
     /// Rewraps one page of this node's rows.

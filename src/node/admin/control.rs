@@ -114,7 +114,7 @@ impl Control {
     }
 
     pub(super) fn failure(&self, kind: ErrorKind, error: &dyn std::error::Error) -> AdminError {
-        let failure = AdminError::new(kind, self.node.catalog.with_names(&error.to_string()));
+        let failure = AdminError::new(kind, error.to_string());
         match kind {
             ErrorKind::Unavailable => failure.next("quorate status"),
             _ => failure,
@@ -226,7 +226,7 @@ impl Control {
     fn replica(&self, node: NodeId, role: Role, holds: &OwnerHolds) -> Replica {
         let peers = self.node.membership.gossip().peers();
         let peer = peers.iter().find(|peer| peer.node == node);
-        let name = self.node.names().remove(&node).unwrap_or_else(|| node.short());
+        let name = self.node.coordinator.peers().name_of(node);
         let layout = self.node.membership.holder().current();
         let zone = layout
             .and_then(|layout| layout.member(node).map(|member| member.zone.clone()))
@@ -345,11 +345,6 @@ impl ClusterControl for Control {
     async fn transfers(&self) -> Result<Transfers, AdminError> {
         let mut transfers = self.node.topology.transfers(&*self.layout_in_force()?).await;
         self.hold_removed_nodes(&mut transfers).await;
-        for node in &mut transfers.nodes {
-            for reason in &mut node.transfer.waits {
-                *reason = self.node.catalog.with_names(reason);
-            }
-        }
         Ok(transfers)
     }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use crate::admin::{AdminError, ErrorKind, Finding, InitReport, InitRequest};
 use crate::membership::{BootstrapError, Liveness, PeerState, facts};
 use crate::ring::{Layout, LayoutVersion};
-use crate::types::NodeId;
+use crate::types::{NodeId, name_of};
 
 use super::control::Control;
 use super::health::codes::HealthCode;
@@ -58,7 +58,7 @@ impl Control {
     }
 
     fn refuse(&self, error: BootstrapError) -> AdminError {
-        let message = self.node.catalog.with_names(&error.to_string());
+        let message = error.to_string();
         match error {
             BootstrapError::TooMany { .. } | BootstrapError::TooFew { .. }
                 if is_left_out(&self.node.membership.gossip().peers()) =>
@@ -77,7 +77,7 @@ impl Control {
 
     fn founded(&self, layout: &Layout, missed: Vec<BootstrapError>) -> InitReport {
         let names = self.node.names();
-        let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.short());
+        let name = |node: NodeId| name_of(&names, node);
         let missed = missed.into_iter().map(|error| match error {
             BootstrapError::Member { name, reason } => format!("{name} ({reason})"),
             error => error.to_string(),

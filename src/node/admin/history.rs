@@ -3,7 +3,7 @@
 use crate::admin::{BytesReport, ExtentInfo, HistoryQuery, HistoryReport, ShareInfo, WriteInfo};
 use crate::blob::Share;
 use crate::catalog::{KeptBody, KeptExtent, LostWrite, ObjectHistory, StandingWrite};
-use crate::types::NodeId;
+use crate::types::{NodeId, name_of};
 
 use super::control::{Control, stamp_text};
 
@@ -15,7 +15,7 @@ impl Control {
         history: ObjectHistory,
     ) -> HistoryReport {
         let names = self.node.names();
-        let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.short());
+        let name = |node: NodeId| name_of(&names, node);
         let encrypted = history.current.as_ref().and_then(|write| write.encrypted.clone());
         HistoryReport {
             bucket: query.bucket,
@@ -33,7 +33,7 @@ impl Control {
     pub(super) fn bytes_report(&self, query: HistoryQuery, kept: KeptBody) -> BytesReport {
         let names = self.node.names();
         let share = |(node, share): (NodeId, Share)| ShareInfo {
-            node: names.get(&node).cloned().unwrap_or_else(|| node.short()),
+            node: name_of(&names, node),
             has: match share {
                 Share::Copy => "copy".to_owned(),
                 Share::Fragment(number) => format!("fragment {number}"),

@@ -10,7 +10,7 @@ use crate::admin::{HintsReport, KeptHints};
 use crate::env::{deadline_in, timeout_at};
 use crate::membership::Liveness;
 use crate::node::start::Node;
-use crate::types::{ByteCount, NodeId};
+use crate::types::{ByteCount, NodeId, name_of};
 
 /// Timeout for one node's report of its hints.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ impl Node {
     pub(super) async fn hints_report(&self) -> HintsReport {
         let peers = self.membership.gossip().peers();
         let names = self.names();
-        let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.short());
+        let name = |node: NodeId| name_of(&names, node);
         let liveness = |node: NodeId| {
             let peer = peers.iter().find(|peer| peer.node == node);
             peer.map_or(Liveness::Down, |peer| peer.liveness)

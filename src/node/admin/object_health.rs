@@ -60,7 +60,7 @@ impl Control {
         let skipped = page.skipped.into_iter().map(|(bucket, shard, error)| SkippedShard {
             bucket,
             shard,
-            reason: self.node.catalog.with_names(&error.to_string()),
+            reason: error.to_string(),
         });
         Ok(ObjectList {
             objects: page.objects.into_iter().map(listed).collect(),

@@ -26,7 +26,7 @@ impl Control {
         })?;
         tracing::info!(name, node = %id, "approved the rebuild of a member");
         Ok(RebuildApproval {
-            name: self.node.names().remove(&id).unwrap_or_else(|| id.short()),
+            name: self.node.coordinator.peers().name_of(id),
             id,
             held_by: self.node.settings.name.clone(),
             valid_seconds: REBUILD_APPROVAL_LIFETIME.as_secs(),

@@ -11,7 +11,7 @@ use crate::causality::HybridTime;
 use crate::node::start::Node;
 use crate::replication::{Command, Inventory, PartitionRedundancy, ReplicationError};
 use crate::ring::Partition;
-use crate::types::NodeId;
+use crate::types::{NodeId, name_of};
 
 use super::founding::first_step;
 
@@ -49,7 +49,7 @@ impl Node {
         self.check_objects(&mut inventory).await;
         let now = self.seams.clock.wall().0;
         let names = self.names();
-        let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.short());
+        let name = |node: NodeId| name_of(&names, node);
         let layout = self.membership.holder().current();
         let members = layout.iter().flat_map(|layout| layout.members().iter());
         let silent = members.map(|member| member.node);

@@ -11,6 +11,7 @@ use crate::directory::SecretState;
 use crate::env::blocking;
 use crate::node::config::{Kept, KeptError};
 use crate::node::secrets::Secrets;
+use crate::types::name_of;
 
 use super::control::Control;
 
@@ -122,11 +123,11 @@ impl Control {
         let members = layout.members().iter().map(|member| member.node);
         let members = members.filter(|node| !layout.course().lost.contains(node));
         let queries = members.map(|node| async move {
-            let name = names.get(&node).cloned().unwrap_or_else(|| node.short());
+            let name = name_of(names, node);
             match self.node.directory.secret_state_of(node).await {
                 Ok(state) => NodeSecret { name, state: Some(state), error: None },
                 Err(error) => {
-                    let error = Some(self.node.catalog.with_names(&error.to_string()));
+                    let error = Some(error.to_string());
                     NodeSecret { name, state: None, error }
                 }
             }

@@ -270,7 +270,7 @@ impl Node {
             .nodes
             .iter()
             .map(|node| RingNode {
-                name: names.get(&node.node).cloned().unwrap_or_else(|| node.node.short()),
+                name: crate::types::name_of(&names, node.node),
                 node_id: node.node,
                 zone: node.zone.clone(),
                 capacity: capacity_bytes(node.capacity),

@@ -26,7 +26,7 @@ use crate::replication::copy::message::{ReplicaReply, ReplicaRequest, RowName};
 use crate::replication::copy::table::{RowKey, Schema};
 use crate::replication::stamps::level::{Level, Served};
 use crate::replication::stamps::plan::ReplicaPlan;
-use crate::types::{NodeId, OperationId};
+use crate::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::hearing::{Heard, Told, answer_of, failed};
 use super::operation::{Intention, Question, Resolution, Resolved, Wanted, held};
@@ -84,15 +84,15 @@ struct Course {
     /// effect, but that value belongs to another operation and must not be returned to this client.
     made: Option<Bytes>,
     accepted: BTreeSet<NodeId>,
-    /// The reason that replicas rejected a request outside the protocol, such as a full disk. A
-    /// bucket change takes precedence over other reasons.
-    objection: Option<Objection>,
+    /// The last replica that rejected a request outside the protocol, and its reason, such as a full
+    /// disk. A bucket change takes precedence over other reasons.
+    objection: Option<(NodeId, Objection)>,
     /// The replicas that rejected the current request for such a reason.
     objectors: BTreeSet<NodeId>,
-    /// The messages of those rejections.
-    objections: Vec<String>,
+    /// The causes of those rejections.
+    objections: ReplicaFailures,
     /// The reasons that other replicas did not respond.
-    reasons: Vec<String>,
+    reasons: ReplicaFailures,
     /// The highest voter configuration reported by a replica, if it is newer than this operation's.
     later: Option<ElectorateNumber>,
 }
@@ -175,8 +175,8 @@ impl Coordinator {
             accepted: BTreeSet::new(),
             objection: None,
             objectors: BTreeSet::new(),
-            objections: Vec::new(),
-            reasons: Vec::new(),
+            objections: ReplicaFailures::default(),
+            reasons: ReplicaFailures::default(),
             later: None,
         };
         let outcome = course.run(deadline).await?;
@@ -206,11 +206,12 @@ impl Coordinator {
         async move {
             let voted = match coordinator.ask(to, &vote, inline).await {
                 Ok((ReplicaReply::Voted { answer }, inline)) => Ok((*answer, inline)),
-                Ok((other, _)) => Err(Told::Unsent(format!("{}: {}", to.short(), other.reason()))),
-                Err(error) => Err(failed(&error)),
+                Ok((other, _)) => Err(Told::Unsent(FailureCause::Rejected(other.reason()))),
+                Err(error) => Err(failed(error)),
             };
             let told = voted.and_then(|(answer, inline)| {
-                answer_of(&*schema, answer, inline).map_err(|error| Told::Silent(error.to_string()))
+                answer_of(&*schema, answer, inline)
+                    .map_err(|error| Told::Silent(FailureCause::Failed(error.to_string())))
             });
             let told =
                 told.map_or_else(|told| told, |(answer, why)| Told::Answer(Box::new(answer), why));
@@ -282,7 +283,7 @@ impl Course {
     }
 
     fn is_stale(&self) -> bool {
-        self.objection == Some(Objection::StaleBucket)
+        matches!(self.objection, Some((_, Objection::StaleBucket)))
     }
 
     /// Returns whether the replicas that objected leave too few others to form a majority.
@@ -450,8 +451,8 @@ impl Course {
                     &answer
                     && *number > self.proposer.electorate().number()
                 {
-                    self.reasons
-                        .push(format!("{} votes in a newer voter configuration", from.short()));
+                    let reason = "the replica votes in a newer voter configuration".to_owned();
+                    self.reasons.push(from, FailureCause::Rejected(reason));
                     self.later = self.later.max(Some(*number));
                 }
                 if let Some(objection) = objection {
@@ -460,11 +461,11 @@ impl Course {
                 self.proposer.handle(from, answer)
             }
             Told::Unsent(reason) => {
-                self.reasons.push(reason);
+                self.reasons.push(from, reason);
                 if is_present { self.proposer.unsent(from) } else { Step::Wait }
             }
             Told::Silent(reason) => {
-                self.reasons.push(reason);
+                self.reasons.push(from, reason);
                 if is_present { self.proposer.silent(from) } else { Step::Wait }
             }
         }
@@ -486,12 +487,12 @@ impl Course {
 
     /// Records the reason that a replica rejected a request.
     fn note_objection(&mut self, (from, request): (NodeId, u32), objection: Objection) {
-        self.objections.push(format!("{}: {objection:?}", from.short()));
+        self.objections.push(from, objection.clone().into());
         if request == self.requests {
             self.objectors.insert(from);
         }
         if !self.is_stale() {
-            self.objection = Some(objection);
+            self.objection = Some((from, objection));
         }
     }
 
@@ -529,8 +530,10 @@ impl Course {
         // majority.
         let is_declined = self.is_declined();
         let why = self.objection.take().filter(|_| outcome == Certainty::None && is_declined);
-        if let Some(error) = why.and_then(Objection::into_error) {
-            return error;
+        if let Some((node, objection)) = why
+            && let Some(error) = objection.into_error()
+        {
+            return error.with_node_name(|| self.coordinator.peers.name_of(node));
         }
         if outcome == Certainty::Unknown || is_declined {
             self.reasons.append(&mut self.objections);
@@ -538,12 +541,11 @@ impl Course {
         if self.reasons.is_empty() && outcome == Certainty::None {
             return ReplicationError::Overtaken;
         }
-        if self.reasons.is_empty() {
-            self.reasons.push(
-                "concurrent writes preempted this operation, possibly after it took effect".into(),
-            );
-        }
-        let reasons = std::mem::take(&mut self.reasons).join("; ");
+        let reasons = if self.reasons.is_empty() {
+            "concurrent writes preempted this operation, possibly after it took effect".to_owned()
+        } else {
+            self.reasons.render(&self.coordinator.peers.names())
+        };
         ReplicationError::Unavailable {
             answered: self.accepted.len(),
             needed: self.plan.writes(),

@@ -6,7 +6,7 @@ use crate::consensus::{Answer, Ballot};
 use crate::net::PeerError;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::table::Schema;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId};
 
 use crate::replication::copy::votes::message::{Objection, VoteAnswer};
 use crate::replication::copy::votes::value::{Value, accepted};
@@ -15,9 +15,9 @@ use crate::replication::copy::votes::value::{Value, accepted};
 pub(super) enum Told {
     Answer(Box<Answer<Value>>, Option<Objection>),
     /// The request definitely did not reach the replica.
-    Unsent(String),
+    Unsent(FailureCause),
     /// The replica may or may not have processed the request.
-    Silent(String),
+    Silent(FailureCause),
 }
 
 /// One replica's response, with the sequence number of its request.
@@ -41,10 +41,10 @@ impl Heard {
 }
 
 /// Classifies a transport error by whether the request may have been processed.
-pub(super) fn failed(error: &PeerError) -> Told {
+pub(super) fn failed(error: PeerError) -> Told {
     match error.certainly_not_done() {
-        true => Told::Unsent(error.to_string()),
-        false => Told::Silent(error.to_string()),
+        true => Told::Unsent(error.into()),
+        false => Told::Silent(error.into()),
     }
 }
 

@@ -60,9 +60,10 @@ impl Coordinator {
     ) -> Result<ElectorateNumber, ReplicationError> {
         let reason = match self.ask(peer, &ReplicaRequest::Electorate { ask }, Bytes::new()).await {
             Ok((ReplicaReply::Electorate { known }, _)) => return Ok(known),
-            Ok((other, _)) => format!("{}: {other:?}", peer.short()),
+            Ok((other, _)) => other.reason(),
             Err(error) => error.to_string(),
         };
+        let reason = format!("{}: {reason}", self.peers.name_of(peer));
         let (answered, needed, outcome) = (0, 1, Outcome::Unknown);
         Err(ReplicationError::Unavailable { answered, needed, outcome, reason })
     }

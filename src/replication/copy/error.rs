@@ -89,6 +89,18 @@ pub enum ReplicationError {
 }
 
 impl ReplicationError {
+    /// Prefixes a node's name to an error that describes that node's load or clock. Returns other
+    /// errors unchanged, without calling `name`.
+    pub(crate) fn with_node_name(self, name: impl FnOnce() -> String) -> Self {
+        match self {
+            Self::Busy(reason) => Self::Busy(format!("{}: {reason}", name())),
+            Self::ClockSkew(reason) => Self::ClockSkew(format!("{}: {reason}", name())),
+            other => other,
+        }
+    }
+}
+
+impl ReplicationError {
     /// Returns whether data is unreadable because a record checksum or a metadata store checksum
     /// failed.
     pub(crate) const fn is_damage(&self) -> bool {

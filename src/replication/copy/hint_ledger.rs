@@ -180,10 +180,9 @@ impl HintLedger {
         }
         if self.is_aged(owner) {
             REFUSED.inc();
-            let reason = format!(
-                "{} has been unreachable for longer than the maximum hint age",
-                owner.short()
-            );
+            let reason =
+                "the hint's target has been unreachable for longer than the maximum hint age"
+                    .to_owned();
             return Err(ReplicationError::Busy(reason));
         }
         let mut sums = self.sums.lock();

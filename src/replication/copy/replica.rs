@@ -219,10 +219,7 @@ impl Replica {
         if purpose.begun().is_none() || waiting < CLIENT_COMMITS_MAX {
             return Ok(());
         }
-        Err(ReplicationError::Busy(format!(
-            "{waiting} writes are queued for the disk of node {}",
-            self.site.node.short()
-        )))
+        Err(ReplicationError::Busy(format!("{waiting} writes are queued for the node's disk")))
     }
 
     /// Rejects a client write that is timestamped in the future, unless the stored record forced

@@ -186,9 +186,7 @@ impl Site {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
-            "the clock of node {} was ahead, and its timestamps remain ahead for \
-             another {ahead} ms",
-            self.node.short()
+            "the node's clock was ahead, and its timestamps remain ahead for another {ahead} ms"
         )))
     }
 
@@ -201,8 +199,7 @@ impl Site {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
-            "the write's timestamp is {ahead} ms ahead of the clock of node {}",
-            self.node.short()
+            "the write's timestamp is {ahead} ms ahead of the node's clock"
         )))
     }
 

@@ -26,7 +26,7 @@ use crate::replication::copy::message::{ReplicaRequest, RowName};
 use crate::replication::copy::table::RowKey;
 use crate::replication::stamps::plan::ReplicaPlan;
 use crate::ring::Epoch;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId};
 
 use super::Stamps;
 use super::write::{NewWrite, WriteReceipt};
@@ -60,6 +60,8 @@ pub(super) enum Attempt {
     Done(WriteReceipt),
     /// The node changed nothing, so another node may be tried.
     AskAnother(ReplicationError),
+    /// The node was unreachable or declined to coordinate the write, so another node may be tried.
+    NotAccepted(FailureCause),
 }
 
 impl Stamps {
@@ -132,10 +134,11 @@ impl Stamps {
                 self.heard.note(node, self.site.clock.monotonic());
                 self.coordinated(plan, &answer.body)
             }
-            Err(error) if error.certainly_not_done() => {
-                Ok(Attempt::AskAnother(plan.unwritten(0, Outcome::None, &error)))
+            Err(error) if error.certainly_not_done() => Ok(Attempt::NotAccepted(error.into())),
+            Err(error) => {
+                let reason = format!("{}: {error}", self.peers.name_of(node));
+                Err(plan.unwritten(0, Outcome::Unknown, &reason))
             }
-            Err(error) => Err(plan.unwritten(0, Outcome::Unknown, &error)),
         }
     }
 
@@ -171,7 +174,7 @@ impl Stamps {
                 Ok(Attempt::AskAnother(ReplicationError::Moved))
             }
             CoordinateReply::Refused { reason } => {
-                Ok(Attempt::AskAnother(plan.unwritten(0, Outcome::None, &reason)))
+                Ok(Attempt::NotAccepted(FailureCause::Rejected(reason)))
             }
         }
     }

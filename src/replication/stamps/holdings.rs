@@ -32,7 +32,7 @@ impl Stamps {
             .map(|(owner, told)| match told {
                 Told::Whole(held) => (owner, Ok(held.record)),
                 Told::Digest(_) => (owner, Err("the replica sent only a digest".into())),
-                Told::Damaged(reason) | Told::Failed(reason) => (owner, Err(reason)),
+                Told::Damaged(cause) | Told::Failed(cause) => (owner, Err(cause.to_string())),
             })
             .collect())
     }

@@ -235,7 +235,7 @@ impl Stamps {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
         let behind = members.find(|node| !self.peers.knows_kept(*node));
-        Ok(behind.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
+        Ok(behind.map(|node| self.peers.name_of(node)))
     }
 
     /// Returns the name of the first member whose [feature
@@ -248,7 +248,7 @@ impl Stamps {
         let layout = self.layout()?;
         let mut members = layout.members().iter().map(|member| member.node);
         let older = members.find(|node| self.peers.revision(*node) < revision);
-        Ok(older.map(|node| self.peers.names().remove(&node).unwrap_or_else(|| node.short())))
+        Ok(older.map(|node| self.peers.name_of(node)))
     }
 
     /// Records that a peer uses this partition epoch. If the local layout is older, this node

@@ -7,7 +7,7 @@ use std::fmt::Display;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::membership::{LayoutHolder, Liveness};
 use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use crate::types::{NodeId, name_of};
 
 use super::level::Level;
 use crate::replication::copy::error::{Outcome, ReplicationError};
@@ -164,6 +164,12 @@ pub trait PeerView: Send + Sync {
 
     /// Returns the operator-assigned names of all known nodes, for use in messages.
     fn names(&self) -> BTreeMap<NodeId, String>;
+
+    /// Returns the name of `node`, or its short ID if the name is unknown. The lookup copies all
+    /// names, so it should be used only to build a message.
+    fn name_of(&self, node: NodeId) -> String {
+        name_of(&self.names(), node)
+    }
 
     /// Returns whether `node` advertised [`facts::KEPT`](crate::membership::facts::KEPT) when it
     /// was last seen.

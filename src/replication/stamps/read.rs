@@ -13,7 +13,7 @@ use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::held::HeldRow;
 use crate::replication::copy::message::{ReplicaReply, ReplicaRequest, RowName, Want};
 use crate::replication::copy::table::RowKey;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId};
 
 use super::Stamps;
 use super::level::{Level, Served};
@@ -61,8 +61,8 @@ pub(super) enum Told {
     Whole(HeldRow),
     Digest(Digest),
     /// The replica has the row, but it is corrupt.
-    Damaged(String),
-    Failed(String),
+    Damaged(FailureCause),
+    Failed(FailureCause),
 }
 
 /// Counts a finished read in the metrics.
@@ -139,10 +139,10 @@ impl Stamps {
                     Told::Digest(digest.map(serde_bytes::ByteArray::into_array))
                 }
                 Ok((ReplicaReply::Damaged { reason }, _)) => {
-                    Told::Damaged(format!("{}: {reason}", owner.short()))
+                    Told::Damaged(FailureCause::Corrupt(reason))
                 }
-                Ok((other, _)) => Told::Failed(format!("{}: {}", owner.short(), other.reason())),
-                Err(error) => Told::Failed(error.to_string()),
+                Ok((other, _)) => Told::Failed(FailureCause::Rejected(other.reason())),
+                Err(error) => Told::Failed(error.into()),
             };
             (owner, told)
         }

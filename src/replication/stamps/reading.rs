@@ -17,7 +17,7 @@ use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::held::HeldRow;
 use crate::replication::copy::message::Want;
 use crate::replication::copy::table::{Merged, RowKey, TableId};
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Stamps;
 use super::level::{Level, Served};
@@ -52,7 +52,7 @@ pub(super) struct Reading<'a> {
     told_of_one: BTreeSet<NodeId>,
     /// Whether a replica reported a corrupt row.
     has_damage: bool,
-    reasons: Vec<String>,
+    reasons: ReplicaFailures,
 }
 
 impl<'a> Reading<'a> {
@@ -81,7 +81,7 @@ impl<'a> Reading<'a> {
             silent_from: stamps.silent_from(stamps.site.clock.monotonic()),
             told_of_one: BTreeSet::new(),
             has_damage: false,
-            reasons: Vec::new(),
+            reasons: ReplicaFailures::default(),
         };
         for position in 0..plan.reads() {
             reading.ask_next(if position == 0 { want } else { Want::Digest });
@@ -273,11 +273,11 @@ impl<'a> Reading<'a> {
     }
 
     /// Records that a node failed to return a usable response.
-    fn fail(&mut self, owner: NodeId, reason: String) {
+    fn fail(&mut self, owner: NodeId, reason: FailureCause) {
         self.heard.remove(&owner);
         self.failed.insert(owner);
         self.tally.failed(owner);
-        self.reasons.push(reason);
+        self.reasons.push(owner, reason);
     }
 
     fn served(&self) -> Served {
@@ -339,6 +339,6 @@ impl<'a> Reading<'a> {
     }
 
     fn too_few(&self) -> ReplicationError {
-        self.plan.unread(self.whole.len(), &self.reasons.join("; "))
+        self.plan.unread(self.whole.len(), &self.reasons.render(&self.stamps.peers.names()))
     }
 }

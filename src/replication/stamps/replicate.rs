@@ -12,10 +12,10 @@ use crate::replication::copy::keepers::Keepers;
 use crate::replication::copy::message::{ReplicaReply, ReplicaRequest, ReplicaStanding, RowName};
 use crate::replication::copy::table::RowKey;
 use crate::replication::copy::version::Version;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Stamps;
-use super::plan::ReplicaPlan;
+use super::plan::{PeerView, ReplicaPlan};
 use super::spread::{Answered, Cargo, Refused};
 use super::tally::WriteAnswer;
 use super::write::NewWrite;
@@ -43,7 +43,7 @@ pub(super) enum Refusal {
     Full(String),
     Busy(String),
     ClockSkew(String),
-    Other(String),
+    Other(FailureCause),
 }
 
 /// A versioned record to be sent to the replicas of its row.
@@ -104,8 +104,8 @@ impl Stamps {
         let request = ReplicaRequest::Write { layout, row, n, purpose, record };
         async move {
             let (answer, remark) = match stamps.ask(node, &request, inline).await {
-                Ok((reply, _)) => told(node, reply),
-                Err(error) => failed(&error),
+                Ok((reply, _)) => told(reply),
+                Err(error) => failed(error),
             };
             Answered { node, answer, remark }
         }
@@ -129,23 +129,24 @@ impl Stamps {
         let request = ReplicaRequest::Write { layout, row, n, purpose, record };
         let (outcome, reason) = match self.ask(peer, &request, Bytes::new()).await {
             Ok((ReplicaReply::Written { .. }, _)) => return Ok(()),
-            Ok((other, _)) => (Outcome::None, format!("{other:?}")),
+            Ok((other, _)) => (Outcome::None, other.reason()),
             Err(error) => (Outcome::Unknown, error.to_string()),
         };
+        let reason = format!("{}: {reason}", self.peers.name_of(peer));
         Err(ReplicationError::Unavailable { answered: 0, needed: 1, outcome, reason })
     }
 }
 
 /// Returns the remark for a replica that is being rebuilt. Such a replica has the write but does
 /// not count toward the quorum.
-pub(super) fn rebuilding(node: NodeId) -> Remark {
-    Remark::Refusal(Refusal::Other(format!("{} is being rebuilt", node.short())))
+pub(super) const fn rebuilding() -> Remark {
+    Remark::Refusal(Refusal::Other(FailureCause::Rebuilding))
 }
 
-fn told(node: NodeId, reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
+fn told(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
     let refusal = match reply {
         ReplicaReply::Written { standing: ReplicaStanding::Rebuilding, .. } => {
-            return (WriteAnswer::Uncertain, Some(rebuilding(node)));
+            return (WriteAnswer::Uncertain, Some(rebuilding()));
         }
         ReplicaReply::Written { newer, .. } => {
             return (WriteAnswer::Durable, newer.map(Remark::Newer));
@@ -155,46 +156,53 @@ fn told(node: NodeId, reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
         ReplicaReply::Busy { reason } => Refusal::Busy(reason),
         ReplicaReply::ClockSkew { reason } => Refusal::ClockSkew(reason),
         reply @ (ReplicaReply::StaleLayout { .. } | ReplicaReply::Refused { .. }) => {
-            Refusal::Other(reply.reason())
+            Refusal::Other(FailureCause::Rejected(reply.reason()))
         }
         other => {
-            let refusal = Refusal::Other(other.reason());
+            let refusal = Refusal::Other(FailureCause::Failed(other.reason()));
             return (WriteAnswer::Uncertain, Some(Remark::Refusal(refusal)));
         }
     };
     (WriteAnswer::NotDone, Some(Remark::Refusal(refusal)))
 }
 
-fn failed(error: &PeerError) -> (WriteAnswer, Option<Remark>) {
+fn failed(error: PeerError) -> (WriteAnswer, Option<Remark>) {
     let answer =
         if error.certainly_not_done() { WriteAnswer::NotDone } else { WriteAnswer::Uncertain };
-    (answer, Some(Remark::Refusal(Refusal::Other(error.to_string()))))
+    (answer, Some(Remark::Refusal(Refusal::Other(error.into()))))
 }
 
 /// Returns the client's error for a write that did not reach its quorum.
-pub(super) fn error_of(plan: &ReplicaPlan, refused: Refused<Remark>) -> ReplicationError {
+pub(super) fn error_of(
+    plan: &ReplicaPlan,
+    peers: &dyn PeerView,
+    refused: Refused<Remark>,
+) -> ReplicationError {
     let Refused { outcome, answers } = refused;
     let answered = answers.iter().filter(|told| told.answer == WriteAnswer::Durable).count();
-    let mut reasons = Vec::new();
+    let mut failures = ReplicaFailures::default();
     for Answered { node, remark, .. } in answers {
         let Some(Remark::Refusal(refusal)) = remark else { continue };
-        match (refusal, outcome) {
+        let name = || peers.name_of(node);
+        let cause = match (refusal, outcome) {
             (Refusal::StaleBucket, Outcome::None) => return ReplicationError::StaleBucket,
             (Refusal::Full(reason), Outcome::None) => return ReplicationError::Full(reason),
-            (Refusal::Busy(reason), Outcome::None) => return ReplicationError::Busy(reason),
+            (Refusal::Busy(reason), Outcome::None) => {
+                return ReplicationError::Busy(reason).with_node_name(name);
+            }
             (Refusal::ClockSkew(reason), Outcome::None) => {
-                return ReplicationError::ClockSkew(reason);
+                return ReplicationError::ClockSkew(reason).with_node_name(name);
             }
             (Refusal::StaleBucket, _) => {
-                reasons.push(format!("{}: the bucket was deleted or changed", node.short()))
+                FailureCause::Rejected("the bucket was deleted or changed".to_owned())
             }
-            (Refusal::Full(reason), _) => {
-                reasons.push(format!("{}: not enough free space: {reason}", node.short()));
+            (Refusal::Full(reason), _) => FailureCause::DiskFull(reason),
+            (Refusal::Busy(reason) | Refusal::ClockSkew(reason), _) => {
+                FailureCause::Rejected(reason)
             }
-            (Refusal::Busy(reason) | Refusal::ClockSkew(reason) | Refusal::Other(reason), _) => {
-                reasons.push(reason);
-            }
-        }
+            (Refusal::Other(cause), _) => cause,
+        };
+        failures.push(node, cause);
     }
-    plan.unwritten(answered, outcome, &reasons.join("; "))
+    plan.unwritten(answered, outcome, &failures.render(&peers.names()))
 }

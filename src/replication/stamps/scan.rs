@@ -23,7 +23,7 @@ use crate::replication::stamps::level::{Level, Served};
 use crate::replication::stamps::plan::ReplicaPlan;
 use crate::ring::Epoch;
 use crate::store::next_prefix;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Stamps;
 use super::page::{Decided, lagging, limits, page};
@@ -125,7 +125,7 @@ struct Told {
     failed: BTreeSet<NodeId>,
     /// The nodes that were slow, so that other candidates are tried first.
     slow: BTreeSet<NodeId>,
-    reasons: Vec<String>,
+    reasons: ReplicaFailures,
 }
 
 /// How long to wait for a replica.
@@ -291,7 +291,7 @@ impl Scanning<'_> {
             }
             let owners = line.iter().filter(|node| plan.is_owner(**node)).count();
             if line.len() < missing || (told.answers.is_empty() && owners == 0) {
-                return Err(plan.unread(told.answers.len(), &told.reasons.join("; ")));
+                return Err(plan.unread(told.answers.len(), &told.reasons.render(&peers.names())));
             }
             line.sort_by_key(|node| told.slow.contains(node));
             let quick = line.iter().filter(|node| !told.slow.contains(node)).count();
@@ -323,8 +323,7 @@ impl Scanning<'_> {
                 Haste::Patient => {
                     let silent_from = self.stamps.silent_from(clock.monotonic());
                     let answer = timeout_at(clock, silent_from, asked).await;
-                    let silence = || Err(format!("{} did not respond in time", call.owner.short()));
-                    Some(answer.unwrap_or_else(silence))
+                    Some(answer.unwrap_or(Err(FailureCause::TimedOut)))
                 }
                 Haste::Hedged => {
                     let hedge = self.stamps.patience.hedge * SCAN_HEDGE;
@@ -351,7 +350,7 @@ impl Scanning<'_> {
         Call { owner, rows, epoch, .. }: Call,
         indexes: &[usize],
         limit: usize,
-    ) -> Result<Vec<SliceRows>, String> {
+    ) -> Result<Vec<SliceRows>, FailureCause> {
         let (stamps, query) = (self.stamps, self.query);
         let scan = ScanRequest {
             table: query.table,
@@ -374,16 +373,17 @@ impl Scanning<'_> {
             // Treat a hung local disk like a replica that does not respond.
             let scanned = stamps.scan_here(layout, scan);
             let scanned = timeout_at(&*stamps.site.clock, stamps.deadline(), scanned).await;
-            let scanned =
-                scanned.ok_or_else(|| "this node's disk did not respond in time".to_owned())?;
-            return scanned.map_err(|reply| reply.reason());
+            let scanned = scanned.ok_or_else(|| {
+                FailureCause::Failed("the disk did not respond in time".to_owned())
+            })?;
+            return scanned.map_err(|reply| FailureCause::Rejected(reply.reason()));
         }
         let request = ReplicaRequest::Scan { layout, scan };
         match stamps.ask(owner, &request, Bytes::new()).await {
             Ok((ReplicaReply::Rows, attachment)) => decode_slices(attachment, indexes.len())
-                .ok_or_else(|| format!("{}: malformed scan response", owner.short())),
-            Ok((other, _)) => Err(format!("{}: {}", owner.short(), other.reason())),
-            Err(error) => Err(error.to_string()),
+                .ok_or_else(|| FailureCause::Failed("malformed scan response".to_owned())),
+            Ok((other, _)) => Err(FailureCause::Rejected(other.reason())),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -474,7 +474,7 @@ fn record_answers(
     told: &mut BTreeMap<usize, Told>,
     Call { owner, rows: asked, .. }: Call,
     indexes: &[usize],
-    answer: Result<Vec<SliceRows>, String>,
+    answer: Result<Vec<SliceRows>, FailureCause>,
 ) {
     match answer {
         Ok(rows) => {
@@ -497,7 +497,7 @@ fn record_answers(
             for index in indexes {
                 if let Some(told) = told.get_mut(index) {
                     told.failed.insert(owner);
-                    told.reasons.push(reason.clone());
+                    told.reasons.push(owner, reason.clone());
                 }
             }
         }

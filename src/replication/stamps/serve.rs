@@ -274,7 +274,7 @@ impl Stamps {
     ) -> Result<(Partition, Keepers), ReplicaReply> {
         let me = self.site.node;
         let layout = self.layout.current().ok_or_else(|| ReplicaReply::Refused {
-            reason: format!("node {} has no layout yet", me.short()),
+            reason: "the node has no layout yet".to_owned(),
         })?;
         let partition = partition_in(&layout, table, routing);
         let keepers = Keepers::of_rows(&layout, table, partition);
@@ -282,8 +282,8 @@ impl Stamps {
             return Err(ReplicaReply::StaleLayout { version: keepers.epoch().0 });
         }
         if !keepers.may_hold(me) {
-            let (me, partition) = (me.short(), partition.as_u32());
-            let reason = format!("node {me} is not a replica of partition {partition}");
+            let partition = partition.as_u32();
+            let reason = format!("the node is not a replica of partition {partition}");
             return Err(ReplicaReply::Refused { reason });
         }
         Ok((partition, keepers))
@@ -305,7 +305,7 @@ impl Stamps {
         if keepers.is_owner(self.site.node, usize::from(n)) && row.table.has_rounds() {
             return Ok(partition);
         }
-        let reason = format!("node {} is not a voter for this row", self.site.node.short());
+        let reason = "the node is not a voter for this row".to_owned();
         Err(ReplicaReply::Refused { reason })
     }
 
@@ -328,7 +328,7 @@ impl Stamps {
         let row = row.key();
         let reply = match self.placed(layout, row.table, &row.routing) {
             Err(ReplicaReply::StaleLayout { version }) => CoordinateReply::StaleLayout { version },
-            Err(reply) => CoordinateReply::Refused { reason: format!("{reply:?}") },
+            Err(reply) => CoordinateReply::Refused { reason: reply.reason() },
             Ok((partition, keepers)) => {
                 let n = usize::from(n);
                 let plan = ReplicaPlan::among(keepers, partition, n, level);
@@ -346,7 +346,7 @@ impl Stamps {
                     Ok(_) | Err(_) => CoordinateReply::Refused {
                         reason: format!(
                             "{} forwarded the write to a node that is not a replica",
-                            peer.short()
+                            self.peers.name_of(peer)
                         ),
                     },
                 }

@@ -19,7 +19,7 @@ use crate::replication::copy::table::RowKey;
 use crate::replication::copy::version::Version;
 use crate::ring::Epoch;
 use crate::store::StoreError;
-use crate::types::NodeId;
+use crate::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Stamps;
 use super::forward::Attempt;
@@ -140,7 +140,7 @@ impl Stamps {
         row: &RowKey,
         write: &NewWrite,
     ) -> Result<WriteReceipt, ReplicationError> {
-        let mut reasons = Vec::new();
+        let mut failures = ReplicaFailures::default();
         let mut last = None;
         let mut candidates = plan.candidates(self.site.node, &*self.peers);
         if self.site.check_clock().is_err() || self.site.check_stamps().is_err() {
@@ -161,8 +161,12 @@ impl Stamps {
             };
             match attempt {
                 Attempt::Done(receipt) => return Ok(receipt),
+                Attempt::NotAccepted(cause) => {
+                    last = Some(plan.unwritten(0, Outcome::None, &cause));
+                    failures.push(candidate, cause);
+                }
                 Attempt::AskAnother(error) => {
-                    reasons.push(error.to_string());
+                    failures.push(candidate, FailureCause::Failed(error.to_string()));
                     // A single node may have a higher fence than the others. Report the write as
                     // too late only if every candidate does.
                     let is_too_late = matches!(error, ReplicationError::TooLate(_));
@@ -177,8 +181,13 @@ impl Stamps {
                 | ReplicationError::ClockSkew(_)
                 | ReplicationError::TooLate(_)),
             ) => Err(error),
-            _ => Err(plan.unwritten(0, Outcome::None, &reasons.join("; "))),
+            _ => Err(plan.unwritten(0, Outcome::None, &failures.render(&self.peers.names()))),
         }
+    }
+
+    /// Prefixes this node's name to a rejection by the local replica.
+    fn with_own_name(&self, error: ReplicationError) -> ReplicationError {
+        error.with_node_name(|| self.peers.name_of(self.site.node))
     }
 
     /// Assigns the version locally, then sends the record to all other replicas concurrently.
@@ -199,7 +208,7 @@ impl Stamps {
         }
         // With a single replica, no other node has to accept this node's timestamps.
         if plan.owners.len() > 1 {
-            self.site.check_stamps()?;
+            self.site.check_stamps().map_err(|error| self.with_own_name(error))?;
         }
         let mut above: Option<Version> = None;
         loop {
@@ -232,8 +241,8 @@ impl Stamps {
         above: Option<&Version>,
     ) -> Result<Spread, ReplicationError> {
         let purpose = self.own_purpose(plan, write.begun);
-        let (record, answer) =
-            self.mint_here(OwnWrite { plan, row, write, purpose, above }).await?;
+        let own_write = self.mint_here(OwnWrite { plan, row, write, purpose, above }).await;
+        let (record, answer) = own_write.map_err(|error| self.with_own_name(error))?;
         let instead_of = match purpose {
             Purpose::Hinted { owner, .. } => Some(owner),
             _ => None,
@@ -267,7 +276,7 @@ impl Stamps {
                 refused.outcome = Outcome::Unknown;
             }
             if !self.may_begin_anew(&mut anew).await {
-                return Err(error_of(plan, refused));
+                return Err(error_of(plan, &*self.peers, refused));
             }
             // The retry sends the same version, so it is a no-op on replicas that already have it.
             let plan = ReplicaPlan::for_row(&self.layout, row, write.n, write.level)?;
@@ -409,11 +418,11 @@ fn local_answer(
 ) -> Answered<Remark> {
     let (answer, remark) = match result {
         Ok(()) if standing == ReplicaStanding::Counted => (WriteAnswer::Durable, None),
-        Ok(()) => (WriteAnswer::Uncertain, Some(rebuilding(node))),
+        Ok(()) => (WriteAnswer::Uncertain, Some(rebuilding())),
         // The batch was already queued, so after a failed sync the record may or may not be on
         // disk.
         Err(error) => {
-            let refusal = Refusal::Other(error.to_string());
+            let refusal = Refusal::Other(FailureCause::Failed(error.to_string()));
             (WriteAnswer::Uncertain, Some(Remark::Refusal(refusal)))
         }
     };

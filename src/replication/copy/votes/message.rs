@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::consensus::{Ballot, ElectorateNumber, Inquiry, Refusal, Testimony};
 use crate::replication::copy::error::ReplicationError;
 use crate::store::StoreError;
+use crate::types::FailureCause;
 
 /// A Paxos request to a replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -54,6 +55,20 @@ impl Objection {
             Self::Busy(reason) => Some(ReplicationError::Busy(reason)),
             Self::TooLate(reason) => Some(ReplicationError::TooLate(reason)),
             Self::Other(_) => None,
+        }
+    }
+}
+
+impl From<Objection> for FailureCause {
+    fn from(objection: Objection) -> Self {
+        match objection {
+            Objection::StaleBucket => {
+                Self::Rejected("the bucket was deleted or changed".to_owned())
+            }
+            Objection::Full(reason) => Self::DiskFull(reason),
+            Objection::Busy(reason) | Objection::TooLate(reason) | Objection::Other(reason) => {
+                Self::Rejected(reason)
+            }
         }
     }
 }

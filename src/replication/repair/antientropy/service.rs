@@ -333,7 +333,9 @@ impl Repair {
         let message = Message { body: body.into(), attachment };
         let (transport, clock) = (&**self.coordinator.transport(), &*self.site().clock);
         let deadline = deadline_in(clock, patience);
-        let failed = |error: PeerError| unavailable(error.to_string());
+        let failed = |error: PeerError| {
+            unavailable(format!("{}: {error}", self.coordinator.peers().name_of(peer)))
+        };
         let service = (peer, REPAIR_SERVICE);
         let answer = call_at_length(transport, clock, service, message, deadline).await;
         let answer = answer.map_err(failed)?;

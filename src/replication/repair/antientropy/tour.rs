@@ -237,7 +237,10 @@ impl Repair {
         let members = scope.layout.members().iter().map(|member| member.node);
         let members: Vec<NodeId> = members.collect();
         if let Some(away) = members.iter().find(|member| !self.is_up(**member)) {
-            return Err(unavailable(format!("node {} is down", away.short())));
+            return Err(unavailable(format!(
+                "node {} is down",
+                self.coordinator.peers().name_of(*away)
+            )));
         }
         let margin = u64::try_from(CLOCK_DRIFT_MAX.as_millis()).unwrap_or(u64::MAX);
         let safe = HybridTime::from_millis(fence.millis().saturating_add(margin));
@@ -253,7 +256,10 @@ impl Repair {
             let fencing = group.iter().map(|member| self.fence_at(scope, *member, fence));
             let fenced = futures_util::future::join_all(fencing).await;
             for (member, oldest) in group.iter().zip(fenced) {
-                let named = |what: String| unavailable(format!("node {}: {what}", member.short()));
+                let named = |what: String| {
+                    let name = self.coordinator.peers().name_of(*member);
+                    unavailable(format!("cannot fence node {name}: {what}"))
+                };
                 let oldest = oldest.map_err(|error| named(error.to_string()))?;
                 if oldest.is_some_and(|oldest| oldest <= safe) {
                     let why = "it still holds an older hint for a replica that was down";
