@@ -25,8 +25,6 @@ mod survey;
 mod workers;
 
 #[cfg(test)]
-mod openapi;
-#[cfg(test)]
 mod tests;
 
 pub use api::{

@@ -278,3 +278,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
     }
     Ok(report)
 }
+
+#[cfg(test)]
+#[path = "../../tests/reference/cli.rs"]
+mod reference;

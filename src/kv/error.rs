@@ -30,6 +30,12 @@ macro_rules! kinds {
                 StatusCode::from_u16(number).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
             }
 
+            /// Returns the description for the OpenAPI document.
+            #[cfg(test)]
+            pub(super) const fn description(self) -> &'static str {
+                match self { $(Self::$name => $doc,)* }
+            }
+
             /// Every kind.
             #[cfg(test)]
             pub(super) const ALL: &'static [Self] = &[$(Self::$name),*];

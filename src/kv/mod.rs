@@ -30,3 +30,7 @@ pub use front::{KvConfig, KvFront};
 #[cfg(test)]
 #[path = "../../tests/fuzz/kv.rs"]
 mod fuzz;
+
+#[cfg(test)]
+#[path = "../../tests/reference/kv_api.rs"]
+mod reference;

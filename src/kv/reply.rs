@@ -77,7 +77,8 @@ pub(super) fn base64(bytes: &[u8]) -> String {
 
 /// The JSON body of every error response.
 #[derive(Serialize)]
-struct ErrorDocument<'a> {
+#[serde(rename = "Error")]
+pub(super) struct ErrorDocument<'a> {
     /// The machine-readable error code.
     code: &'static str,
     /// A description of the failure.

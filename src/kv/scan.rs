@@ -19,9 +19,9 @@ use super::reply::{self, Reply, stamp_text};
 use super::value::SiblingDocument;
 
 /// The default number of entries in a page.
-const LIMIT_DEFAULT: usize = 100;
+pub(super) const LIMIT_DEFAULT: usize = 100;
 /// The maximum number of entries in a page.
-const LIMIT_MAX: usize = 1_000;
+pub(super) const LIMIT_MAX: usize = 1_000;
 /// The limit on the total size of the values in a page, in bytes.
 pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 /// The maximum number of concurrent reads for a page with values.
@@ -123,7 +123,8 @@ pub(super) fn read_token(text: &str) -> Result<Bytes, KvError> {
 
 /// One page of a scan.
 #[derive(Serialize)]
-struct PageDocument<'a> {
+#[serde(rename = "Page")]
+pub(super) struct PageDocument<'a> {
     /// The bucket name.
     bucket: &'a str,
     /// The keys and common prefixes, in byte order.
@@ -134,7 +135,7 @@ struct PageDocument<'a> {
 
 /// One entry of a page: a key or a common prefix.
 #[derive(Serialize)]
-#[serde(untagged)]
+#[serde(rename = "Entry", untagged)]
 enum EntryDocument {
     /// A key.
     Key(KeyDocument),
@@ -147,6 +148,7 @@ enum EntryDocument {
 
 /// A key in a page.
 #[derive(Serialize)]
+#[serde(rename = "KeyEntry")]
 struct KeyDocument {
     /// The key.
     key: String,

@@ -68,7 +68,8 @@ fn form(headers: &HeaderMap) -> Form {
 
 /// The values of a key.
 #[derive(Serialize)]
-struct ValuesDocument<'a> {
+#[serde(rename = "Values")]
+pub(super) struct ValuesDocument<'a> {
     /// The opaque causal context to send with a write that supersedes these values; `null` if the
     /// context is too long to encode.
     context: Option<&'a str>,
@@ -80,6 +81,7 @@ struct ValuesDocument<'a> {
 
 /// One value of a key.
 #[derive(Serialize)]
+#[serde(rename = "Sibling")]
 pub(super) struct SiblingDocument {
     /// The value, encoded as Base64.
     value: String,

@@ -1,4 +1,13 @@
-//! Comparison of a generated reference document with the committed file.
+//! Generators of the reference documents, and the check that the committed files are current.
+//!
+//! Each generator is a unit test whose name ends in `is_up_to_date`. A generator that needs private
+//! items is included by the module that it documents, so it is not declared here.
+
+mod admin_api;
+pub(crate) mod markdown;
+mod metrics;
+pub(crate) mod openapi;
+mod source;
 
 use std::path::Path;
 

@@ -46,3 +46,7 @@ pub use values::{HostPort, InvalidHostPort, Secret};
 #[cfg(test)]
 #[path = "../../../tests/fuzz/config.rs"]
 mod fuzz;
+
+#[cfg(test)]
+#[path = "../../../tests/reference/configuration.rs"]
+mod reference;
