@@ -1059,7 +1059,7 @@ fn a_partition_under_steady_writes_is_proven_and_its_leaves_are_not_counted_agai
         join(Box::pin(writing), Box::pin(proving)).await;
 
         let passed = lab.cluster.coverage().passed();
-        assert_eq!(passed.get("leaves are counted again"), None);
+        assert_eq!(passed.get("Merkle leaves are recomputed"), None);
         lab.end();
     })
     .unwrap();

@@ -28,10 +28,10 @@ const GROWTH: &[Kind] = &[Kind::Join, Kind::Resize, Kind::Cancel];
 /// The crash points within a membership change, which are selected more often than other crash
 /// points.
 const STEPS: &[&str] = &[
-    "copy counts, nobody told",
-    "layout decided, nobody told",
-    "owners merged, copy does not count yet",
-    "rows handed on, not let go",
+    "catch-up recorded but not reported",
+    "layout decided but not distributed",
+    "previous replicas merged, catch-up not recorded",
+    "rows handed off but not deleted",
 ];
 
 /// Returns the indexes of `STEPS` in the list of all crash points.

@@ -869,7 +869,7 @@ fn a_write_through_a_slow_clock_stands_above_those_that_were_acknowledged_before
                 assert_eq!(head.0.size, 200, "{key:?} via {via}");
             }
         }
-        let again = "a write is minted again above a newer one";
+        let again = "a write is versioned again above a newer write";
         let passed = rig.cluster.coverage().passed();
         assert!(
             passed.get(again).is_some_and(|times| *times > 0),
@@ -907,7 +907,7 @@ fn a_completion_that_is_ended_late_does_not_undo_what_was_written_since() {
 /// Crashes node 1 after a completion has created its object but before it marks the upload, and
 /// then restarts the node.
 async fn left_unmarked(rig: &Rig, bucket: &Arc<BucketRecord>) -> (UploadId, Vec<NamedPart>) {
-    left_at(rig, bucket, "object made, upload not marked").await
+    left_at(rig, bucket, "object created, upload not marked").await
 }
 
 /// Crashes node 1 at `point` during a multipart completion, and then restarts the node.
@@ -988,7 +988,7 @@ fn a_completion_that_was_broken_off_is_made_though_what_stood_before_has_other_t
             let key = Key::new(UPLOADED).unwrap();
             put(&rig.node(1), &bucket, UPLOADED, 50).await.unwrap();
             rig.pause(2).await;
-            let point = "completion written down, object not made";
+            let point = "completion recorded, object not created";
             let (upload, named) = left_at(&rig, &bucket, point).await;
             let catalog = rig.node(2).catalog.clone();
             let tags = Tags::new([("a".into(), "b".into())], 10).unwrap();

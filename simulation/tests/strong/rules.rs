@@ -86,7 +86,7 @@ fn a_plain_write_is_refused_where_a_round_decided_what_stands() {
 #[test]
 fn no_head_is_written_before_its_bytes_are_at_a_majority() {
     with_lab(51, Level::Strong, |lab| async move {
-        let (node, point) = (id(1), "body stored, head not written");
+        let (node, point) = (id(1), "body stored, object record not written");
         lab.cluster.coverage().arm(Armed { node, point });
         let (catalog, bucket) = (lab.node(1).catalog.clone(), Arc::clone(&lab.bucket));
         let put = async move {

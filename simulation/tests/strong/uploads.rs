@@ -85,7 +85,7 @@ fn an_abort_after_a_gateway_died_in_a_completion_does_not_say_that_nothing_was_m
         with_lab(53, Level::Strong, |lab| async move {
             let (upload, named) = upload(&lab, "k").await;
             let (catalog, bucket) = (lab.node(1).catalog.clone(), lab.bucket.clone());
-            let point = "object made in a round, upload not marked";
+            let point = "object created conditionally, upload not marked";
             lab.cluster.coverage().arm(Armed { node: id(1), point });
             let work = async move {
                 let asked = if_absent(named);
