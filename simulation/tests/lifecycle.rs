@@ -257,7 +257,8 @@ fn a_version_keeps_parts_that_came_through_a_node_whose_clock_had_been_ahead() {
         let (upload, _) =
             right.uploads().create(bucket, key("k"), NewObject::default()).await.unwrap();
         let mut body = ReadyBody::new(vec![7; 30_000]);
-        let part = once_ahead.uploads().put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
+        let part =
+            once_ahead.uploads().put_part(bucket, &key("k"), upload, 1, &mut body).await.unwrap();
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         let made = right.uploads().complete(bucket, &key("k"), upload, named.into()).await.unwrap();
         lab.put("k", NewObject::default()).await;

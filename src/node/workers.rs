@@ -24,7 +24,10 @@ impl Node {
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
         self.workers.start(self.directory.workers());
         self.workers.start(self.catalog.workers(self.settings.collection));
-        self.workers.start([self.catalog.garbage_collector().reference_checker(), self.object_monitor.worker()]);
+        self.workers.start([
+            self.catalog.garbage_collector().reference_checker(),
+            self.object_monitor.worker(),
+        ]);
         self.workers.start([self.catalog.reencoder(&self.repair), self.hints.worker()]);
         self.workers.start(self.repair.workers());
         self.workers.start(self.topology.workers());

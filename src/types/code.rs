@@ -116,7 +116,10 @@ mod tests {
             "400+2",
         ] {
             let error = text.parse::<Code>().unwrap_err().to_string();
-            assert!(error.starts_with(&format!("'{text}' is not a valid erasure code: ")), "{error}");
+            assert!(
+                error.starts_with(&format!("'{text}' is not a valid erasure code: ")),
+                "{error}"
+            );
         }
     }
 }

@@ -145,6 +145,9 @@ mod tests {
     fn a_malformed_id_names_itself() {
         let error = "xyz".parse::<NodeId>().unwrap_err();
 
-        assert_eq!(error.to_string(), "'xyz' is not a valid node id: expected 32 hexadecimal digits");
+        assert_eq!(
+            error.to_string(),
+            "'xyz' is not a valid node id: expected 32 hexadecimal digits"
+        );
     }
 }

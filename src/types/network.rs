@@ -15,8 +15,10 @@ pub struct Network {
 
 /// Error from parsing an IP network.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is not a valid IP address or CIDR range: use a value such as 10.1.2.3, 10.1.0.0/16 \
-     or 2001:db8::/32")]
+#[error(
+    "'{text}' is not a valid IP address or CIDR range: use a value such as 10.1.2.3, 10.1.0.0/16 \
+     or 2001:db8::/32"
+)]
 pub struct ParseNetworkError {
     /// The rejected input.
     pub text: String,

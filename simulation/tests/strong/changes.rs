@@ -23,7 +23,8 @@ async fn upload(lab: &Lab, name: &str, text: &str) -> (UploadId, String) {
     let (catalog, bucket) = (lab.node(1).catalog.clone(), &lab.bucket);
     let started = catalog.uploads().create(bucket, key(name), NewObject::default()).await;
     let (upload, _) = started.unwrap();
-    let part = catalog.uploads().put_part(bucket, &key(name), upload, 1, &mut Text::new(text)).await;
+    let part =
+        catalog.uploads().put_part(bucket, &key(name), upload, 1, &mut Text::new(text)).await;
     (upload, part.unwrap().head.etag)
 }
 

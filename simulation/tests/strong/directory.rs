@@ -9,7 +9,12 @@ use quorate::store::Family;
 use crate::lab::{Lab, id, with_lab};
 
 fn whole_reads(lab: &Lab) -> u64 {
-    lab.cluster.coverage().passed().get("a fully replicated table is read in full").copied().unwrap_or(0)
+    lab.cluster
+        .coverage()
+        .passed()
+        .get("a fully replicated table is read in full")
+        .copied()
+        .unwrap_or(0)
 }
 
 /// Returns whether any row of a family on the node contains these bytes.

@@ -185,10 +185,12 @@ fn nor_are_they_while_an_owner_that_was_emptied_has_no_vote() {
 async fn upload(lab: &Lab, via: u8, times: u64) {
     let (catalog, key) = (lab.node(via).catalog.clone(), key("busy"));
     for _ in 0..times {
-        let created = catalog.uploads().create(&lab.bucket, key.clone(), NewObject::default()).await;
+        let created =
+            catalog.uploads().create(&lab.bucket, key.clone(), NewObject::default()).await;
         let (upload, _) = created.unwrap();
         let mut part = Text::new("made of parts");
-        let part = catalog.uploads().put_part(&lab.bucket, &key, upload, 1, &mut part).await.unwrap();
+        let part =
+            catalog.uploads().put_part(&lab.bucket, &key, upload, 1, &mut part).await.unwrap();
         let named = vec![NamedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
         match catalog.uploads().complete(&lab.bucket, &key, upload, named.into()).await {
             // The completion is recorded durably, so any node that finds the record finishes it.

@@ -85,13 +85,14 @@ impl Control {
     ) -> Result<RetireReport, AdminError> {
         let (name, generation) = (&request.name, request.generation);
         let when_in_use = if request.force { WhenInUse::LoseData } else { WhenInUse::Refuse };
-        let error = match self.node.catalog.key_rotation().retire(name, generation, when_in_use).await {
-            Ok(lost) => {
-                let encryption = report(&self.node.directory);
-                return Ok(RetireReport { encryption, lost: self.usage_report(lost) });
-            }
-            Err(error) => error,
-        };
+        let error =
+            match self.node.catalog.key_rotation().retire(name, generation, when_in_use).await {
+                Ok(lost) => {
+                    let encryption = report(&self.node.directory);
+                    return Ok(RetireReport { encryption, lost: self.usage_report(lost) });
+                }
+                Err(error) => error,
+            };
         Err(match error {
             RetireError::InUse(census) => still_in_use(&request, &self.usage_report(census)),
             RetireError::Directory(DirectoryError::NoSuchCredential) => {

@@ -116,7 +116,8 @@ impl CompleteMultipartUpload {
             let request = ListParts { after, max: 1000 };
             let page = match call
                 .catalog()
-                .uploads().list_parts(call.bucket()?, &self.key, self.upload, request)
+                .uploads()
+                .list_parts(call.bucket()?, &self.key, self.upload, request)
                 .await
             {
                 Err(CatalogError::NoSuchUpload) => return Ok(()),

@@ -51,7 +51,12 @@ impl ListParts {
                 let page = call.catalog().uploads().list_parts(bucket, &key, upload, page).await?;
                 PartsPage { truncated: false, ..page }
             }
-            _ => call.catalog().uploads().list_parts(bucket, &key, upload, Page { after, max }).await?,
+            _ => {
+                call.catalog()
+                    .uploads()
+                    .list_parts(bucket, &key, upload, Page { after, max })
+                    .await?
+            }
         };
         if let Some(clients) = encryption::OF_OBJECT.of(&call.request)? {
             let mut encryption = page.upload.object.encryption.clone();

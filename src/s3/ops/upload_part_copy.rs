@@ -57,7 +57,10 @@ impl UploadPartCopy {
             let catalog = own.catalog();
             let receipt = match reader.head.encryption {
                 Some(_) => {
-                    catalog.uploads().put_encrypted_part(bucket, &key, upload, part, &mut body).await?
+                    catalog
+                        .uploads()
+                        .put_encrypted_part(bucket, &key, upload, part, &mut body)
+                        .await?
                 }
                 None => catalog.uploads().put_part(bucket, &key, upload, part, &mut body).await?,
             };

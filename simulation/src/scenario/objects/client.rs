@@ -357,7 +357,8 @@ impl Client {
         if self.entropy.below(4) == 0 {
             let mut other =
                 self.body(bytes_of(WriteId(write.0 | 1 << 40), 700), [1; 16], End::Whole);
-            let replaced = catalog.uploads().put_part(bucket, key, upload, number, &mut other).await;
+            let replaced =
+                catalog.uploads().put_part(bucket, key, upload, number, &mut other).await;
             self.complain("part", &replaced);
             if replaced.is_err() {
                 // The failed part may still arrive later and overwrite its replacement.
