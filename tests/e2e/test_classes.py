@@ -98,7 +98,7 @@ def test_an_upload_has_its_class_from_the_start(s3, bucket):
 def test_a_bucket_has_a_class_for_what_names_none(cluster, s3, bucket):
     node = cluster.nodes[0]
     out = node.cli("bucket", "set", bucket, "--class", "standard_ia").stdout
-    assert "STANDARD_IA, kept as copies" in out
+    assert "STANDARD_IA, stored as copies" in out
     s3.put_object(Bucket=bucket, Key="none", Body=b"x")
     s3.put_object(Bucket=bucket, Key="named", Body=b"x", StorageClass="STANDARD")
 

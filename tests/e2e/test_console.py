@@ -728,7 +728,7 @@ def test_the_plots_count_the_requests_to_all_nodes(new_tab, new_cluster):
         return sum(it["bytes_in"] for it in json.loads(ask(cluster.nodes[0], "/v1/traffic", cluster.token).data)["samples"])
 
     until(lambda: counted() >= 20_000, 45, lambda: f"{counted()} bytes were counted")
-    expect(tab.page.get_by_role("img", name=re.compile(r"Throughput .* at most [1-9]"))).to_be_visible()
+    expect(tab.page.get_by_role("img", name=re.compile(r"Throughput .* peak [1-9]"))).to_be_visible()
 
 
 @pytest.mark.lengthy

@@ -144,7 +144,7 @@ def test_disks_are_added_retired_moved_and_missed_on_a_node_that_has_the_only_co
     a.mkdir()
     restart(node, a, b)
     assert str(a) in finding(node, "DISK_MISSING")["summary"]
-    assert "is it mounted?" in node.cli("disk", "list").stdout and list(a.iterdir()) == []
+    assert "check that the disk is mounted" in node.cli("disk", "list").stdout and list(a.iterdir()) == []
 
     restart(node, c, b, node.folder / "elsewhere")
     assert [one["state"] for one in listed(node)] == ["ok", "ok", "tables", "ok"]
@@ -159,12 +159,12 @@ def test_disks_are_added_retired_moved_and_missed_on_a_node_that_has_the_only_co
     until(lambda: disk(node, c)["extents_left"] == 0, 20, lambda: node.cli("disk", "list").stdout)
     reads(node, bodies)
     refused = node.cli("disk", "retire", str(node.folder / "elsewhere"), check=False)
-    assert refused.returncode == 1 and "the other disks have room for 0" in refused.stderr
+    assert refused.returncode == 1 and "the other disks have only 0" in refused.stderr
 
     node.kill()
     (node.folder / "link").symlink_to(b)
     configure(node, b, node.folder / "link")
-    with pytest.raises(NodeEnded, match="is the same folder as"):
+    with pytest.raises(NodeEnded, match="is the same directory as"):
         node.start()
 
 

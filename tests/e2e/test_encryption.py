@@ -293,7 +293,7 @@ def test_named_keys_are_made_rotated_and_retired(new_cluster):
     assert "generation 2" in cli("object", "history", "bbb", "second").stdout
 
     assert cli("encryption", "retire", "team", "1", check=False).returncode != 0
-    assert "keys of 4 wrapped anew" in cli("encryption", "rewrap").stdout
+    assert "and rewrapped 4." in cli("encryption", "rewrap").stdout
     for name in ("team", "default"):
         cli("encryption", "retire", name, "1", "--lose-what-it-opens")
     for key, body in {"k": b"first", "second": b"second", "big": big}.items():

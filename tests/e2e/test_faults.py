@@ -162,7 +162,7 @@ def test_a_node_of_another_cluster_secret_does_not_join_and_both_say_why(new_clu
         words = ("secret", "certificate")
         logs = [stranger.log_text(), *(node.log_text() for node in cluster.nodes[:2])]
         return [
-            any("refused" in line and any(w in line for w in words) for line in log.splitlines())
+            any("rejected" in line and any(w in line for w in words) for line in log.splitlines())
             for log in logs
         ]
 
@@ -224,7 +224,7 @@ def test_flipped_bytes_on_one_disk_are_found_and_never_served(new_cluster):
     counted += node.metric("quorate_store_damaged_spans_total")
     assert counted > 0, "the damage is counted"
     log = node.log_text()
-    assert "failed its check" in log or "damage in the segment log" in log
+    assert "chunk verification failed" in log or "corruption in the segment log" in log
     assert node.alive()
 
 

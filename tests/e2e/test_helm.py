@@ -128,7 +128,7 @@ def test_a_lost_volume_is_rebuilt_in_an_ipv6_only_cluster(install):
     third.execute_until_success("node", "rebuild", "quorate-1")
     lost.recreate()
     lost.wait()
-    lost.wait_for_log("votes again")
+    lost.wait_for_log("regained the vote")
 
     first.delete()
     check_objects(lost)

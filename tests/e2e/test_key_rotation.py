@@ -136,7 +136,7 @@ def test_a_node_that_is_down_blocks_retirement_until_its_replicas_and_hints_are_
 
     assert "node n4 is down" in refusal(first, "rewrap")
     refused = refusal(first, "retire", "default", "1")
-    assert "could not all be counted" in refused and "node n4 is down" in refused
+    assert "could not be counted" in refused and "node n4 is down" in refused
     absent.start(wait="ready")
     wait_until_up(cluster)
     first.cli("encryption", "rewrap")

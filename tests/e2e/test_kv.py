@@ -427,7 +427,7 @@ def test_the_command_line_reads_writes_resolves_deletes_and_lists(cluster, bucke
     assert listed["entries"] == [{"prefix": "a/"}]
     command(first, "delete", bucket, "a/k")
     gone = command(first, "get", bucket, "a/k", check=False)
-    assert gone.returncode == 1 and b"no such key" in gone.stderr
+    assert gone.returncode == 1 and b"the key does not exist" in gone.stderr
 
 
 def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):

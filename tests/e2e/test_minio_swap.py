@@ -115,7 +115,7 @@ def test_a_storage_variable_that_cannot_be_followed_is_rejected(service, name, v
 
     message = service.rejection("server", service.folder)
 
-    assert f"cannot follow {name}" in message and GUIDE in message
+    assert f"cannot apply {name}" in message and GUIDE in message
     assert "c2VjcmV0" not in message
 
 

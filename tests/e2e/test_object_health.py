@@ -171,4 +171,8 @@ def test_fragments_of_failed_puts_raise_no_alarm_and_delay_no_plan(small_cluster
     first.cli("node", "add", f"n{new.number}", "--yes")
     until(lambda: not report(first, "transfers")["is_moving"], PATIENCE, lambda: first.cli("transfers").stdout)
     assert statuses(client, "coded", dict.fromkeys(acknowledged, body)) == {404: set(), 503: set()}
-    assert all("has a good copy" not in node.log_text() for node in cluster.nodes)
+    assert not any(
+        text in node.log_text()
+        for node in cluster.nodes
+        for text in ("found no intact copy", "no node has an intact copy")
+    )

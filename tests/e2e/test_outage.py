@@ -149,7 +149,7 @@ def test_a_node_that_lost_its_whole_folder_harms_nobody(new_cluster):
     # It could be a disk that is not mounted: nothing is written there before somebody says.
     lost.start(wait=None)
     until(lambda: not lost.alive(), 40, lambda: f"it started; {lost.tail()}")
-    assert "is its disk mounted?" in lost.log_text() and "--rebuild" in lost.log_text(), lost.tail()
+    assert "Check that its disk is mounted" in lost.log_text() and "--rebuild" in lost.log_text(), lost.tail()
     assert list(lost.data_dir.iterdir()) == []
 
     # It re-enters as the member that it was, and counts for nothing until it is rebuilt.
@@ -175,7 +175,7 @@ def test_what_is_compared_without_a_node_is_not_called_proven(new_cluster):
 
     short = prove("10s")
     assert short.returncode == 3, short
-    assert "NOT proven" in short.stderr and "no answer from n3" in short.stderr, short
+    assert "NOT verified" in short.stderr and "no response from n3" in short.stderr, short
 
     third.start(wait="ready")
     until(lambda: prove("30s").returncode == 0, 60, lambda: prove("1s").stderr)

@@ -70,7 +70,7 @@ def test_nodes_whose_tcp_port_is_taken_or_not_wanted_get_their_copies_by_quic(un
         until(have_all, 30, unstarted.tails)
 
     assert [node.metric(PIPED) for node in unstarted.nodes] == [0, 0, 0]
-    assert "free this TCP port" in second.log_text()
+    assert "free the port and restart the node" in second.log_text()
     with pytest.raises(ConnectionRefusedError), socket.socket() as probe:
         probe.connect(("127.0.0.1", third.peer_port))
     first.kill()

@@ -41,7 +41,7 @@ def test_cancel_does_not_give_up_the_only_replica(small_cluster):
     refused = first.cli("layout", "cancel", check=False)
 
     assert refused.returncode == 1, refused.stdout
-    assert f"DANGER: giving up {name} loses every replica of bucket single" in refused.stderr
+    assert f"DANGER: abandoning {name} loses every replica of bucket single" in refused.stderr
     assert "triple" not in refused.stderr and f"Next: start {name}" in refused.stderr
     code, refusal = admin(first, "layout/cancel", b"")
     assert (code, refusal["code"]) == (409, "DANGEROUS") and "bucket single" in refusal["message"]
@@ -53,7 +53,7 @@ def test_cancel_does_not_give_up_the_only_replica(small_cluster):
     wait_until_down(first)
     first.cli("repair", "resume")
     cancelled = first.cli("layout", "cancel")
-    assert "return to the members n1, n2, n3" in cancelled.stderr
+    assert "restore the members n1, n2, n3" in cancelled.stderr
     wait_until_moved(first)
     assert members(first) == ["n1", "n2", "n3"]
     assert read_all(first, "single", single) == read_all(first, "triple", triple) == {200}

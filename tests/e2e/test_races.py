@@ -44,7 +44,7 @@ def test_conditional_writes_hold_through_three_gateways(cluster, bucket):
 
     assert silent == {}
     assert {one["verdict"] for one in checks.values()} == {"holds"}, checks
-    assert "20 had one winner, 0 of them were not told" in checks["racing creators"]["seen"]
+    assert "races with one winner: 20 (0 unacknowledged)" in checks["racing creators"]["seen"]
 
 
 def test_of_a_thousand_creators_one_wins_each_key_while_a_node_dies_and_returns(new_cluster):
@@ -73,5 +73,5 @@ def test_of_a_thousand_creators_one_wins_each_key_while_a_node_dies_and_returns(
     seen = checks["racing creators"]["seen"]
     print(seen, silent)
     assert list(silent) == [third.endpoint]
-    assert f"{KEYS} keys, {CLIENTS} creators each: {KEYS} had one winner" in seen
+    assert f"keys: {KEYS}, clients per key: {CLIENTS}, races with one winner: {KEYS} (" in seen
     third.wait("ready")

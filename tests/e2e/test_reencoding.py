@@ -156,7 +156,7 @@ def test_shrinking_from_six_nodes_to_three_reencodes_everything_first(zoned):
     first.cli("layout", "commit")
 
     until(lambda: "repair is paused" in first.cli("transfers").stdout, PATIENCE, lambda: first.cli("transfers").stdout)
-    assert "Nodes leave when this has finished" in first.cli("transfers").stdout
+    assert "Node removal continues when re-encoding has finished" in first.cli("transfers").stdout
     info = ("bucket", "info", "level-all")
     left = re.compile(r"To re-encode .* in 3 objects")
     until(lambda: left.search(first.cli(*info).stdout), PATIENCE, lambda: first.cli(*info).stdout)

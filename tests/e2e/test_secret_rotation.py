@@ -214,7 +214,7 @@ def test_a_wrong_previous_secret_is_never_reported_as_safe_to_drop(new_cluster):
     assert "has the wrong cluster.secret" in node.cli("encryption", "list", check=False).stderr
     node.cli("key", "create", "replacement")
     listed = node.cli("key", "list")
-    assert "replacement" in listed.stdout and "1 credentials and 1 encryption keys" in listed.stderr
+    assert "replacement" in listed.stdout and "1 credential and 1 encryption key" in listed.stderr
     assert node.cli("status", check=False).returncode == 4, "objects under the sealed key are unreadable"
 
     restart(node, new)

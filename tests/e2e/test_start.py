@@ -121,7 +121,7 @@ def test_what_minio_is_told_starts_a_node_and_its_secret_can_be_changed(bare):
 
 def test_a_node_that_nobody_told_anything_draws_a_credential_and_prints_it_when_asked(bare):
     node = bare()
-    assert "no node was started" in node.run("env").stderr
+    assert "no node has been started" in node.run("env").stderr
     node.start()
     node.ready()
     lines = node.run("env").stdout
@@ -147,7 +147,7 @@ def test_three_nodes_found_their_cluster_once_all_are_there(bare):
     first, second, third = nodes
     first.start()
     second.start()
-    waits = f"not heard from: {third.peer}"
+    waits = f"no response from: {third.peer}"
     until(lambda: waits in first.log.read_text(), PATIENCE_SECONDS, first.log.read_text)
     assert first.run("health").returncode == 1
 

@@ -206,22 +206,22 @@ def test_a_cluster_is_founded_by_all_its_nodes_and_founding_it_again_does_no_har
         first.start()
         assert "--expect N" in first.cli("status", check=False).stdout
         alone = first.cli("cluster", "init", "--expect", "1", check=False)
-        assert alone.returncode == 1 and "cluster.peers names 1 more" in alone.stderr, alone
+        assert alone.returncode == 1 and "cluster.peers lists 1 more" in alone.stderr, alone
         early = first.cli("cluster", "init", "--expect", "2", "--wait", "2", check=False)
-        assert "waiting for 1 more node: 1 of 2 are up (n1 at 127.0.0.1:" in early.stderr, early
+        assert "waiting for 1 more node: 1 of 2 up (n1 at 127.0.0.1:" in early.stderr, early
 
         second.write_config()
         change(second, 'name = "n2"', 'name = "n1"')
         second.start()
         copied = first.cli("cluster", "init", "--expect", "2", check=False)
-        assert copied.returncode == 1 and "two nodes are called n1, at 127.0.0.1:" in copied.stderr, copied
+        assert copied.returncode == 1 and "two nodes are named n1, at 127.0.0.1:" in copied.stderr, copied
         second.stop()
         second.write_config()
         second.start()
         for node in (first, second, first):
             node.cli("cluster", "init", "--expect", "2")
         other = first.cli("cluster", "init", "--expect", "3", check=False)
-        assert other.returncode == 1 and "of 2 nodes and not of 3" in other.stderr, other
+        assert other.returncode == 1 and "a node count of 2, not 3" in other.stderr, other
     finally:
         cluster.close()
 
@@ -258,7 +258,7 @@ def test_one_node_alone_is_a_cluster_and_keeps_its_objects():
         node.write_config(secret="another secret of 16 bytes")
         node.start()
         assert not node.healthy("ready")
-        assert "start the nodes with the cluster.secret that they had" in node.cli("status", check=False).stdout
+        assert "restart the nodes with their original cluster.secret" in node.cli("status", check=False).stdout
         with pytest.raises(ClientError) as refused:
             client.list_buckets()
         assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503

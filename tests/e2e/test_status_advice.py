@@ -151,8 +151,8 @@ def test_a_single_node_shows_one_copy(small_cluster):
 
     for key in ("key-0", "key-1"):
         assert json.loads(node.cli("object", "bytes", "alone", key, "-o", "json").stdout)["copies"] == 1
-        assert "1 copy" in node.cli("object", "bytes", "alone", key).stdout
-    assert "1 copy" in node.cli("ring").stdout
+        assert "1 replica" in node.cli("object", "bytes", "alone", key).stdout
+    assert "1 replica" in node.cli("ring").stdout
 
 
 @pytest.fixture
