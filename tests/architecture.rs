@@ -82,14 +82,14 @@ const MACHINE: &[&str] = &[
 
 /// The real implementations of the seams, and what stands outside them: paths or path prefixes.
 const DOORS: &[&str] = &[
-    "store/direct.rs",
-    "store/folder.rs",
+    "store/direct_io.rs",
+    "store/os_disk.rs",
     "store/page_cache.rs",
     "store/rocks.rs",
     "membership/identity.rs",
-    "net/drivers.rs",
+    "net/runtime.rs",
     "net/endpoint.rs",
-    "net/pipe/",
+    "net/tcp/",
     "net/quic.rs",
     "http/",
     "client/",
@@ -726,7 +726,7 @@ mod checker {
         check("blob/a.rs", "fn f() { std::fs::read(p) }", &["std::fs outside the seams"]);
         check("types/a.rs", "use std::net::{IpAddr, UdpSocket};", &["UdpSocket outside"]);
         check("net/a.rs", "use std::net::SocketAddr;", &[]);
-        check("store/folder.rs", "use std::fs::File;", &[]);
+        check("store/os_disk.rs", "use std::fs::File;", &[]);
         check("node/config/load.rs", "use std::fs;", &[]);
         check("blob/a.rs", "#[cfg(test)]\nmod tests {\n    use std::fs;\n}", &[]);
     }

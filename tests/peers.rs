@@ -17,9 +17,9 @@ use quorate::env::{
 };
 use quorate::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
 use quorate::net::{
-    BulkStream, ClusterSecret, Handler, HandlerError, LinkFacts, LongCalls, Message, PeerError,
-    PeerIdentity, QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId, Transport,
-    call_at_length, short_answer,
+    BulkStream, ClusterSecret, FrameMetadata, Handler, HandlerError, LargeCallServer, Message,
+    PeerError, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId,
+    Transport, call_large, inline_response,
 };
 use quorate::types::{ByteCount, NodeId};
 use tokio::runtime::Runtime;
@@ -60,7 +60,7 @@ struct Facts {
     heard: AtomicU64,
 }
 
-impl LinkFacts for Facts {
+impl FrameMetadata for Facts {
     fn outgoing(&self) -> (u64, u64) {
         (7, 42)
     }
@@ -73,7 +73,7 @@ impl LinkFacts for Facts {
 
 struct Answers {
     clock: Arc<dyn Clock>,
-    long_calls: LongCalls,
+    long_calls: LargeCallServer,
 }
 
 /// Returns a response that exceeds the frame size limit.
@@ -97,7 +97,7 @@ impl Handler for Answers {
                 Ok(request)
             }
             LARGE => Ok(Message { body: request.body, attachment: vec![9; 3 << 20].into() }),
-            LONG => Ok(short_answer(long_answer(request))),
+            LONG => Ok(inline_response(long_answer(request))),
             FAIL => Err(HandlerError::Failed("the disk is full".to_owned())),
             _ => Err(HandlerError::Refused("not here".to_owned())),
         }
@@ -173,10 +173,10 @@ impl TestNode {
             Arc::clone(&clock),
             Arc::new(OsEntropy::new()),
             Arc::clone(&tasks) as Arc<dyn Tasks>,
-            Arc::clone(&facts) as Arc<dyn LinkFacts>,
+            Arc::clone(&facts) as Arc<dyn FrameMetadata>,
         )
         .unwrap();
-        let long_calls = LongCalls::default();
+        let long_calls = LargeCallServer::default();
         transport.serve(Arc::new(Answers { clock: Arc::clone(&clock), long_calls }));
         let address = loopback(transport.local_address().unwrap().port());
         drop(_inside);
@@ -344,7 +344,7 @@ fn what_no_frame_holds_arrives_all_the_same() {
         let request = Message { body, attachment };
         let (transport, clock, to) = (&*first.transport, &*first.clock, (second.id, LONG));
 
-        let calling = call_at_length(transport, clock, to, request.clone(), first.soon());
+        let calling = call_large(transport, clock, to, request.clone(), first.soon());
 
         assert_eq!(first.run(calling).unwrap(), long_answer(request), "{length}");
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate::store::{
-    Batch, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, Operation,
+    Batch, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     StoreError, Visit, decode_sum, encode_sum,
 };
 use rand::rngs::StdRng;
@@ -205,8 +205,8 @@ impl MetaStore for MemMeta {
         self.state.read_recursive().working_room
     }
 
-    fn figures(&self) -> MetaFigures {
-        MetaFigures::default()
+    fn figures(&self) -> MetaStats {
+        MetaStats::default()
     }
 }
 

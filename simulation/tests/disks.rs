@@ -18,8 +18,8 @@ use quorate::directory::{CreateBucket, OwnerId};
 use quorate::env::{TaskHandle, Tasks, TokioTasks};
 use quorate::replication::{Command, Level};
 use quorate::store::{
-    Batch, Disk, DiskCondition, DiskFolders, DiskRefusal, Disks, DisksParts, Durability, Family,
-    MetaStore, StoreError, lacks_unflagged,
+    Batch, Disk, DiskChangeError, DiskCondition, DiskDirectories, Disks, DisksDependencies,
+    Durability, Family, MetaStore, StoreError, has_unflagged_missing_extents,
 };
 use quorate::types::{ByteCount, DiskId, ExtentId, Key};
 use quorate_simulation::bays::Bays;
@@ -93,8 +93,8 @@ impl Machine {
     async fn open(&mut self, named: &[&str]) -> Result<Disks, StoreError> {
         self.boots += 1;
         let named = named.iter().map(|name| (*name).to_owned()).collect();
-        Disks::open(DisksParts {
-            folders: DiskFolders { home: HOME.to_owned(), named },
+        Disks::open(DisksDependencies {
+            folders: DiskDirectories { home: HOME.to_owned(), named },
             home: Arc::new(self.home.clone()),
             home_id: self.id,
             mounts: Arc::new(self.bays.clone()),
@@ -233,7 +233,7 @@ async fn a_disk_that_is_not_mounted_is_missed_by_name_and_has_lost_nothing_when_
         let disks = machine.restart(named).await;
         assert_eq!((conditions(&disks)[A], conditions(&disks)[C]), ("missing", "unused"));
         assert_eq!(whole_of(&disks, 30).await, on_b);
-        assert!(lacks_unflagged(&machine.meta).unwrap());
+        assert!(has_unflagged_missing_extents(&machine.meta).unwrap());
         let is_untouched = |name| machine.bays.disk(name).unwrap().list().unwrap().is_empty();
         assert!(is_untouched(A) && is_untouched(C));
     }
@@ -242,7 +242,7 @@ async fn a_disk_that_is_not_mounted_is_missed_by_name_and_has_lost_nothing_when_
 
     assert_eq!((conditions(&disks)[A], conditions(&disks)[C]), ("ok", "ok"));
     assert_eq!(whole_of(&disks, 30).await, 30);
-    assert!(!lacks_unflagged(&machine.meta).unwrap());
+    assert!(!has_unflagged_missing_extents(&machine.meta).unwrap());
 }
 
 #[tokio::test]
@@ -260,10 +260,10 @@ async fn what_is_not_this_nodes_is_not_used_and_a_disk_that_is_there_twice_is_re
         reasons[0].contains("another node") && reasons[1].contains("thesis.tex"),
         "{reasons:?}"
     );
-    assert!(matches!(disks.replace(A).await, Err(DiskRefusal::Unusable { .. })));
-    assert!(matches!(disks.replace(C).await, Err(DiskRefusal::InUse(_))));
-    assert!(matches!(disks.replace("/other").await, Err(DiskRefusal::NotNamed(_))));
-    assert!(matches!(disks.retire(C).await, Err(DiskRefusal::NoRoom { .. })));
+    assert!(matches!(disks.replace(A).await, Err(DiskChangeError::Unusable { .. })));
+    assert!(matches!(disks.replace(C).await, Err(DiskChangeError::InUse(_))));
+    assert!(matches!(disks.replace("/other").await, Err(DiskChangeError::NotNamed(_))));
+    assert!(matches!(disks.retire(C).await, Err(DiskChangeError::NoRoom { .. })));
     machine.bays.mount(B, machine.bays.disk(C).unwrap());
     let refused = machine.open(&[B, C]).await.map(drop).unwrap_err().to_string();
     assert!(refused.contains(B) && refused.contains(C), "{refused}");
@@ -282,7 +282,7 @@ async fn a_disk_that_fails_is_stopped_alone_and_replaced() {
     assert_eq!((conditions(&disks)[A], conditions(&disks)[B]), ("failed", "ok"));
     assert!(disks.stopped().is_none());
     assert_eq!(whole_of(&disks, 40).await, 40 - on_a);
-    assert!(matches!(disks.replace(A).await, Err(DiskRefusal::StillThere(_))));
+    assert!(matches!(disks.replace(A).await, Err(DiskChangeError::StillThere(_))));
     machine.pull(A);
     disks.replace(A).await.unwrap();
     // Restores the lost extents, as the fetch worker would.

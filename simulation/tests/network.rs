@@ -12,8 +12,8 @@ use bytes::Bytes;
 use quorate::env::{Clock, Monotonic};
 use quorate::membership::{Gossip, Liveness};
 use quorate::net::{
-    BulkStream, Handler, HandlerError, LinkFacts, Message, PeerError, RequestContext, ServiceId,
-    Transport,
+    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
+    ServiceId, Transport,
 };
 use quorate::types::NodeId;
 use quorate_simulation::clock::SimClock;
@@ -519,7 +519,7 @@ struct Facts {
     heard: AtomicU64,
 }
 
-impl LinkFacts for Facts {
+impl FrameMetadata for Facts {
     fn outgoing(&self) -> (u64, u64) {
         (1, self.out)
     }
@@ -535,8 +535,8 @@ fn link_facts_ride_on_requests_and_answers() {
         let pair = Pair::new();
         let ours = Arc::new(Facts { out: 100, ..Facts::default() });
         let theirs = Arc::new(Facts { out: 200, ..Facts::default() });
-        pair.one.transport.link_facts(Arc::clone(&ours) as Arc<dyn LinkFacts>);
-        pair.other.transport.link_facts(Arc::clone(&theirs) as Arc<dyn LinkFacts>);
+        pair.one.transport.link_facts(Arc::clone(&ours) as Arc<dyn FrameMetadata>);
+        pair.other.transport.link_facts(Arc::clone(&theirs) as Arc<dyn FrameMetadata>);
 
         pair.call(ECHO, SECOND).await.unwrap();
 

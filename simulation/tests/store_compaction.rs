@@ -15,8 +15,8 @@ use quorate::codec::Crc32c;
 use quorate::env::{TaskHandle, Tasks, TokioTasks};
 use quorate::store::{
     Batch, CommitLimits, CompactionLimits, CompactionReport, CompactionStep, Create, Disk,
-    DiskFile, DiskSpace, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore,
-    Operation, RecoveryReport, Rows, SegmentFigures, SegmentLog, SegmentOptions, StoreError, Visit,
+    DiskFile, DiskSpace, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore,
+    Operation, RecoveryReport, Rows, SegmentLog, SegmentOptions, SegmentStats, StoreError, Visit,
 };
 use quorate::types::{ByteCount, DiskId, ExtentId};
 use quorate_simulation::chunks::ReadChunk;
@@ -253,7 +253,7 @@ async fn the_room_of_forgotten_extents_comes_back() {
 }
 
 /// Returns the number of bytes that the compaction wrote.
-fn growth(before: &SegmentFigures, log: &SegmentLog, report: &CompactionReport) -> u64 {
+fn growth(before: &SegmentStats, log: &SegmentLog, report: &CompactionReport) -> u64 {
     log.figures().bytes + report.freed_bytes - before.bytes
 }
 
@@ -628,7 +628,7 @@ impl MetaStore for RacingMeta {
         self.meta.sync()
     }
 
-    fn figures(&self) -> MetaFigures {
+    fn figures(&self) -> MetaStats {
         self.meta.figures()
     }
 }

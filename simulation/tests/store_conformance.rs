@@ -11,9 +11,8 @@ use proptest::test_runner::Config;
 use quorate::codec::Crc32c;
 use quorate::env::TokioTasks;
 use quorate::store::{
-    Batch, CompactionLimits, CompactionStep, Create, Disk, DiskFile, Durability, Family,
-    FolderDisk, KeyRange, MetaOptions, MetaStore, RocksMeta, SegmentLog, SegmentOptions,
-    StoreError, Visit,
+    Batch, CompactionLimits, CompactionStep, Create, Disk, DiskFile, Durability, Family, KeyRange,
+    MetaOptions, MetaStore, OsDisk, RocksMeta, SegmentLog, SegmentOptions, StoreError, Visit,
 };
 use quorate::types::{ByteCount, DiskId, ExtentId};
 use quorate_simulation::chunks::ReadChunk;
@@ -197,7 +196,7 @@ proptest! {
     #[test]
     fn files_in_memory_behave_as_in_a_directory(steps in prop::collection::vec(file_step(), 1..60)) {
         let folder = tempfile::tempdir().unwrap();
-        let real = FolderDisk::open(folder.path()).unwrap();
+        let real = OsDisk::open(folder.path()).unwrap();
         let simulated = SimDisk::new(Power::steady());
 
         for (index, step) in steps.iter().enumerate() {
@@ -210,9 +209,9 @@ proptest! {
 fn a_second_process_is_told_who_holds_the_folder() {
     let folder = tempfile::tempdir().unwrap();
     let rows = folder.path().join("rows");
-    let (_disk, _meta) = (FolderDisk::open(folder.path()).unwrap(), open_rocks(&rows));
+    let (_disk, _meta) = (OsDisk::open(folder.path()).unwrap(), open_rocks(&rows));
 
-    let disk = FolderDisk::open(folder.path()).map(|_| ()).unwrap_err();
+    let disk = OsDisk::open(folder.path()).map(|_| ()).unwrap_err();
     let meta = RocksMeta::open(&rows, MetaOptions::default()).map(|_| ()).unwrap_err();
 
     assert!(disk.to_string().contains("another process holds it"), "{disk}");
@@ -222,7 +221,7 @@ fn a_second_process_is_told_who_holds_the_folder() {
 #[test]
 fn names_that_leave_the_folder_are_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let disk = FolderDisk::open(folder.path()).unwrap();
+    let disk = OsDisk::open(folder.path()).unwrap();
 
     for name in ["", ".", "..", "../x", "/etc/passwd", "a/b"] {
         assert!(disk.open(name, Create::IfMissing).is_err(), "{name}");
@@ -284,7 +283,7 @@ async fn open_over(
     path: &Path,
     meta: Arc<RocksMeta>,
 ) -> (SegmentLog, quorate::store::RecoveryReport) {
-    let disk = Arc::new(FolderDisk::open(&path.join("segments")).unwrap());
+    let disk = Arc::new(OsDisk::open(&path.join("segments")).unwrap());
     let options = SegmentOptions { segment_size: ByteCount::mib(4), ..SegmentOptions::new(DISK) };
     SegmentLog::open(disk, meta, Arc::new(TokioTasks::current()), options).await.unwrap()
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate::codec::Crc32c;
 use quorate::env::{TaskHandle, Tasks, TokioTasks};
 use quorate::store::{
-    Batch, CommitLimits, Decided, Disk, Family, MetaStore, RecoveryReport, Rows, SegmentLog,
+    Batch, CommitLimits, Disk, Family, MetaStore, RecoveryReport, RowUpdate, Rows, SegmentLog,
     SegmentOptions, StoreError,
 };
 use quorate::types::{ByteCount, DiskId, ExtentId};
@@ -624,11 +624,11 @@ async fn a_folder_of_another_disk_is_refused() {
     assert!(matches!(opened, Err(StoreError::Damaged { .. })), "{opened:?}");
 }
 
-fn increment(seen: Option<&[u8]>, key: &Bytes) -> Result<Decided<u64>, ()> {
+fn increment(seen: Option<&[u8]>, key: &Bytes) -> Result<RowUpdate<u64>, ()> {
     let count = seen.map_or(0, |bytes| u64::from_le_bytes(bytes.try_into().unwrap())) + 1;
     let mut batch = Batch::new();
     batch.put(Family::Objects, key.clone(), count.to_le_bytes().to_vec());
-    Ok(Decided { batch, outcome: count })
+    Ok(RowUpdate { batch, outcome: count })
 }
 
 #[tokio::test]
@@ -667,7 +667,7 @@ async fn whoever_saw_a_pending_row_fails_with_it() {
         rows.update(Family::Objects, key.clone(), |seen| increment(seen, &key)),
         rows.update(Family::Objects, key.clone(), |seen| {
             assert!(seen.is_some(), "the pending value must be visible");
-            Err::<Decided<()>, &str>("condition failed")
+            Err::<RowUpdate<()>, &str>("condition failed")
         }),
     );
     assert!(matches!(write, Err(StoreError::Full { .. })));

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate::codec::Crc32c;
 use quorate::env::{Clock, OsClock, TokioTasks};
 use quorate::store::{
-    Batch, CommitLimits, Decided, Family, FolderDisk, MetaOptions, RocksMeta, Rows, SegmentLog,
+    Batch, CommitLimits, Family, MetaOptions, OsDisk, RocksMeta, RowUpdate, Rows, SegmentLog,
     SegmentOptions,
 };
 use quorate::types::{DiskId, ExtentId};
@@ -60,7 +60,7 @@ async fn update(rows: Rows, writer: u32, times: u32) {
         rows.update(Family::Objects, key, move |_| {
             let mut batch = Batch::new();
             batch.put(Family::Objects, row, vec![7; 300]);
-            Ok::<_, ()>(Decided { batch, outcome: () })
+            Ok::<_, ()>(RowUpdate { batch, outcome: () })
         })
         .await
         .unwrap()
@@ -84,9 +84,9 @@ async fn commits() {
     }
 }
 
-fn open_disk() -> (tempfile::TempDir, Arc<FolderDisk>, Arc<RocksMeta>) {
+fn open_disk() -> (tempfile::TempDir, Arc<OsDisk>, Arc<RocksMeta>) {
     let folder = tempfile::tempdir().unwrap();
-    let disk = Arc::new(FolderDisk::open(&folder.path().join("segments")).unwrap());
+    let disk = Arc::new(OsDisk::open(&folder.path().join("segments")).unwrap());
     let rows = folder.path().join("rows");
     let meta = Arc::new(RocksMeta::open(&rows, MetaOptions::default()).unwrap());
     (folder, disk, meta)

@@ -7,8 +7,8 @@ use ring::digest;
 
 use super::credential_scope::ALGORITHM;
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
 use super::percent;
+use super::request_parts::RequestParts;
 
 /// SHA-256 of the empty string, in hexadecimal.
 pub(crate) const EMPTY_SHA256: &str =
@@ -17,26 +17,30 @@ pub(crate) const EMPTY_SHA256: &str =
 /// Headers that clients sign but that proxies may remove or rewrite, each with the only value that
 /// clients send. These headers do not affect the meaning of a request: two apply to a single
 /// connection (RFC 9110 §7.6.1 and §10.1.1), and responses are never compressed.
-const LOST_ON_THE_WAY: [(&str, &str); 3] =
+const PROXY_ALTERED_HEADERS: [(&str, &str); 3] =
     [("accept-encoding", "identity"), ("expect", "100-continue"), ("transfer-encoding", "chunked")];
 
 /// The assumption about proxies under which the canonical request is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum HeaderTransit {
     /// The headers have their original values, although a proxy may have removed some of them.
-    Straight,
-    /// A proxy replaced the values of the headers in [`LOST_ON_THE_WAY`].
+    Unmodified,
+    /// A proxy replaced the values of the headers in [`PROXY_ALTERED_HEADERS`].
     Rewritten,
 }
 
 /// Returns whether the request has a signed header that a proxy may have rewritten.
-pub(super) fn may_have_changed(request: &Head, signed: &[&str]) -> bool {
-    let mut names = LOST_ON_THE_WAY.iter().map(|(name, _)| name);
+pub(super) fn may_have_been_rewritten(request: &RequestParts, signed: &[&str]) -> bool {
+    let mut names = PROXY_ALTERED_HEADERS.iter().map(|(name, _)| name);
     names.any(|name| signed.contains(name) && request.headers.contains_key(*name))
 }
 
 /// Returns the SHA-256 of the canonical form of `request`, in hexadecimal.
-pub(super) fn hash(request: &Head, signed: (&[&str], Way), payload_hash: &str) -> String {
+pub(super) fn hash(
+    request: &RequestParts,
+    signed: (&[&str], HeaderTransit),
+    payload_hash: &str,
+) -> String {
     let canonical = text(request, signed, payload_hash);
     hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()))
 }
@@ -49,24 +53,28 @@ pub(super) fn string_to_sign(date: &str, scope: &str, hash: &str) -> String {
 
 /// Returns the canonical form of `request`. `signed` lists the names of the signed headers in lower
 /// case.
-pub(super) fn text(request: &Head, (signed, way): (&[&str], Way), payload_hash: &str) -> String {
-    let mut text = String::with_capacity(1024);
-    text.push_str(request.method.as_str());
-    text.push('\n');
-    text.push_str(&percent::encode_path(&request.path));
-    text.push('\n');
-    text.push_str(&query(request));
-    text.push('\n');
+pub(super) fn text(
+    request: &RequestParts,
+    (signed, transit): (&[&str], HeaderTransit),
+    payload_hash: &str,
+) -> String {
+    let mut canonical = String::with_capacity(1024);
+    canonical.push_str(request.method.as_str());
+    canonical.push('\n');
+    canonical.push_str(&percent::encode_path(&request.path));
+    canonical.push('\n');
+    canonical.push_str(&query(request));
+    canonical.push('\n');
     for name in signed {
-        let _ = write!(text, "{name}:");
-        push_header(&mut text, request, (name, way));
-        text.push('\n');
+        let _ = write!(canonical, "{name}:");
+        push_header(&mut canonical, request, (name, transit));
+        canonical.push('\n');
     }
-    let _ = write!(text, "\n{}\n{payload_hash}", signed.join(";"));
-    text
+    let _ = write!(canonical, "\n{}\n{payload_hash}", signed.join(";"));
+    canonical
 }
 
-fn query(request: &Head) -> String {
+fn query(request: &RequestParts) -> String {
     let encoded = |text: &str| {
         let mut out = String::with_capacity(text.len());
         percent::encode_component(&mut out, text);
@@ -79,21 +87,23 @@ fn query(request: &Head) -> String {
     pairs.sort_unstable();
     let mut text = String::with_capacity(256);
     for (name, value) in pairs {
-        let gap = if text.is_empty() { "" } else { "&" };
-        let _ = write!(text, "{gap}{name}={value}");
+        let separator = if text.is_empty() { "" } else { "&" };
+        let _ = write!(text, "{separator}{name}={value}");
     }
     text
 }
 
 /// Appends the canonical value of a header: each value is trimmed, runs of spaces are collapsed,
 /// and the values are joined with commas.
-fn push_header(text: &mut String, request: &Head, (name, way): (&str, Way)) {
+fn push_header(text: &mut String, request: &RequestParts, (name, transit): (&str, HeaderTransit)) {
     if name == "host" {
         text.push_str(&request.host);
         return;
     }
-    let lost = way == Way::Rewritten || !request.headers.contains_key(name);
-    if let Some((_, value)) = LOST_ON_THE_WAY.iter().find(|(other, _)| lost && *other == name) {
+    let use_default = transit == HeaderTransit::Rewritten || !request.headers.contains_key(name);
+    if let Some((_, value)) =
+        PROXY_ALTERED_HEADERS.iter().find(|(other, _)| use_default && *other == name)
+    {
         text.push_str(value);
         return;
     }
@@ -125,12 +135,13 @@ pub(super) fn signed_text(bytes: &[u8]) -> Cow<'_, str> {
 /// # Errors
 /// Returns `AccessDenied` with the names of the unsigned headers.
 pub(super) fn require_signed(
-    request: &Head,
+    request: &RequestParts,
     signed: &[&str],
     exempt: &str,
 ) -> Result<(), AuthError> {
-    let must = |name: &str| name.starts_with("x-amz-") && name != exempt;
-    let names = request.headers.keys().map(http::HeaderName::as_str).filter(|name| must(name));
+    let must_be_signed = |name: &str| name.starts_with("x-amz-") && name != exempt;
+    let names =
+        request.headers.keys().map(http::HeaderName::as_str).filter(|name| must_be_signed(name));
     let unsigned: Vec<&str> =
         names.chain(std::iter::once("host")).filter(|name| !signed.contains(name)).collect();
     if unsigned.is_empty() {

@@ -2,7 +2,7 @@
 //! headers, and the signature itself.
 
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
+use super::request_parts::RequestParts;
 
 /// The only supported algorithm of Signature Version 4.
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -30,8 +30,8 @@ impl<'a> Scope<'a> {
         let mut parts = credential.rsplitn(5, '/');
         let (terminator, service) = (parts.next()?, parts.next()?);
         let (region, day, access_key_id) = (parts.next()?, parts.next()?, parts.next()?);
-        let day_is_plain = day.len() == 8 && day.bytes().all(|byte| byte.is_ascii_digit());
-        if terminator != "aws4_request" || service != "s3" || !day_is_plain {
+        let day_is_valid = day.len() == 8 && day.bytes().all(|byte| byte.is_ascii_digit());
+        if terminator != "aws4_request" || service != "s3" || !day_is_valid {
             return None;
         }
         let text = credential.get(access_key_id.len() + 1..)?;
@@ -41,7 +41,7 @@ impl<'a> Scope<'a> {
 
 /// The unverified signature fields of a request.
 #[derive(Debug)]
-pub(super) struct Claim<'a> {
+pub(super) struct SignatureFields<'a> {
     /// The signer's access key ID and the scope of the signing key.
     pub(super) scope: Scope<'a>,
     /// Lower-case names of the signed headers, in the order in which they were signed.
@@ -50,14 +50,14 @@ pub(super) struct Claim<'a> {
     pub(super) signature: &'a str,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> SignatureFields<'a> {
     /// Parses the value of an `Authorization` header.
     ///
     /// # Errors
     /// Returns `AuthorizationHeaderMalformed` if a field is missing or invalid.
-    pub(super) fn of_header(value: &'a str) -> Result<Self, AuthError> {
-        let malformed = |what: &str| {
-            let message = format!("The authorization header is malformed; {what}.");
+    pub(super) fn from_header(value: &'a str) -> Result<Self, AuthError> {
+        let malformed = |reason: &str| {
+            let message = format!("The authorization header is malformed; {reason}.");
             AuthError::with(AuthCode::AuthorizationHeaderMalformed, message)
         };
         let fields = value.strip_prefix(ALGORITHM).unwrap_or_default();
@@ -80,9 +80,9 @@ impl<'a> Claim<'a> {
     ///
     /// # Errors
     /// Returns `AuthorizationQueryParametersError` if a parameter is missing or invalid.
-    pub(super) fn of_query(request: &'a Head) -> Result<Self, AuthError> {
-        let malformed = |what: &str| {
-            AuthError::with(AuthCode::AuthorizationQueryParametersError, what.to_owned())
+    pub(super) fn from_query(request: &'a RequestParts) -> Result<Self, AuthError> {
+        let malformed = |reason: &str| {
+            AuthError::with(AuthCode::AuthorizationQueryParametersError, reason.to_owned())
         };
         let parameter = |name: &str| {
             request.query.get(name).filter(|value| !value.is_empty()).ok_or_else(|| {
@@ -110,10 +110,10 @@ impl<'a> Claim<'a> {
 
 /// Returns the region in the signature of `request`, or `None` if there is none. The value is
 /// untrusted until the signature has been verified.
-pub(crate) fn signed_region(request: &Head) -> Option<&str> {
+pub(crate) fn signed_region(request: &RequestParts) -> Option<&str> {
     let claim = match request.header("authorization") {
-        Some(value) => Claim::of_header(value),
-        None => Claim::of_query(request),
+        Some(value) => SignatureFields::from_header(value),
+        None => SignatureFields::from_query(request),
     };
     Some(claim.ok()?.scope.region)
 }
@@ -127,7 +127,7 @@ fn split_signed(list: &str) -> Option<Vec<&str>> {
 mod tests {
     use proptest::prelude::proptest;
 
-    use super::Claim;
+    use super::SignatureFields;
 
     #[test]
     fn spaces_after_the_commas_are_optional() {
@@ -137,7 +137,7 @@ mod tests {
                  SignedHeaders=host;range,{gap}Signature=abc"
             );
 
-            let claim = Claim::of_header(&header).unwrap();
+            let claim = SignatureFields::from_header(&header).unwrap();
 
             assert_eq!((claim.scope.access_key_id, claim.scope.region), ("AK", "us-east-1"));
             assert_eq!(claim.scope.text, "20130524/us-east-1/s3/aws4_request");
@@ -147,9 +147,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_header_makes_the_parser_panic(rest: String) {
-            drop(Claim::of_header(&format!("AWS4-HMAC-SHA256 {rest}")));
-            drop(Claim::of_header(&format!("AWS4-HMAC-SHA256 Credential={rest},SignedHeaders=,Signature=")));
+        fn the_parser_never_panics(rest: String) {
+            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 {rest}")));
+            drop(SignatureFields::from_header(&format!("AWS4-HMAC-SHA256 Credential={rest},SignedHeaders=,Signature=")));
         }
     }
 }

@@ -17,7 +17,7 @@ const ISO: &[BorrowedFormatItem<'static>] =
 const BASIC: &[BorrowedFormatItem<'static>] =
     format_description!("[year][month][day]T[hour][minute][second]Z");
 
-fn moment(time: UnixMillis) -> OffsetDateTime {
+fn to_date_time(time: UnixMillis) -> OffsetDateTime {
     // Avoid the conversion from nanoseconds: 128-bit division is slow, and a listing formats up to
     // a thousand dates.
     let millis = u16::try_from(time.0 % 1000).unwrap_or_default();
@@ -28,21 +28,22 @@ fn moment(time: UnixMillis) -> OffsetDateTime {
 
 /// Formats `time` as an HTTP date: `Wed, 21 Oct 2015 07:28:00 GMT`.
 pub(crate) fn http(time: UnixMillis) -> String {
-    moment(time).format(HTTP).unwrap_or_default()
+    to_date_time(time).format(HTTP).unwrap_or_default()
 }
 
 /// Formats `time` as ISO 8601 with milliseconds: `2015-10-21T07:28:00.123Z`.
 pub(crate) fn iso(time: UnixMillis) -> String {
-    moment(time).format(ISO).unwrap_or_default()
+    to_date_time(time).format(ISO).unwrap_or_default()
 }
 
 /// Formats `time` as ISO 8601, truncated to the second: `2015-10-21T07:28:00.000Z`. Creation and
 /// modification times use this form to match the precision of `Last-Modified`, because clients such
 /// as `aws s3 sync --exact-timestamps` compare the two.
-pub(crate) fn iso_of_second(time: UnixMillis) -> String {
+pub(crate) fn iso_seconds(time: UnixMillis) -> String {
     // A listing formats up to a thousand dates, and the built-in formats of the `time` crate are
     // much faster than custom format descriptions.
-    let mut text = moment(UnixMillis(time.0 / 1000 * 1000)).format(&Rfc3339).unwrap_or_default();
+    let mut text =
+        to_date_time(UnixMillis(time.0 / 1000 * 1000)).format(&Rfc3339).unwrap_or_default();
     text.pop();
     text + ".000Z"
 }
@@ -51,8 +52,8 @@ pub(crate) fn iso_of_second(time: UnixMillis) -> String {
 /// zone, into Unix seconds.
 pub(crate) fn parse_http(text: &str) -> Option<i64> {
     let text = text.trim();
-    let in_mail = OffsetDateTime::parse(text, &Rfc2822).ok().map(OffsetDateTime::unix_timestamp);
-    in_mail.or_else(|| {
+    let rfc2822 = OffsetDateTime::parse(text, &Rfc2822).ok().map(OffsetDateTime::unix_timestamp);
+    rfc2822.or_else(|| {
         let since = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
         i64::try_from(since.as_secs()).ok()
     })
@@ -82,12 +83,12 @@ pub(crate) fn seconds(time: UnixMillis) -> i64 {
 mod tests {
     use proptest::prelude::proptest;
 
-    use super::{basic, http, iso, iso_of_second, parse_basic, parse_http, parse_iso};
+    use super::{basic, http, iso, iso_seconds, parse_basic, parse_http, parse_iso};
     use crate::env::UnixMillis;
 
     /// Uses the examples from RFC 9110 §5.6.7.
     #[test]
-    fn the_older_forms_of_dates_are_read() {
+    fn obsolete_date_formats_are_parsed() {
         for date in [
             "Sun, 06 Nov 1994 08:49:37 GMT",
             "Sunday, 06-Nov-94 08:49:37 GMT",
@@ -100,7 +101,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn garbage_is_no_date_and_no_panic(
+        fn parsing_arbitrary_input_never_panics(
             text in "(Sun|Sunday|Mon)?,? ?[0-9]{0,2}[- ]?(Nov|Feb|Dec)?[- ]{0,2}[0-9]{0,4} ?[0-9:]{0,8} ?(GMT)?[0-9]{0,4}",
             other: String,
         ) {
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_names_the_same_second() {
+    fn all_formats_round_trip() {
         let time = UnixMillis(1_445_412_480_123);
 
         assert_eq!(http(time), "Wed, 21 Oct 2015 07:28:00 GMT");
@@ -119,7 +120,7 @@ mod tests {
         assert_eq!(basic(1_445_412_480).as_deref(), Some("20151021T072800Z"));
         assert_eq!(parse_iso(&iso(time)), Some(1_445_412_480));
         assert_eq!(parse_iso("2015-10-21T07:28:00Z"), Some(1_445_412_480));
-        assert_eq!(iso_of_second(time), "2015-10-21T07:28:00.000Z");
+        assert_eq!(iso_seconds(time), "2015-10-21T07:28:00.000Z");
         assert_eq!(parse_http("yesterday"), None);
         assert_eq!(parse_basic("20151321T072800Z"), None);
     }

@@ -82,7 +82,7 @@ impl AuthError {
     }
 
     /// Creates a `NotImplemented` error for an unsupported header.
-    pub(crate) fn header_not_served(name: &str) -> Self {
+    pub(crate) fn unsupported_header(name: &str) -> Self {
         Self::with(
             AuthCode::NotImplemented,
             format!("The header {name} implies functionality that is not implemented."),

@@ -13,11 +13,11 @@ mod canonical;
 mod credential_scope;
 pub(crate) mod dates;
 mod error;
-mod head;
 mod host;
-mod keys;
+mod key_cache;
 pub(crate) mod percent;
 mod presigned_v2;
+mod request_parts;
 mod signature;
 mod signed_policy;
 mod signer;
@@ -26,19 +26,19 @@ mod verify;
 
 pub(crate) use credential_scope::signed_region;
 pub(crate) use error::{AuthCode, AuthError};
-pub(crate) use head::{Head, Query};
-pub(crate) use host::{bucket_of_host, is_root_domain, readings};
+pub(crate) use host::{bucket_domain_splits, bucket_of_host, is_root_domain};
 #[cfg(test)]
 pub(crate) use presigned_v2::SIGNED_PARAMETERS;
-pub(crate) use signature::ChunkSigner;
+pub(crate) use request_parts::{Query, RequestParts};
+pub(crate) use signature::ChunkVerifier;
 #[cfg(test)]
 pub(crate) use signature::SigningKey;
 pub use signer::{Credentials, Signer};
 pub(crate) use unsigned::unsigned_payload;
-pub(crate) use verify::{Authenticated, Authenticator, Payload, Signatory};
+pub(crate) use verify::{Authenticated, Authenticator, Payload, SigningCredential};
 
 #[cfg(test)]
-mod aws_examples;
+mod aws_examples_tests;
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/auth.rs"]

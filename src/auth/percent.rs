@@ -26,11 +26,11 @@ pub(crate) fn encode_path(text: &str) -> String {
 /// UTF-8.
 pub(crate) fn decode(text: &str) -> Result<String, AuthError> {
     let bytes = text.as_bytes();
-    let broken = bytes.iter().enumerate().any(|(at, byte)| {
+    let malformed = bytes.iter().enumerate().any(|(at, byte)| {
         let digits = || bytes.get(at + 1..at + 3).unwrap_or_default();
         *byte == b'%' && !(digits().len() == 2 && digits().iter().all(u8::is_ascii_hexdigit))
     });
-    if broken {
+    if malformed {
         return Err(AuthCode::InvalidUri.into());
     }
     let decoded = percent_decode_str(text).decode_utf8().map_err(|_| AuthCode::InvalidUri)?;
@@ -52,7 +52,7 @@ mod tests {
     use super::{decode, decode_query, encode_path};
 
     #[test]
-    fn a_broken_escape_is_an_invalid_uri() {
+    fn a_malformed_escape_is_an_invalid_uri() {
         for text in ["%", "%4", "%zz", "a%ff"] {
             assert!(decode(text).is_err(), "{text}");
         }

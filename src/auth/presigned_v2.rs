@@ -18,9 +18,9 @@ use ring::hmac;
 
 use super::canonical::signed_text;
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
 use super::percent;
-use super::verify::{Authenticated, Payload, Signatory, expired};
+use super::request_parts::RequestParts;
+use super::verify::{Authenticated, Payload, SigningCredential, expired};
 
 /// The query parameters that Version 2 signs, in sorted order. The list has every parameter that
 /// selects an operation or its target. Some clients sign fewer parameters, and their URLs for those
@@ -87,15 +87,15 @@ pub(crate) const SIGNED_PARAMETERS: [&str; 54] = [
 /// # Errors
 /// Returns `InvalidAccessKeyId` or `SignatureDoesNotMatch`, or `AccessDenied` if the URL has
 /// expired or is ambiguous.
-pub(super) fn authenticate<C: Signatory>(
-    request: &Head,
+pub(super) fn authenticate<C: SigningCredential>(
+    request: &RequestParts,
     now: i64,
     find: impl Fn(&str) -> Option<Arc<C>>,
 ) -> Result<Authenticated<C>, AuthError> {
     let id = request.query.get("AWSAccessKeyId").unwrap_or_default();
     let signature = request.query.get("Signature").unwrap_or_default();
     if request.header("x-amz-content-sha256").is_some_and(|hash| hash != "UNSIGNED-PAYLOAD") {
-        return Err(AuthError::header_not_served("x-amz-content-sha256"));
+        return Err(AuthError::unsupported_header("x-amz-content-sha256"));
     }
     let expires = request.query.get("Expires").unwrap_or_default();
     let Ok(end) = expires.parse::<i64>() else {
@@ -127,7 +127,7 @@ pub(super) fn authenticate<C: Signatory>(
 }
 
 /// Returns the string to sign, or `None` if a different request could produce the same string.
-fn string_to_sign(request: &Head, expires: &str) -> Option<String> {
+fn string_to_sign(request: &RequestParts, expires: &str) -> Option<String> {
     let header = |name| request.header(name).unwrap_or_default();
     let mut text = format!(
         "{}\n{}\n{}\n{expires}\n",
@@ -142,23 +142,23 @@ fn string_to_sign(request: &Head, expires: &str) -> Option<String> {
         let _ = write!(text, "/{bucket}");
     }
     text.push_str(&percent::encode_path(&request.path));
-    let mut gap = '?';
+    let mut separator = '?';
     for name in SIGNED_PARAMETERS {
         let found = request.query.pairs.iter().find(|(other, _)| other == name);
         match found {
-            Some((_, Some(value))) if hides_parameter(value) => return None,
-            Some((_, Some(value))) => drop(write!(text, "{gap}{name}={value}")),
-            Some((_, None)) => drop(write!(text, "{gap}{name}")),
+            Some((_, Some(value))) if embeds_signed_parameter(value) => return None,
+            Some((_, Some(value))) => drop(write!(text, "{separator}{name}={value}")),
+            Some((_, None)) => drop(write!(text, "{separator}{name}")),
             None => continue,
         }
-        gap = '&';
+        separator = '&';
     }
     Some(text)
 }
 
 /// Collects the `x-amz-*` headers by name, including those in the query. Returns `None` if the
 /// query repeats a header or contains an invalid header name or value.
-fn amz_headers(request: &Head) -> Option<BTreeMap<String, Vec<String>>> {
+fn amz_headers(request: &RequestParts) -> Option<BTreeMap<String, Vec<String>>> {
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, value) in &request.headers {
         if name.as_str().starts_with("x-amz-") {
@@ -183,7 +183,7 @@ fn amz_headers(request: &Head) -> Option<BTreeMap<String, Vec<String>>> {
 }
 
 /// Returns whether a parameter value contains text that would read as another signed parameter.
-fn hides_parameter(value: &str) -> bool {
+fn embeds_signed_parameter(value: &str) -> bool {
     let mut names = value.split('&').skip(1).map(|pair| pair.split('=').next().unwrap_or_default());
     names.any(|name| SIGNED_PARAMETERS.contains(&name))
 }
@@ -197,11 +197,11 @@ mod tests {
     use ring::hmac;
 
     use super::authenticate;
-    use crate::auth::{Head, Signatory};
+    use crate::auth::{RequestParts, SigningCredential};
 
     struct Key;
 
-    impl Signatory for Key {
+    impl SigningCredential for Key {
         fn access_key_id(&self) -> &str {
             "A"
         }
@@ -219,19 +219,19 @@ mod tests {
         format!("AWSAccessKeyId=A&Expires=100&Signature={signature}")
     }
 
-    fn passes(method: &str, uri: &str, headers: &[(&str, &str)]) -> bool {
+    fn is_accepted(method: &str, uri: &str, headers: &[(&str, &str)]) -> bool {
         let mut request = http::Request::builder().method(method).uri(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let head = Head::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
+        let head = RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
         authenticate(&head, 50, |_| Some(Arc::new(Key))).is_ok()
     }
 
     #[test]
-    fn whoever_holds_a_url_adds_neither_headers_nor_sub_resources_to_it() {
+    fn headers_and_sub_resources_cannot_be_added_to_a_url() {
         let url = format!("/b/k?{}", signed("PUT\n\n\n100\n/b/k"));
-        assert!(passes("PUT", &url, &[]));
+        assert!(is_accepted("PUT", &url, &[]));
 
         for added in [
             "x-amz-copy-source=/b/secret",
@@ -243,19 +243,19 @@ mod tests {
             "publicAccessBlock",
             "versionId=null",
         ] {
-            assert!(!passes("PUT", &format!("{url}&{added}"), &[]), "{added}");
+            assert!(!is_accepted("PUT", &format!("{url}&{added}"), &[]), "{added}");
         }
-        assert!(!passes("PUT", &url, &[("x-amz-acl", "public-read")]));
+        assert!(!is_accepted("PUT", &url, &[("x-amz-acl", "public-read")]));
     }
 
     #[test]
-    fn headers_that_were_signed_hold_in_the_query_and_as_headers() {
+    fn signed_headers_are_accepted_in_the_query_or_as_headers() {
         let text = "PUT\n\n\n100\nx-amz-acl:private\nx-amz-meta-a:b c\n/b/k";
         let url = format!("/b/k?{}", signed(text));
         let both = "x-amz-acl=private&x-amz-meta-a=b%20c";
 
-        assert!(passes("PUT", &format!("{url}&{both}"), &[]));
-        assert!(passes("PUT", &url, &[("x-amz-acl", "private"), ("x-amz-meta-a", "b c")]));
+        assert!(is_accepted("PUT", &format!("{url}&{both}"), &[]));
+        assert!(is_accepted("PUT", &url, &[("x-amz-acl", "private"), ("x-amz-meta-a", "b c")]));
         for changed in [
             "",
             "x-amz-meta-a=b%20c",
@@ -264,17 +264,21 @@ mod tests {
             // This produces the same string to sign, but without a valid ACL header.
             "x-amz-acl=private%0Ax-amz-meta-a:b%20c",
         ] {
-            assert!(!passes("PUT", &format!("{url}&{changed}"), &[]), "{changed}");
+            assert!(!is_accepted("PUT", &format!("{url}&{changed}"), &[]), "{changed}");
         }
     }
 
     #[test]
-    fn the_version_that_was_signed_does_not_hide_in_another_parameter() {
+    fn a_signed_version_id_cannot_be_embedded_in_another_parameter() {
         let text = "GET\n\n\n100\n/b/k?response-content-type=text/x&versionId=null";
         let url = format!("/b/k?{}", signed(text));
 
-        assert!(passes("GET", &format!("{url}&versionId=null&response-content-type=text/x"), &[]));
+        assert!(is_accepted(
+            "GET",
+            &format!("{url}&versionId=null&response-content-type=text/x"),
+            &[]
+        ));
         let hidden = format!("{url}&response-content-type=text/x%26versionId%3Dnull");
-        assert!(!passes("GET", &hidden, &[]));
+        assert!(!is_accepted("GET", &hidden, &[]));
     }
 }

@@ -37,14 +37,14 @@ impl SigningKey {
 }
 
 /// Verifier for the chunks of a signed stream. Each signature covers the previous signature.
-pub(crate) struct ChunkSigner {
+pub(crate) struct ChunkVerifier {
     key: SigningKey,
     date: String,
     scope: String,
     previous: String,
 }
 
-impl ChunkSigner {
+impl ChunkVerifier {
     /// Starts a chain from `seed`, the signature of the request itself.
     pub(crate) fn new(key: SigningKey, date: &str, scope: &str, seed: &str) -> Self {
         Self { key, date: date.to_owned(), scope: scope.to_owned(), previous: seed.to_owned() }

@@ -9,7 +9,7 @@ use ring::hmac;
 
 use super::credential_scope::{ALGORITHM, Scope};
 use super::error::{AuthCode, AuthError};
-use super::verify::{Authenticator, Signatory};
+use super::verify::{Authenticator, SigningCredential};
 
 impl Authenticator {
     /// Verifies the signature of `policy`, the raw value of the form's policy field, and returns
@@ -18,7 +18,7 @@ impl Authenticator {
     /// # Errors
     /// Returns `InvalidArgument` if a field is missing or malformed, and `InvalidAccessKeyId` or
     /// `SignatureDoesNotMatch` if verification fails.
-    pub(crate) fn authenticate_policy<'a, C: Signatory>(
+    pub(crate) fn authenticate_policy<'a, C: SigningCredential>(
         &self,
         policy: &str,
         field: impl Fn(&str) -> Option<&'a str>,
@@ -27,47 +27,48 @@ impl Authenticator {
         if field("x-amz-security-token").is_some_and(|token| !token.is_empty()) {
             return Err(AuthCode::InvalidToken.into());
         }
-        let wanted = |name: &str| field(&name.to_ascii_lowercase()).ok_or_else(|| missing(name));
-        let known = |id: &str| {
+        let required_field =
+            |name: &str| field(&name.to_ascii_lowercase()).ok_or_else(|| missing(name));
+        let find_credential = |id: &str| {
             find(id).ok_or_else(|| {
                 AuthError::new(AuthCode::InvalidAccessKeyId).detail("AWSAccessKeyId", id)
             })
         };
         if field("x-amz-algorithm").is_none() && field("x-amz-signature").is_none() {
-            let credential = known(wanted("AWSAccessKeyId")?)?;
-            return match signed_by_version_2(&*credential, policy, wanted("Signature")?) {
+            let credential = find_credential(required_field("AWSAccessKeyId")?)?;
+            return match verify_version_2(&*credential, policy, required_field("Signature")?) {
                 true => Ok(credential),
                 false => Err(mismatch(&*credential, policy)),
             };
         }
-        let algorithm = wanted("X-Amz-Algorithm")?;
+        let algorithm = required_field("X-Amz-Algorithm")?;
         if algorithm != ALGORITHM {
             let message = "X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\"";
             return Err(AuthError::argument("X-Amz-Algorithm", algorithm, message));
         }
-        let claimed = wanted("X-Amz-Credential")?;
-        let scope = Scope::parse(claimed).ok_or_else(|| {
+        let credential_field = required_field("X-Amz-Credential")?;
+        let scope = Scope::parse(credential_field).ok_or_else(|| {
             let message = "The Credential is mal-formed; expecting \
                            \"<AKID>/YYYYMMDD/REGION/s3/aws4_request\".";
-            AuthError::argument("X-Amz-Credential", claimed, message)
+            AuthError::argument("X-Amz-Credential", credential_field, message)
         })?;
         self.expect_region(&scope, AuthCode::AuthorizationQueryParametersError)?;
-        let date = wanted("X-Amz-Date")?;
+        let date = required_field("X-Amz-Date")?;
         if !date.starts_with(scope.day) {
             let message = "Invalid credential date. Date is not the same as X-Amz-Date.";
             return Err(AuthError::argument("X-Amz-Date", date, message));
         }
-        let credential = known(scope.access_key_id)?;
+        let credential = find_credential(scope.access_key_id)?;
         let key = self.keys.key(&*credential, scope.day, scope.region);
-        if !key.verifies(policy, wanted("X-Amz-Signature")?) {
+        if !key.verifies(policy, required_field("X-Amz-Signature")?) {
             return Err(mismatch(&*credential, policy));
         }
-        self.keys.keep(&*credential, scope.day, scope.region, &key);
+        self.keys.insert(&*credential, scope.day, scope.region, &key);
         Ok(credential)
     }
 }
 
-fn signed_by_version_2(credential: &impl Signatory, policy: &str, signature: &str) -> bool {
+fn verify_version_2(credential: &impl SigningCredential, policy: &str, signature: &str) -> bool {
     let secret = credential.secret_access_key().as_bytes();
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret);
     let tag = STANDARD.decode(signature.trim()).unwrap_or_default();
@@ -82,7 +83,7 @@ fn missing(name: &str) -> AuthError {
     AuthError::argument(name, "", message)
 }
 
-fn mismatch(credential: &impl Signatory, policy: &str) -> AuthError {
+fn mismatch(credential: &impl SigningCredential, policy: &str) -> AuthError {
     AuthError::new(AuthCode::SignatureDoesNotMatch)
         .detail("AWSAccessKeyId", credential.access_key_id())
         .detail("StringToSign", policy)
@@ -93,7 +94,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::Authenticator;
-    use crate::auth::aws_examples::find;
+    use crate::auth::aws_examples_tests::find;
 
     /// The example policy from the S3 API reference. Its signature follows.
     const POLICY: &str = "eyAiZXhwaXJhdGlvbiI6ICIyMDE1LTEyLTMwVDEyOjAwOjAwLjAwMFoiLA0KICAiY29uZGl0aW9ucyI6IFsNCiAgICB7ImJ1Y2tldCI6ICJzaWd2NGV4YW1wbGVidWNrZXQifSwNCiAgICBbInN0YXJ0cy13aXRoIiwgIiRrZXkiLCAidXNlci91c2VyMS8iXSwNCiAgICB7ImFjbCI6ICJwdWJsaWMtcmVhZCJ9LA0KICAgIHsic3VjY2Vzc19hY3Rpb25fcmVkaXJlY3QiOiAiaHR0cDovL3NpZ3Y0ZXhhbXBsZWJ1Y2tldC5zMy5hbWF6b25hd3MuY29tL3N1Y2Nlc3NmdWxfdXBsb2FkLmh0bWwifSwNCiAgICBbInN0YXJ0cy13aXRoIiwgIiRDb250ZW50LVR5cGUiLCAiaW1hZ2UvIl0sDQogICAgeyJ4LWFtei1tZXRhLXV1aWQiOiAiMTQzNjUxMjM2NTEyNzQifSwNCiAgICB7IngtYW16LXNlcnZlci1zaWRlLWVuY3J5cHRpb24iOiAiQUVTMjU2In0sDQogICAgWyJzdGFydHMtd2l0aCIsICIkeC1hbXotbWV0YS10YWciLCAiIl0sDQoNCiAgICB7IngtYW16LWNyZWRlbnRpYWwiOiAiQUtJQUlPU0ZPRE5ON0VYQU1QTEUvMjAxNTEyMjkvdXMtZWFzdC0xL3MzL2F3czRfcmVxdWVzdCJ9LA0KICAgIHsieC1hbXotYWxnb3JpdGhtIjogIkFXUzQtSE1BQy1TSEEyNTYifSwNCiAgICB7IngtYW16LWRhdGUiOiAiMjAxNTEyMjlUMDAwMDAwWiIgfQ0KICBdDQp9";
@@ -119,12 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_reference_is_signed_by_its_user() {
+    fn the_aws_example_policy_is_verified() {
         assert_eq!(check(&[]), Ok(()));
     }
 
     #[test]
-    fn each_way_to_fail_has_its_code() {
+    fn each_failure_returns_the_aws_error_code() {
         let other = "AKIAIOSFODNN7EXAMPLE/20151229/eu-west-1/s3/aws4_request";
         for (name, value, code) in [
             ("x-amz-signature", Some("00"), "SignatureDoesNotMatch"),

@@ -6,14 +6,14 @@ use http::{HeaderValue, Request, header};
 
 use crate::env::UnixMillis;
 
-use super::canonical::{self, Way};
+use super::canonical::{self, HeaderTransit};
 use super::credential_scope::ALGORITHM;
 use super::dates;
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
-use super::keys::KeyCache;
+use super::key_cache::KeyCache;
 use super::percent;
-use super::verify::Signatory;
+use super::request_parts::RequestParts;
+use super::verify::SigningCredential;
 
 /// Placeholder for the payload hash. Hashing the body would cost a client more than the rest of the
 /// request.
@@ -30,7 +30,7 @@ pub struct Credentials {
     pub region: String,
 }
 
-impl Signatory for Credentials {
+impl SigningCredential for Credentials {
     fn access_key_id(&self) -> &str {
         &self.access_key_id
     }
@@ -77,15 +77,15 @@ impl Signer {
         let (mut parts, body) = request.into_parts();
         parts.headers.insert("x-amz-content-sha256", HeaderValue::from_static(UNSIGNED));
         parts.headers.insert("x-amz-date", value(&date)?);
-        let head = Head::parse(parts.clone(), |_| None)?;
+        let head = RequestParts::parse(parts.clone(), |_| None)?;
         let names = head.headers.keys().map(http::HeaderName::as_str);
         let mut signed: Vec<&str> = names.filter(|name| name.starts_with("x-amz-")).collect();
         signed.push("host");
         signed.sort_unstable();
         let scope = format!("{day}/{region}/s3/aws4_request");
-        let hash = canonical::hash(&head, (&signed, Way::Straight), UNSIGNED);
+        let hash = canonical::hash(&head, (&signed, HeaderTransit::Unmodified), UNSIGNED);
         let key = self.keys.key(&self.credentials, day, region);
-        self.keys.keep(&self.credentials, day, region, &key);
+        self.keys.insert(&self.credentials, day, region, &key);
         let authorization = format!(
             "{ALGORITHM} Credential={access_key_id}/{scope},SignedHeaders={},Signature={}",
             signed.join(";"),
@@ -96,14 +96,14 @@ impl Signer {
     }
 
     /// Presigns a GET of `target`, an encoded path with an optional query, on `host`. Returns
-    /// `target` with a signature that is valid for `life`, or `None` if the arguments do not form a
+    /// `target` with a signature that is valid for `lifetime`, or `None` if the arguments do not form a
     /// valid request.
     pub(crate) fn presign(
         &self,
         host: &str,
         target: &str,
         now: UnixMillis,
-        life: Duration,
+        lifetime: Duration,
     ) -> Option<String> {
         let Credentials { access_key_id, region, .. } = &self.credentials;
         let date = dates::basic(dates::seconds(now))?;
@@ -115,11 +115,11 @@ impl Signer {
             "{target}{}X-Amz-Algorithm={ALGORITHM}&X-Amz-Credential={credential}&X-Amz-Date={date}\
              &X-Amz-Expires={}&X-Amz-SignedHeaders=host",
             if target.contains('?') { '&' } else { '?' },
-            life.as_secs()
+            lifetime.as_secs()
         );
         let request = Request::get(&unsigned).header(header::HOST, host).body(()).ok()?;
-        let head = Head::parse(request.into_parts().0, |_| None).ok()?;
-        let hash = canonical::hash(&head, (&["host"], Way::Straight), UNSIGNED);
+        let head = RequestParts::parse(request.into_parts().0, |_| None).ok()?;
+        let hash = canonical::hash(&head, (&["host"], HeaderTransit::Unmodified), UNSIGNED);
         let key = self.keys.key(&self.credentials, day, region);
         let signature = key.sign(&canonical::string_to_sign(&date, &scope, &hash));
         Some(format!("{unsigned}&X-Amz-Signature={signature}"))
@@ -133,7 +133,7 @@ mod tests {
     use http::Request;
 
     use super::{Credentials, Signer};
-    use crate::auth::{Authenticator, Head};
+    use crate::auth::{Authenticator, RequestParts};
     use crate::env::UnixMillis;
 
     /// 2013-05-24T00:00:00Z, the date of the examples in the AWS specification.
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_signature_is_what_botocore_computes() {
+    fn the_signature_matches_botocore() {
         let request = Request::get("http://127.0.0.1:9000/bucket/a%20b?list-type=2&prefix=x")
             .header("host", "127.0.0.1:9000")
             .body(())
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_presigned_url_is_that_of_the_specification() {
+    fn a_presigned_url_matches_the_aws_example() {
         let (host, day) =
             ("examplebucket.s3.amazonaws.com", std::time::Duration::from_secs(86_400));
 
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_signed_is_verified_whatever_headers_and_parameters_it_has() {
+    fn signed_requests_verify_with_any_headers_and_parameters() {
         let signer = Signer::new(credentials());
         let authenticator = Authenticator::new(Some("us-east-1"));
         let find = |_: &str| Some(Arc::new(credentials()));
@@ -191,7 +191,7 @@ mod tests {
 
             let signed = signer.sign(request, NOW).unwrap();
 
-            let head = Head::parse(signed.into_parts().0, |_| None).unwrap();
+            let head = RequestParts::parse(signed.into_parts().0, |_| None).unwrap();
             let now = i64::try_from(NOW.0 / 1_000).unwrap();
             assert!(authenticator.authenticate(&head, now, find).is_ok(), "{uri}");
         }

@@ -3,11 +3,11 @@
 use http::header;
 
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
+use super::request_parts::RequestParts;
 use super::verify::Payload;
 
 /// Query parameters that belong to a Version 2 or Version 4 signature.
-const SIGNING: [&str; 7] = [
+const SIGNATURE_PARAMETERS: [&str; 7] = [
     "AWSAccessKeyId",
     "Signature",
     "X-Amz-Algorithm",
@@ -22,10 +22,10 @@ const SIGNING: [&str; 7] = [
 ///
 /// # Errors
 /// Returns `InvalidRequest` if an anonymous request declares signed chunks.
-pub(crate) fn unsigned_payload(request: &Head) -> Result<Option<Payload>, AuthError> {
+pub(crate) fn unsigned_payload(request: &RequestParts) -> Result<Option<Payload>, AuthError> {
     let is_signed = request.headers.contains_key(header::AUTHORIZATION)
-        || request.says("x-amz-security-token")
-        || SIGNING.iter().any(|name| request.query.has(name));
+        || request.has_nonempty_header("x-amz-security-token")
+        || SIGNATURE_PARAMETERS.iter().any(|name| request.query.has(name));
     if is_signed {
         return Ok(None);
     }
@@ -53,19 +53,19 @@ pub(crate) fn unsigned_payload(request: &Head) -> Result<Option<Payload>, AuthEr
 #[cfg(test)]
 mod tests {
     use super::{Payload, unsigned_payload};
-    use crate::auth::Head;
+    use crate::auth::RequestParts;
 
     fn payload(uri: &str, headers: &[(&str, &str)]) -> Result<Option<Payload>, &'static str> {
         let mut request = http::Request::put(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let head = Head::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
+        let head = RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap();
         unsigned_payload(&head).map_err(|error| error.code.text())
     }
 
     #[test]
-    fn whatever_claims_to_be_signed_is_not_anonymous() {
+    fn a_request_with_any_signature_field_is_not_anonymous() {
         for (uri, headers) in [
             ("/b/k", &[("authorization", "")][..]),
             ("/b/k", &[("authorization", "AWS4-HMAC-SHA256 nonsense")]),
@@ -79,12 +79,12 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_token_claims_nothing() {
+    fn a_request_with_an_empty_token_is_anonymous() {
         assert!(matches!(payload("/b/k", &[("x-amz-security-token", "")]), Ok(Some(_))));
     }
 
     #[test]
-    fn bodies_come_plain_or_framed_and_never_signed() {
+    fn anonymous_bodies_may_be_plain_or_chunked_but_not_signed() {
         let of = |headers: &[(&str, &str)]| payload("/b/k?x-id=PutObject", headers);
 
         assert!(matches!(of(&[]), Ok(Some(Payload::Unsigned))));

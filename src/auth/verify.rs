@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use http::header;
 
-use super::canonical::{self, Way};
-use super::credential_scope::{ALGORITHM, Claim, Scope};
+use super::canonical::{self, HeaderTransit};
+use super::credential_scope::{ALGORITHM, Scope, SignatureFields};
 use super::dates;
 use super::error::{AuthCode, AuthError};
-use super::head::Head;
-use super::keys::KeyCache;
+use super::key_cache::KeyCache;
 use super::presigned_v2;
-use super::signature::{ChunkSigner, SigningKey};
+use super::request_parts::RequestParts;
+use super::signature::{ChunkVerifier, SigningKey};
 
 /// Maximum difference between the client's clock and the server's clock.
 pub(super) const SKEW_SECONDS_MAX: i64 = 15 * 60;
@@ -27,14 +27,14 @@ pub(crate) enum Payload {
     /// A body in `aws-chunked` encoding.
     Chunked {
         /// Verifier for the chunk signatures, or `None` if the chunks are unsigned.
-        signer: Option<Box<ChunkSigner>>,
+        signer: Option<Box<ChunkVerifier>>,
         /// Whether trailers follow the last chunk.
         trailers: bool,
     },
 }
 
 /// The parts of a credential that are needed to compute signatures.
-pub(crate) trait Signatory {
+pub(crate) trait SigningCredential {
     /// Returns the access key ID.
     fn access_key_id(&self) -> &str;
 
@@ -68,38 +68,38 @@ impl Authenticator {
     ///
     /// # Errors
     /// Returns the AWS error code for the failure, or `AccessDenied` if the request is not signed.
-    pub(crate) fn authenticate<C: Signatory>(
+    pub(crate) fn authenticate<C: SigningCredential>(
         &self,
-        request: &Head,
+        request: &RequestParts,
         now: i64,
         find: impl Fn(&str) -> Option<Arc<C>>,
     ) -> Result<Authenticated<C>, AuthError> {
-        let queried_token = request.query.get("X-Amz-Security-Token").unwrap_or_default();
-        if request.says("x-amz-security-token") || !queried_token.is_empty() {
+        let query_token = request.query.get("X-Amz-Security-Token").unwrap_or_default();
+        if request.has_nonempty_header("x-amz-security-token") || !query_token.is_empty() {
             return Err(AuthCode::InvalidToken.into());
         }
         let header = request.headers.get_all(header::AUTHORIZATION);
-        let queried = ["X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential"]
+        let in_query = ["X-Amz-Algorithm", "X-Amz-Signature", "X-Amz-Credential"]
             .iter()
             .any(|name| request.query.has(name));
-        let queried_v2 = request.query.has("AWSAccessKeyId") && request.query.has("Signature");
+        let in_query_v2 = request.query.has("AWSAccessKeyId") && request.query.has("Signature");
         let mut values = header.iter();
         match (values.next(), values.next()) {
-            (Some(_), Some(_)) => Err(one_mechanism()),
-            (Some(_), None) if queried || queried_v2 => Err(one_mechanism()),
+            (Some(_), Some(_)) => Err(multiple_mechanisms()),
+            (Some(_), None) if in_query || in_query_v2 => Err(multiple_mechanisms()),
             (Some(value), None) => {
                 let value = value.to_str().map_err(|_| AuthCode::AuthorizationHeaderMalformed)?;
-                self.by_header(request, value, now, find)
+                self.authenticate_header(request, value, now, find)
             }
-            (None, _) if queried => self.by_query(request, now, find),
-            (None, _) if queried_v2 => presigned_v2::authenticate(request, now, find),
+            (None, _) if in_query => self.authenticate_query(request, now, find),
+            (None, _) if in_query_v2 => presigned_v2::authenticate(request, now, find),
             (None, _) => Err(AuthCode::AccessDenied.into()),
         }
     }
 
-    fn by_header<C: Signatory>(
+    fn authenticate_header<C: SigningCredential>(
         &self,
-        request: &Head,
+        request: &RequestParts,
         value: &str,
         now: i64,
         find: impl Fn(&str) -> Option<Arc<C>>,
@@ -107,36 +107,36 @@ impl Authenticator {
         if !value.starts_with(ALGORITHM) {
             return Err(unsupported(value));
         }
-        let claim = Claim::of_header(value)?;
-        self.check_region(request, &claim, AuthCode::AuthorizationHeaderMalformed)?;
+        let fields = SignatureFields::from_header(value)?;
+        self.check_region(request, &fields, AuthCode::AuthorizationHeaderMalformed)?;
         let date = header_date(request)?;
-        if !date.starts_with(claim.scope.day) {
+        if !date.starts_with(fields.scope.day) {
             let message = "The authorization header is malformed; the credential date does not match the \
                  request date.";
             return Err(AuthError::with(AuthCode::AuthorizationHeaderMalformed, message));
         }
         check_skew(dates::parse_basic(&date).unwrap_or_default(), now)?;
-        canonical::require_signed(request, &claim.signed, "")?;
+        canonical::require_signed(request, &fields.signed, "")?;
         let hash = request.header("x-amz-content-sha256").ok_or_else(|| {
             let message = "Missing required header for this request: x-amz-content-sha256";
             AuthError::with(AuthCode::InvalidRequest, message)
         })?;
-        let (credential, key) = self.check(request, &claim, &date, hash, find)?;
+        let (credential, key) = self.verify_signature(request, &fields, &date, hash, find)?;
         let payload =
-            payload(hash, || ChunkSigner::new(key, &date, claim.scope.text, claim.signature))?;
+            payload(hash, || ChunkVerifier::new(key, &date, fields.scope.text, fields.signature))?;
         Ok(Authenticated { credential, payload })
     }
 
-    fn by_query<C: Signatory>(
+    fn authenticate_query<C: SigningCredential>(
         &self,
-        request: &Head,
+        request: &RequestParts,
         now: i64,
         find: impl Fn(&str) -> Option<Arc<C>>,
     ) -> Result<Authenticated<C>, AuthError> {
-        let claim = Claim::of_query(request)?;
-        self.check_region(request, &claim, AuthCode::AuthorizationQueryParametersError)?;
+        let fields = SignatureFields::from_query(request)?;
+        self.check_region(request, &fields, AuthCode::AuthorizationQueryParametersError)?;
         let date = request.query.get("X-Amz-Date").unwrap_or_default();
-        check_expiry(request, &claim, date, now)?;
+        check_expiry(request, &fields, date, now)?;
         // The payload hash may be in the query or in a header, and it must be signed. The one
         // exception is a header with the default value, `UNSIGNED-PAYLOAD`.
         let header = request.header("x-amz-content-sha256");
@@ -144,58 +144,60 @@ impl Authenticator {
             Some("UNSIGNED-PAYLOAD") => "x-amz-content-sha256",
             _ => "",
         };
-        canonical::require_signed(request, &claim.signed, exempt)?;
-        let queried = request.query.get("X-Amz-Content-Sha256");
-        let hash = queried.or(header).unwrap_or("UNSIGNED-PAYLOAD");
-        let (credential, key) = self.check(request, &claim, date, hash, find)?;
+        canonical::require_signed(request, &fields.signed, exempt)?;
+        let in_query = request.query.get("X-Amz-Content-Sha256");
+        let hash = in_query.or(header).unwrap_or("UNSIGNED-PAYLOAD");
+        let (credential, key) = self.verify_signature(request, &fields, date, hash, find)?;
         let payload =
-            payload(hash, || ChunkSigner::new(key, date, claim.scope.text, claim.signature))?;
+            payload(hash, || ChunkVerifier::new(key, date, fields.scope.text, fields.signature))?;
         Ok(Authenticated { credential, payload })
     }
 
-    fn check<C: Signatory>(
+    fn verify_signature<C: SigningCredential>(
         &self,
-        request: &Head,
-        claim: &Claim<'_>,
+        request: &RequestParts,
+        fields: &SignatureFields<'_>,
         date: &str,
         payload_hash: &str,
         find: impl Fn(&str) -> Option<Arc<C>>,
     ) -> Result<(Arc<C>, SigningKey), AuthError> {
-        let scope = &claim.scope;
+        let scope = &fields.scope;
         let credential = find(scope.access_key_id).ok_or_else(|| {
             AuthError::new(AuthCode::InvalidAccessKeyId)
                 .detail("AWSAccessKeyId", scope.access_key_id)
         })?;
         let key = self.keys.key(&*credential, scope.day, scope.region);
-        let text = |way| {
-            let hash = canonical::hash(request, (&claim.signed, way), payload_hash);
+        let text = |transit| {
+            let hash = canonical::hash(request, (&fields.signed, transit), payload_hash);
             canonical::string_to_sign(date, scope.text, &hash)
         };
-        let verifies = |way| key.verifies(&text(way), claim.signature);
-        let verified = verifies(Way::Straight)
-            || canonical::may_have_changed(request, &claim.signed) && verifies(Way::Rewritten);
+        let verifies = |transit| key.verifies(&text(transit), fields.signature);
+        let verified = verifies(HeaderTransit::Unmodified)
+            || canonical::may_have_been_rewritten(request, &fields.signed)
+                && verifies(HeaderTransit::Rewritten);
         if !verified {
-            let (text, signed) = (text(Way::Straight), (&claim.signed[..], Way::Straight));
+            let (text, signed) =
+                (text(HeaderTransit::Unmodified), (&fields.signed[..], HeaderTransit::Unmodified));
             let canonical = canonical::text(request, signed, payload_hash);
             return Err(AuthError::new(AuthCode::SignatureDoesNotMatch)
                 .detail("AWSAccessKeyId", scope.access_key_id)
                 .detail("StringToSign", text)
                 .detail("CanonicalRequest", canonical));
         }
-        self.keys.keep(&*credential, scope.day, scope.region, &key);
+        self.keys.insert(&*credential, scope.day, scope.region, &key);
         Ok((credential, key))
     }
 
     fn check_region(
         &self,
-        request: &Head,
-        claim: &Claim<'_>,
+        request: &RequestParts,
+        fields: &SignatureFields<'_>,
         code: AuthCode,
     ) -> Result<(), AuthError> {
         // A client that calls GetBucketLocation does not know the region yet.
-        match request.query.has("location") && claim.scope.region == "us-east-1" {
+        match request.query.has("location") && fields.scope.region == "us-east-1" {
             true => Ok(()),
-            false => self.expect_region(&claim.scope, code),
+            false => self.expect_region(&fields.scope, code),
         }
     }
 
@@ -214,7 +216,7 @@ impl Authenticator {
     }
 }
 
-fn one_mechanism() -> AuthError {
+fn multiple_mechanisms() -> AuthError {
     let message = "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, \
                    Signature query string parameter or the Authorization header should be \
                    specified";
@@ -233,7 +235,7 @@ fn unsupported(value: &str) -> AuthError {
 
 /// Returns the request date in ISO 8601 basic format, from `x-amz-date` if present and otherwise
 /// from `Date`.
-fn header_date(request: &Head) -> Result<String, AuthError> {
+fn header_date(request: &RequestParts) -> Result<String, AuthError> {
     let missing = || {
         AuthError::with(
             AuthCode::AccessDenied,
@@ -259,7 +261,12 @@ fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {
         .detail("MaxAllowedSkewMilliseconds", "900000"))
 }
 
-fn check_expiry(request: &Head, claim: &Claim<'_>, date: &str, now: i64) -> Result<(), AuthError> {
+fn check_expiry(
+    request: &RequestParts,
+    fields: &SignatureFields<'_>,
+    date: &str,
+    now: i64,
+) -> Result<(), AuthError> {
     let malformed = |message: &'static str| {
         Err(AuthError::with(AuthCode::AuthorizationQueryParametersError, message))
     };
@@ -278,7 +285,7 @@ fn check_expiry(request: &Head, claim: &Claim<'_>, date: &str, now: i64) -> Resu
     let Some(begin) = dates::parse_basic(date) else {
         return malformed("X-Amz-Date must be in the ISO8601 Long Format \"yyyyMMdd'T'HHmmss'Z'\"");
     };
-    if !date.starts_with(claim.scope.day) {
+    if !date.starts_with(fields.scope.day) {
         return malformed("Invalid credential date. Date is not the same as X-Amz-Date.");
     }
     if begin > now + SKEW_SECONDS_MAX {
@@ -297,7 +304,7 @@ pub(super) fn expired(end: i64, now: i64) -> AuthError {
         .detail("ServerTime", dates::basic(now).unwrap_or_default())
 }
 
-fn payload(hash: &str, signer: impl FnOnce() -> ChunkSigner) -> Result<Payload, AuthError> {
+fn payload(hash: &str, signer: impl FnOnce() -> ChunkVerifier) -> Result<Payload, AuthError> {
     Ok(match hash {
         "UNSIGNED-PAYLOAD" => Payload::Unsigned,
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" => {
@@ -308,7 +315,7 @@ fn payload(hash: &str, signer: impl FnOnce() -> ChunkSigner) -> Result<Payload, 
         }
         "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => Payload::Chunked { signer: None, trailers: true },
         _ if hash.starts_with("STREAMING-AWS4-ECDSA") => {
-            return Err(AuthError::header_not_served("x-amz-content-sha256"));
+            return Err(AuthError::unsupported_header("x-amz-content-sha256"));
         }
         _ => {
             let mut sum = [0; 32];

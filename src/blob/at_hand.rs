@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 
-use crate::store::InMemory;
+use crate::store::CachedExtent;
 
 use super::context::BlobContext;
 use super::error::BlobError;
@@ -32,7 +32,7 @@ struct AtHand {
     /// The index of the current extent. `start` is that extent's offset in the body.
     place: usize,
     start: u64,
-    reading: Option<(InMemory, Progress)>,
+    reading: Option<(CachedExtent, Progress)>,
     chunks_read: u64,
 }
 
@@ -50,7 +50,7 @@ impl AtHand {
         Some(bytes)
     }
 
-    fn next_extent(&mut self) -> Option<(InMemory, Progress)> {
+    fn next_extent(&mut self) -> Option<(CachedExtent, Progress)> {
         while !self.range.is_empty() {
             let extent = self.extents.get(self.place)?.extent;
             let end = self.start + extent.length;

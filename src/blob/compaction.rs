@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker, blocking};
+use crate::env::{NextStep, Step, Worker, blocking};
 use crate::store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
 
 use super::context::BlobContext;
@@ -48,11 +48,11 @@ impl Compactor {
     /// Returns the compaction worker.
     pub(super) fn worker(self) -> Worker {
         let step: Step<Self> = |compactor| compactor.compact_next().boxed();
-        Worker::new("compaction", Next::now(), self, step)
+        Worker::new("compaction", NextStep::now(), self, step)
     }
 
     /// Runs one compaction step on each disk.
-    async fn compact_next(&self) -> Option<Next> {
+    async fn compact_next(&self) -> Option<NextStep> {
         let (mut pause, mut outcome) = (LOOK_AGAIN, Ok(()));
         for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
@@ -69,7 +69,7 @@ impl Compactor {
                 }
             }
         }
-        Some(Next::after(pause).telling(&outcome))
+        Some(NextStep::after(pause).telling(&outcome))
     }
 
     /// Runs one compaction step and returns the pause before the next step.

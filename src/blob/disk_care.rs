@@ -25,9 +25,9 @@ use prometheus::IntCounter;
 
 use crate::codec::{decode_format, encode_format};
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, Next, Step, Worker, deadline_in, metrics, probe, timeout_at};
+use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at};
 use crate::replication::ReplicationError;
-use crate::store::{DiskToEmpty, Family, HeldExtent, StoreError};
+use crate::store::{DrainingDisk, Family, StoreError, StoredExtent};
 use crate::types::{DiskId, ExtentId};
 
 use super::context::BlobContext;
@@ -79,7 +79,7 @@ struct Pass {
     due: Option<Monotonic>,
 }
 
-type Passes = BTreeMap<DiskToEmpty, Pass>;
+type Passes = BTreeMap<DrainingDisk, Pass>;
 
 /// The worker state for detecting failed disks and draining offline or retiring disks.
 #[derive(Clone)]
@@ -99,16 +99,16 @@ impl DiskRecovery {
         let emptying: Step<(Self, Passes)> =
             |(recovery, passes)| recovery.empty_disks(passes).map(Some).boxed();
         [
-            Worker::new("disk probe", Next::now(), self.clone(), probing),
-            Worker::new("disk emptying", Next::now(), (self.clone(), Passes::new()), emptying)
+            Worker::new("disk probe", NextStep::now(), self.clone(), probing),
+            Worker::new("disk emptying", NextStep::now(), (self.clone(), Passes::new()), emptying)
                 .counting("bytes", || MOVED_BYTES.get()),
         ]
     }
 
-    async fn probe_disks(&self) -> Next {
+    async fn probe_disks(&self) -> NextStep {
         join_all(self.context.segments.to_probe().into_iter().map(|disk| self.probe_disk(disk)))
             .await;
-        Next::called(&self.context.segments.troubled())
+        NextStep::called(&self.context.segments.troubled())
             .within(PROBE_EVERY)
             .gathering(PROBE_PAUSE_MIN)
     }
@@ -128,7 +128,7 @@ impl DiskRecovery {
 
     /// Runs one small step for each disk, so that a long move does not delay the recovery of a
     /// failed disk.
-    async fn empty_disks(&self, passes: &mut Passes) -> Next {
+    async fn empty_disks(&self, passes: &mut Passes) -> NextStep {
         let disks = self.context.segments.to_empty();
         passes.retain(|disk, _| disks.contains(disk));
         let is_flagged = |disk| passes.get(disk).is_some_and(|pass| pass.is_flagged);
@@ -150,12 +150,12 @@ impl DiskRecovery {
                 }
             }
         }
-        Next::after(pause).telling(&outcome)
+        NextStep::after(pause).telling(&outcome)
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next
     /// step.
-    async fn go_on(&self, of: DiskToEmpty, pass: &mut Pass) -> Result<Duration, ReplicationError> {
+    async fn go_on(&self, of: DrainingDisk, pass: &mut Pass) -> Result<Duration, ReplicationError> {
         let after = pass.after.map(|extent| (extent, SHARE));
         let page = match (pass.is_flagged, of.is_out) {
             (true, _) => Vec::new(),
@@ -188,7 +188,7 @@ impl DiskRecovery {
     async fn take_off_or_pass(
         &self,
         extent: ExtentId,
-        of: DiskToEmpty,
+        of: DrainingDisk,
     ) -> Result<u64, ReplicationError> {
         match self.take_off(extent, of).await {
             Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
@@ -201,7 +201,7 @@ impl DiskRecovery {
 
     /// Moves an extent to another disk or queues it for fetching. Returns the number of bytes
     /// moved.
-    async fn take_off(&self, extent: ExtentId, of: DiskToEmpty) -> Result<u64, ReplicationError> {
+    async fn take_off(&self, extent: ExtentId, of: DrainingDisk) -> Result<u64, ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else {
             // This is the remnant of an upload that a crash interrupted. If a live row needs it,
             // that row is already flagged.
@@ -251,7 +251,7 @@ impl DiskRecovery {
 }
 
 /// Truncates `page` to the byte limit of one batch of moves.
-fn few(mut page: Vec<HeldExtent>) -> Vec<HeldExtent> {
+fn few(mut page: Vec<StoredExtent>) -> Vec<StoredExtent> {
     let mut bytes = 0_u64;
     page.retain(|held| {
         let has_room = bytes < MOVED_BYTES_AT_ONCE;

@@ -31,11 +31,13 @@ use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::codec::{decode_format, encode_format};
-use crate::env::{Clock, Monotonic, Next, Step, Worker, deadline_in, metrics, probe, timeout_at};
+use crate::env::{
+    Clock, Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at,
+};
 use crate::membership::Liveness;
 use crate::replication::{BytesHere, Keepers, ReplicationError, Want};
 use crate::ring::{Epoch, Partition};
-use crate::store::{Batch, Family, KeyRange, StoreError, Visit, lacks_unflagged};
+use crate::store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
 use crate::types::{ByteCount, ExtentId};
 
 use super::coded::FragmentRebuilder;
@@ -199,11 +201,11 @@ impl ExtentFetcher {
             .counting("extents", || FETCHED.get())
     }
 
-    fn once_something_is_queued(&self) -> Next {
-        Next::called(self.context.companion.queued()).within(LOOK_AGAIN).gathering(GATHER)
+    fn once_something_is_queued(&self) -> NextStep {
+        NextStep::called(self.context.companion.queued()).within(LOOK_AGAIN).gathering(GATHER)
     }
 
-    async fn fetch_what_is_due(&self, later: &mut Laters) -> Next {
+    async fn fetch_what_is_due(&self, later: &mut Laters) -> NextStep {
         let fetched = self.fetch_queued(&self.context.clock(), later).await;
         if let Err(error) = &fetched {
             tracing::error!(%error, "failed to process the fetch queue");
@@ -347,7 +349,7 @@ impl ExtentFetcher {
                 lacking += usize::from(!is_garbage && counts(wanted.and_then(last)));
                 if lacking > few { Visit::Stop } else { Visit::Next }
             })?;
-            Ok(lacking > few || lacks_unflagged(meta)?)
+            Ok(lacking > few || has_unflagged_missing_extents(meta)?)
         });
         Ok(lacks.await?)
     }

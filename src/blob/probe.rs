@@ -18,7 +18,7 @@ use crate::env::{blocking, deadline_in};
 use crate::membership::Liveness;
 use crate::net::Message;
 use crate::replication::Level;
-use crate::ring::{Layout, Shift};
+use crate::ring::{Layout, Reassignment};
 use crate::types::{ExtentId, NodeId};
 
 use super::availability::{Availability, ExtentHealth, LocalState};
@@ -163,7 +163,7 @@ impl ExtentProber {
             extent: routed.extent,
             replicas: plan.owners,
             others,
-            is_moving: !shift.is_none_or(Shift::is_over),
+            is_moving: !shift.is_none_or(Reassignment::is_over),
             states: BTreeMap::new(),
         })
     }

@@ -30,10 +30,10 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 
 use crate::codec::{decode_format, encode_format};
-use crate::env::{Next, Step, Worker, metrics, probe};
+use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::replication::{Outcome, Purpose, ReplicationError, RowKey, RowWrite, Want};
 use crate::ring::Partition;
-use crate::store::{Batch, Family, FreshExtent, StoreError};
+use crate::store::{Batch, Family, StoreError, UnregisteredExtent};
 use crate::types::{ExtentId, NodeId};
 
 use super::context::BlobContext;
@@ -105,15 +105,15 @@ impl ExtentRegistrar {
             .counting("extents", || REGISTERED.get())
     }
 
-    fn once_something_is_sealed(&self) -> Next {
-        Next::called(&self.context.segments.freshened()).gathering(GATHER)
+    fn once_something_is_sealed(&self) -> NextStep {
+        NextStep::called(&self.context.segments.freshened()).gathering(GATHER)
     }
 
-    async fn register_sealed_here(&self) -> Next {
+    async fn register_sealed_here(&self) -> NextStep {
         let registered = self.register_pending().await;
         if let Err(error) = &registered {
             tracing::debug!(%error, "extent registration failed; will retry");
-            return Next::after(TRY_AGAIN).telling(&registered);
+            return NextStep::after(TRY_AGAIN).telling(&registered);
         }
         self.once_something_is_sealed()
     }
@@ -150,13 +150,13 @@ impl ExtentRegistrar {
 
     async fn register_noting(
         &self,
-        fresh: FreshExtent,
+        fresh: UnregisteredExtent,
     ) -> (ExtentId, Result<(), ReplicationError>) {
         (fresh.extent, self.register_one(fresh).await)
     }
 
-    async fn register_one(&self, fresh: FreshExtent) -> Result<(), ReplicationError> {
-        let FreshExtent { extent, fragment, record } = fresh;
+    async fn register_one(&self, fresh: UnregisteredExtent) -> Result<(), ReplicationError> {
+        let UnregisteredExtent { extent, fragment, record } = fresh;
         let mut batch = Batch::new();
         match decode_format::<ExtentRecord>(&record) {
             Ok(sealed) if fragment == SHARE => match self.register(extent, &sealed).await? {

@@ -20,9 +20,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker, metrics};
+use crate::env::{NextStep, Step, Worker, metrics};
 use crate::replication::ReplicationError;
-use crate::store::{Batch, Disks, Family, HeldExtent, KeyRange, MetaStore, StoreError, Visit};
+use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, StoreError, StoredExtent, Visit};
 use crate::types::ExtentId;
 
 use super::coded::FragmentRebuilder;
@@ -85,21 +85,21 @@ impl Scrubber {
     pub(super) fn worker(self, interval: Duration) -> Worker {
         let step: Step<(Self, Duration)> =
             |(scrubber, interval)| scrubber.scrub_next(*interval).map(Some).boxed();
-        Worker::new("scrubber", Next::now(), (self, interval), step)
+        Worker::new("scrubber", NextStep::now(), (self, interval), step)
             .counting("bytes", || SCRUBBED.get())
     }
 
-    async fn scrub_next(&self, interval: Duration) -> Next {
+    async fn scrub_next(&self, interval: Duration) -> NextStep {
         let clock = self.context.clock();
         let begun = clock.monotonic();
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
             tracing::error!(%error, "scrub round failed");
-            return Next::after(TRY_AGAIN.min(interval)).telling(&scrubbed);
+            return NextStep::after(TRY_AGAIN.min(interval)).telling(&scrubbed);
         }
         ROUNDS.inc();
         let spent = clock.monotonic().since(begun);
-        Next::after(interval.saturating_sub(spent).max(PAUSE_MIN))
+        NextStep::after(interval.saturating_sub(spent).max(PAUSE_MIN))
     }
 
     async fn scrub_round(&self, interval: Duration) -> Result<(), ReplicationError> {
@@ -144,7 +144,7 @@ impl Scrubber {
     /// that have a row.
     async fn scrub_extent(
         &self,
-        held: HeldExtent,
+        held: StoredExtent,
         wanted: &BTreeSet<ExtentId>,
     ) -> Result<u64, ReplicationError> {
         let (extent, fragment) = (held.extent, held.fragment);

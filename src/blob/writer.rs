@@ -32,7 +32,7 @@ use tokio::sync::mpsc;
 use crate::codec::{Crc32c, encode_format};
 use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::membership::Liveness;
-use crate::net::SILENCE_ASKED_EVERY;
+use crate::net::SILENCE_POLL_INTERVAL;
 use crate::replication::{Level, ReplicaPlan, ReplicationError};
 use crate::types::{Code, ExtentId, FailureCause, NodeId};
 
@@ -458,7 +458,7 @@ impl Flight {
         let can_spare = others >= self.needed;
         let mut sending = std::pin::pin!(lane.queue.send(piece));
         while !(can_spare && transport.is_silent(lane.node)) {
-            let pause = until.min(deadline_in(clock, SILENCE_ASKED_EVERY));
+            let pause = until.min(deadline_in(clock, SILENCE_POLL_INTERVAL));
             match timeout_at(clock, pause, &mut sending).await {
                 Some(sent) => return sent.is_ok(),
                 None if pause == until => return false,

@@ -16,7 +16,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_whole};
+use crate::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
 use crate::directory::KeyName;
 use crate::env::Entropy;
 
@@ -202,7 +202,7 @@ impl BodyKey {
     }
 
     pub(super) fn encrypt_whole(&self, text: &[u8]) -> Result<Bytes, CatalogError> {
-        Ok(encrypt_whole(&self.key, self.salt, text)?)
+        Ok(encrypt_body(&self.key, self.salt, text)?)
     }
 
     /// Returns the ETag for a plaintext with this MD5.

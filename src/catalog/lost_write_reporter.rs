@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use crate::directory::{ask, bucket_of};
-use crate::env::{Monotonic, Next, Step, Worker};
+use crate::env::{Monotonic, NextStep, Step, Worker};
 use crate::replication::{Keepers, ReplicationError, RowKey, TableId};
 use crate::store::{Batch, Family};
 use crate::types::NodeId;
@@ -34,10 +34,10 @@ impl Catalog {
         let step: Step<(Self, Monotonic)> =
             |(catalog, swept)| catalog.tell_and_sweep(swept).map(Some).boxed();
         let state = (self.clone(), self.coordinator.site().clock.monotonic());
-        Worker::new("lost writes", Next::after(TELL_EVERY), state, step)
+        Worker::new("lost writes", NextStep::after(TELL_EVERY), state, step)
     }
 
-    async fn tell_and_sweep(&self, swept: &mut Monotonic) -> Next {
+    async fn tell_and_sweep(&self, swept: &mut Monotonic) -> NextStep {
         let told = self.tell_lost().await;
         if let Err(error) = &told {
             tracing::debug!(%error, "reporting lost writes failed and will be retried");
@@ -52,7 +52,7 @@ impl Catalog {
         // Every pass rereads the pending entries, so the interval grows with their number.
         let left = told.as_ref().map_or(0, |left| *left);
         let pages = u32::try_from(1 + left / AT_ONCE).unwrap_or(u32::MAX);
-        Next::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
+        NextStep::after(TELL_EVERY.saturating_mul(pages).min(TELL_EVERY_MAX)).telling(&told)
     }
 
     /// Reports all pending entries. Returns the number that remain pending.

@@ -23,7 +23,7 @@ use crate::directory::LocalCopy;
 use crate::env::{UnixMillis, metrics};
 use crate::replication::{Change, Record, ReplicationError, RowKey, Site, TableId};
 use crate::ring::Partition;
-use crate::store::{Batch, Decided, Family, KeyRange, Rows, StoreError, Visit};
+use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
 
 use super::error::CatalogError;
 use super::rows::ObjectRow;
@@ -287,7 +287,7 @@ impl LostWrites {
                 self.make_room(&place, &mut batch)?;
                 batch.put(Family::Conflicts, key.clone(), lost);
             }
-            Ok::<_, ReplicationError>(Decided { batch, outcome: !known })
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: !known })
         });
         if taken.await.map_err(ReplicationError::from)?? {
             LOST.inc();

@@ -72,18 +72,18 @@ impl CausalContext {
         let mut nodes: Vec<NodeId> = self.seen.iter().map(|(actor, _)| actor.node).collect();
         nodes.dedup();
         let mut bytes = vec![FORMAT];
-        push_number(&mut bytes, self.time.0);
-        push_number(&mut bytes, nodes.len() as u64);
+        write_varint(&mut bytes, self.time.0);
+        write_varint(&mut bytes, nodes.len() as u64);
         for node in &nodes {
             bytes.extend_from_slice(node.as_bytes());
         }
-        push_number(&mut bytes, self.seen.len() as u64);
+        write_varint(&mut bytes, self.seen.len() as u64);
         for (actor, counter) in self.seen.iter() {
-            let place = nodes.partition_point(|node| *node < actor.node);
-            push_number(&mut bytes, place as u64);
-            push_number(&mut bytes, u64::from(actor.boot));
-            push_number(&mut bytes, actor.stint);
-            push_number(&mut bytes, counter);
+            let index = nodes.partition_point(|node| *node < actor.node);
+            write_varint(&mut bytes, index as u64);
+            write_varint(&mut bytes, u64::from(actor.boot));
+            write_varint(&mut bytes, actor.stint);
+            write_varint(&mut bytes, counter);
         }
         let sum = checksum(scope, &bytes);
         bytes.extend_from_slice(&sum);
@@ -109,7 +109,7 @@ impl CausalContext {
             return Err(InvalidContext::Foreign);
         }
         match body.split_first() {
-            Some((&FORMAT, rest)) => read(rest).ok_or(InvalidContext::Foreign),
+            Some((&FORMAT, rest)) => decode_body(rest).ok_or(InvalidContext::Foreign),
             Some((&format, _)) => Err(InvalidContext::Newer(format)),
             None => Err(InvalidContext::Foreign),
         }
@@ -127,28 +127,28 @@ pub(super) fn checksum(scope: &[u8], bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     sum
 }
 
-fn read(mut input: &[u8]) -> Option<CausalContext> {
+fn decode_body(mut input: &[u8]) -> Option<CausalContext> {
     let input = &mut input;
-    let time = HybridTime(take_number(input)?);
-    let nodes = take_number(input)?;
-    let mut known = Vec::new();
+    let time = HybridTime(read_varint(input)?);
+    let nodes = read_varint(input)?;
+    let mut node_ids = Vec::new();
     for _ in 0..nodes {
         let (node, rest) = input.split_first_chunk::<16>()?;
-        known.push(NodeId::from_bytes(*node));
+        node_ids.push(NodeId::from_bytes(*node));
         *input = rest;
     }
     let mut seen = VersionVector::default();
-    for _ in 0..take_number(input)? {
-        let node = *known.get(usize::try_from(take_number(input)?).ok()?)?;
-        let boot = u32::try_from(take_number(input)?).ok()?;
-        let actor = Actor { node, boot, stint: take_number(input)? };
-        let counter = take_number(input).filter(|counter| *counter < COUNTER_MAX)?;
+    for _ in 0..read_varint(input)? {
+        let node = *node_ids.get(usize::try_from(read_varint(input)?).ok()?)?;
+        let boot = u32::try_from(read_varint(input)?).ok()?;
+        let actor = Actor { node, boot, stint: read_varint(input)? };
+        let counter = read_varint(input).filter(|counter| *counter < COUNTER_MAX)?;
         seen.add(Dot { actor, counter });
     }
     input.is_empty().then_some(CausalContext { seen, time })
 }
 
-fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
+fn write_varint(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push((number & 0x7f) as u8 | 0x80);
         number >>= 7;
@@ -156,16 +156,16 @@ fn push_number(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push((number & 0x7f) as u8);
 }
 
-fn take_number(input: &mut &[u8]) -> Option<u64> {
+fn read_varint(input: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
-    for place in 0..10 {
+    for index in 0..10 {
         let (&byte, rest) = input.split_first()?;
         *input = rest;
         let bits = u64::from(byte & 0x7f);
-        if place == 9 && bits > 1 {
+        if index == 9 && bits > 1 {
             return None;
         }
-        number |= bits << (7 * place);
+        number |= bits << (7 * index);
         if byte & 0x80 == 0 {
             return Some(number);
         }
@@ -197,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_context_survives_the_way_to_the_client_and_back(context in contexts()) {
+        fn context_round_trips(context in contexts()) {
             let text = context.encode(b"bucket/key").unwrap();
 
             prop_assert!(text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));
@@ -205,14 +205,14 @@ mod tests {
         }
 
         #[test]
-        fn a_context_of_another_key_is_refused(context in contexts()) {
+        fn context_for_other_key_is_rejected(context in contexts()) {
             let text = context.encode(b"bucket/key").unwrap();
 
             prop_assert_eq!(CausalContext::decode(&text, b"bucket/kez"), Err(InvalidContext::Foreign));
         }
 
         #[test]
-        fn a_changed_context_is_refused(context in contexts(), at: prop::sample::Index, by in 1u8..64) {
+        fn modified_context_is_rejected(context in contexts(), at: prop::sample::Index, by in 1u8..64) {
             let text = context.encode(b"k").unwrap();
             let mut bytes = URL_SAFE_NO_PAD.decode(&text).unwrap();
             let at = at.index(bytes.len());
@@ -224,26 +224,26 @@ mod tests {
         }
 
         #[test]
-        fn foreign_text_is_refused_without_a_panic(text: String, bytes: Vec<u8>) {
+        fn arbitrary_input_is_rejected_without_panic(text: String, bytes: Vec<u8>) {
             prop_assert!(CausalContext::decode(&text, b"k").is_err());
             // Malformed input with a valid checksum must not cause a panic either.
-            let sealed = [&bytes[..], &checksum(b"k", &bytes)].concat();
-            drop(CausalContext::decode(&URL_SAFE_NO_PAD.encode(sealed), b"k"));
+            let checksummed = [&bytes[..], &checksum(b"k", &bytes)].concat();
+            drop(CausalContext::decode(&URL_SAFE_NO_PAD.encode(checksummed), b"k"));
         }
     }
 
     #[test]
-    fn a_context_of_a_newer_release_says_so() {
+    fn newer_format_is_reported() {
         let bytes = [9, 1, 2, 3];
-        let sealed = [&bytes[..], &checksum(b"k", &bytes)].concat();
+        let checksummed = [&bytes[..], &checksum(b"k", &bytes)].concat();
 
-        let refused = CausalContext::decode(&URL_SAFE_NO_PAD.encode(sealed), b"k");
+        let result = CausalContext::decode(&URL_SAFE_NO_PAD.encode(checksummed), b"k");
 
-        assert_eq!(refused, Err(InvalidContext::Newer(9)));
+        assert_eq!(result, Err(InvalidContext::Newer(9)));
     }
 
     #[test]
-    fn a_context_is_bounded_both_ways() {
+    fn length_limit_applies_to_encoding_and_decoding() {
         let seen = |actors: u64| -> VersionVector {
             let node = NodeId::from_bytes([1; 16]);
             let actor = |stint| (Actor { node, boot: 1, stint }, 1);

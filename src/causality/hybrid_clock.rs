@@ -115,7 +115,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn stamps_grow_when_the_wall_clock_goes_back() {
+    fn timestamps_increase_when_wall_clock_goes_back() {
         let mut clock = HybridClock::new(HybridTime::default(), Duration::from_secs(5));
 
         let first = clock.tick(1_000);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_far_peer_does_not_drag_the_clock_along() {
+    fn timestamp_beyond_drift_limit_is_ignored() {
         let mut clock = HybridClock::new(HybridTime::default(), Duration::from_secs(5));
 
         let error = clock.observe(1_000, HybridTime::from_millis(3_600_000)).unwrap_err();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_supersedes_the_record_it_saw_even_if_that_lies_in_the_future() {
+    fn write_supersedes_record_with_future_timestamp() {
         let mut clock = HybridClock::new(HybridTime::default(), Duration::from_secs(5));
         let stored = HybridTime::from_millis(9_999_999);
 

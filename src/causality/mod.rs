@@ -14,21 +14,21 @@
 //!    actor.
 //! 6. A client's causal context is accepted only for the key that it was issued for.
 
+mod actor_epochs;
 mod context;
 mod dot;
 mod hybrid_clock;
 mod siblings;
-mod stints;
 mod vector;
 
 #[cfg(test)]
-mod histories;
+mod model_tests;
 
+pub use actor_epochs::ActorEpochs;
 pub use context::{CONTEXT_TEXT_MAX, CausalContext, ContextTooLong, InvalidContext};
 pub use dot::{Actor, Dot};
 pub use hybrid_clock::{ClockAhead, HybridClock, HybridTime, Stamp};
 pub use siblings::Siblings;
-pub use stints::Stints;
 pub use vector::VersionVector;
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl<T> Siblings<T> {
 
     /// Adds a write that supersedes exactly the values covered by `context`.
     pub fn write(&mut self, context: &VersionVector, dot: Dot, value: T) {
-        self.values.retain(|standing, _| !context.contains(*standing));
+        self.values.retain(|existing, _| !context.contains(*existing));
         self.seen.merge(context);
         self.seen.add(dot);
         self.values.insert(dot, value);
@@ -53,22 +53,26 @@ impl<T> Siblings<T> {
     /// Merges two sets. If both contain the same dot, the value from `self` is retained.
     #[must_use]
     pub fn merge(self, other: Self) -> Self {
-        let Self { values: mine, seen: i_saw } = self;
-        let Self { values: theirs, seen: they_saw } = other;
+        let Self { values: own_values, seen: own_seen } = self;
+        let Self { values: other_values, seen: other_seen } = other;
         let mut values = BTreeMap::new();
         let in_both = |dot: &Dot, there: &BTreeMap<Dot, T>| there.contains_key(dot);
-        let mut kept: Vec<Dot> = Vec::new();
-        kept.extend(mine.keys().filter(|dot| in_both(dot, &theirs) || !they_saw.contains(**dot)));
-        kept.extend(theirs.keys().filter(|dot| !i_saw.contains(**dot)));
+        let mut retained: Vec<Dot> = Vec::new();
+        retained.extend(
+            own_values
+                .keys()
+                .filter(|dot| in_both(dot, &other_values) || !other_seen.contains(**dot)),
+        );
+        retained.extend(other_values.keys().filter(|dot| !own_seen.contains(**dot)));
         // A dot identifies one write. Its two values differ only if one of them was truncated in
         // transit.
-        let mut all = theirs;
-        all.extend(mine);
-        for dot in kept {
+        let mut all = other_values;
+        all.extend(own_values);
+        for dot in retained {
             values.extend(all.remove_entry(&dot));
         }
-        let mut seen = i_saw;
-        seen.merge(&they_saw);
+        let mut seen = own_seen;
+        seen.merge(&other_seen);
         Self { values, seen }
     }
 
@@ -119,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_write_that_both_copies_hold_the_first_one_s_value_is_kept() {
+    fn merge_prefers_own_value_for_same_dot() {
         let set = |value| Siblings::new([(dot(1, 1), value)], VersionVector::default());
 
         assert_eq!(set("whole").merge(set("cut")), set("whole"));
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_replaces_what_its_context_covers_and_stands_beside_the_rest() {
+    fn write_replaces_only_values_in_its_context() {
         let mut set = Siblings::default();
         set.write(&VersionVector::default(), dot(1, 1), "a");
         set.write(&VersionVector::default(), dot(2, 1), "b");
@@ -182,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_superseded_value_does_not_come_back_from_a_stale_copy() {
+    fn stale_replica_does_not_resurrect_value() {
         let mut stale = Siblings::default();
         stale.write(&VersionVector::default(), dot(1, 1), "old");
         let mut newer = stale.clone();

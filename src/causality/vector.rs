@@ -108,13 +108,13 @@ mod tests {
             prop_assert_eq!(merged(&merged(&a, &b), &c), merged(&a, &merged(&b, &c)));
             prop_assert_eq!(merged(&a, &a), a.clone());
             let both = merged(&a, &b);
-            let keeps = a.iter().all(|(actor, counter)| both.counter(actor) >= counter);
-            prop_assert!(keeps);
+            let dominates = a.iter().all(|(actor, counter)| both.counter(actor) >= counter);
+            prop_assert!(dominates);
         }
     }
 
     #[test]
-    fn who_has_seen_a_write_has_seen_the_actors_earlier_ones_and_no_later_one() {
+    fn entry_covers_earlier_writes_only() {
         let seen: VersionVector = vec![(actor(1), 2), (actor(2), 1)].into();
 
         assert!(seen.contains(Dot { actor: actor(1), counter: 1 }));

@@ -12,14 +12,14 @@ pub const SALT_BYTES: usize = 16;
 const KEY_BYTES: usize = 32;
 
 /// Number of bytes that wrapping adds to a plaintext.
-pub const WRAPPING_BYTES: u32 = (SALT_BYTES + super::blocks::TAG_BYTES) as u32;
+pub const WRAPPING_BYTES: u32 = (SALT_BYTES + super::encrypt::TAG_BYTES) as u32;
 
 /// HKDF labels. Keys derived for different purposes are independent.
-const FOR_WRAPPING: &[u8] = b"quorate wrapping 1";
-const FOR_A_BODY: &[u8] = b"quorate body 1";
-const FOR_A_TAG: &[u8] = b"quorate tag 1";
-const FOR_A_CONTEXT: &[u8] = b"quorate context 1";
-const FOR_AN_UPLOAD: &[u8] = b"quorate upload 1";
+const WRAPPING_LABEL: &[u8] = b"quorate wrapping 1";
+const BODY_LABEL: &[u8] = b"quorate body 1";
+const TAG_LABEL: &[u8] = b"quorate tag 1";
+const CONTEXT_LABEL: &[u8] = b"quorate context 1";
+const UPLOAD_LABEL: &[u8] = b"quorate upload 1";
 
 /// Error for a failed decryption, caused by a wrong key or corrupt data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -98,7 +98,7 @@ impl ObjectKey {
 
     /// Derives the cipher for the body with this salt.
     pub(super) fn body(&self, salt: Salt) -> Result<BodyCipher, CannotDecrypt> {
-        cipher(&self.0, salt, FOR_A_BODY).map(BodyCipher)
+        cipher(&self.0, salt, BODY_LABEL).map(BodyCipher)
     }
 
     /// Derives a substitute for the MD5 of a body, for use where the MD5 must stay secret. It
@@ -110,7 +110,7 @@ impl ObjectKey {
     /// fallible.
     pub fn tag(&self, md5: &[u8; 16]) -> Result<[u8; 16], CannotDecrypt> {
         let mut tag = [0; 16];
-        derive(&self.0, Salt([0; SALT_BYTES]), &[FOR_A_TAG, md5], Length(tag.len()), &mut tag)?;
+        derive(&self.0, Salt([0; SALT_BYTES]), &[TAG_LABEL, md5], Length(tag.len()), &mut tag)?;
         Ok(tag)
     }
 
@@ -120,7 +120,7 @@ impl ObjectKey {
     /// Never fails in practice; see [`ObjectKey::tag`].
     pub fn context_mac(&self, context: &[u8]) -> Result<[u8; 16], CannotDecrypt> {
         let mut mac = [0; 16];
-        let purpose = [FOR_A_CONTEXT, context];
+        let purpose = [CONTEXT_LABEL, context];
         derive(&self.0, Salt([0; SALT_BYTES]), &purpose, Length(mac.len()), &mut mac)?;
         Ok(mac)
     }
@@ -154,11 +154,16 @@ impl WrappingKey {
     ///
     /// # Errors
     /// Returns an error if the plaintext exceeds the cipher's limit of 64 GiB.
-    pub fn wrap(&self, text: &[u8], subject: &[u8], salt: Salt) -> Result<Vec<u8>, CannotDecrypt> {
-        let mut wrapped = Vec::with_capacity(text.len() + super::blocks::TAG_BYTES);
-        wrapped.extend_from_slice(text);
-        cipher(&self.0, salt, FOR_WRAPPING)?
-            .seal_in_place_append_tag(only_nonce(), Aad::from(subject), &mut wrapped)
+    pub fn wrap(
+        &self,
+        plaintext: &[u8],
+        subject: &[u8],
+        salt: Salt,
+    ) -> Result<Vec<u8>, CannotDecrypt> {
+        let mut wrapped = Vec::with_capacity(plaintext.len() + super::encrypt::TAG_BYTES);
+        wrapped.extend_from_slice(plaintext);
+        cipher(&self.0, salt, WRAPPING_LABEL)?
+            .seal_in_place_append_tag(single_use_nonce(), Aad::from(subject), &mut wrapped)
             .map_err(|_| CannotDecrypt)?;
         Ok([&salt.0[..], &wrapped].concat())
     }
@@ -169,13 +174,13 @@ impl WrappingKey {
     /// Returns [`CannotDecrypt`] if the key or subject is wrong, or the data is corrupt.
     pub fn unwrap(&self, wrapped: &[u8], subject: &[u8]) -> Result<Vec<u8>, CannotDecrypt> {
         let (salt, wrapped) = wrapped.split_first_chunk::<SALT_BYTES>().ok_or(CannotDecrypt)?;
-        let mut text = wrapped.to_vec();
-        let length = cipher(&self.0, Salt(*salt), FOR_WRAPPING)?
-            .open_in_place(only_nonce(), Aad::from(subject), &mut text)
+        let mut plaintext = wrapped.to_vec();
+        let length = cipher(&self.0, Salt(*salt), WRAPPING_LABEL)?
+            .open_in_place(single_use_nonce(), Aad::from(subject), &mut plaintext)
             .map_err(|_| CannotDecrypt)?
             .len();
-        text.truncate(length);
-        Ok(text)
+        plaintext.truncate(length);
+        Ok(plaintext)
     }
 
     /// Derives an object key from a seed. Nodes that use the same seed and subject get the same
@@ -185,7 +190,7 @@ impl WrappingKey {
     /// Never fails in practice; see [`ObjectKey::tag`].
     pub fn derive_key(&self, seed: Salt, subject: &[u8]) -> Result<ObjectKey, CannotDecrypt> {
         let mut key = [0; KEY_BYTES];
-        derive(&self.0, seed, &[FOR_AN_UPLOAD, subject], Length(KEY_BYTES), &mut key)?;
+        derive(&self.0, seed, &[UPLOAD_LABEL, subject], Length(KEY_BYTES), &mut key)?;
         Ok(ObjectKey(key))
     }
 
@@ -213,7 +218,7 @@ impl WrappingKey {
 }
 
 /// Returns the fixed nonce for a key that encrypts only one plaintext.
-fn only_nonce() -> Nonce {
+fn single_use_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
@@ -225,10 +230,10 @@ impl BodyCipher {
     pub(super) fn encrypt(
         &self,
         block: BlockNumber,
-        text: &mut [u8],
+        plaintext: &mut [u8],
     ) -> Result<impl AsRef<[u8]> + use<>, CannotDecrypt> {
         self.0
-            .seal_in_place_separate_tag(block.nonce(), Aad::empty(), text)
+            .seal_in_place_separate_tag(block.nonce(), Aad::empty(), plaintext)
             .map_err(|_| CannotDecrypt)
     }
 
@@ -238,8 +243,8 @@ impl BodyCipher {
         block: BlockNumber,
         bytes: &mut [u8],
     ) -> Result<usize, CannotDecrypt> {
-        let text = self.0.open_in_place(block.nonce(), Aad::empty(), bytes);
-        text.map(|text| text.len()).map_err(|_| CannotDecrypt)
+        let plaintext = self.0.open_in_place(block.nonce(), Aad::empty(), bytes);
+        plaintext.map(|plaintext| plaintext.len()).map_err(|_| CannotDecrypt)
     }
 }
 
@@ -266,7 +271,7 @@ mod tests {
     /// A failure of this test means that the storage format changed and existing data is
     /// unreadable.
     #[test]
-    fn keys_are_wrapped_as_their_vector_says() {
+    fn wrapping_matches_test_vector() {
         let wrapping = WrappingKey::new([1; 32]);
         let key = ObjectKey::new(std::array::from_fn(|i| i as u8));
 
@@ -282,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrapped_opens_under_its_key_and_for_its_subject_only() {
+    fn unwrap_requires_same_key_and_subject() {
         let wrapping = WrappingKey::new([1; 32]);
         let wrapped = wrapping.wrap(b"text", b"subject", Salt::new([7; 16])).unwrap();
 
@@ -295,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_show_nothing_of_themselves() {
+    fn debug_output_is_redacted() {
         let text = format!("{:?} {:?}", ObjectKey::new([65; 32]), WrappingKey::new([65; 32]));
 
         assert!(!text.contains("65") && !text.contains('A'), "{text}");

@@ -15,10 +15,10 @@
 //! 3. These formats are stored on disk, so the test vectors must never change.
 //! 4. Keys never appear in logs, because their `Debug` output is redacted.
 
-mod blocks;
+mod decrypt;
+mod encrypt;
 mod keys;
-mod reading;
 
-pub use blocks::{Encryptor, encrypt_whole, stored_length, text_room};
+pub use decrypt::{Body, Decryptor};
+pub use encrypt::{Encryptor, encrypt_body, plaintext_capacity, stored_length};
 pub use keys::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WRAPPING_BYTES, WrappingKey};
-pub use reading::{Body, Decryptor};

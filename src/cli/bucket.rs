@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use crate::admin::{BucketInfo, CreateBucketRequest, NOBODY, SetBucketRequest};
-use crate::client::encoded;
+use crate::client::encode_component;
 use crate::directory::settings::{Amount, KvMode, StorageClass};
 use crate::replication::Level;
 use crate::types::{ByteCount, counted};
@@ -148,7 +148,7 @@ pub(super) async fn run(
 }
 
 fn path(name: &str) -> String {
-    format!("/v1/buckets/{}", encoded(name))
+    format!("/v1/buckets/{}", encode_component(name))
 }
 
 fn render_all(buckets: &[BucketInfo]) -> String {

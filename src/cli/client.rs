@@ -10,7 +10,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::admin::AdminError;
-use crate::client::{Answer, Authorization, Call, Client, Endpoint, Silence, Trust};
+use crate::client::{
+    Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
+};
 use crate::env::OsClock;
 use crate::node::config::Secret;
 
@@ -119,8 +121,13 @@ impl AdminClient {
         }
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Answer> {
-        let call = Call {
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> anyhow::Result<HttpResponse> {
+        let call = ClientRequest {
             method: method.clone(),
             target: path.to_owned(),
             headers: vec![("content-type", "application/json".to_owned())],
@@ -149,20 +156,20 @@ pub(super) fn in_doubt(method: &Method) -> &'static str {
 /// Builds the error for a request to `api` that got no response. `next` is the remedy to suggest if
 /// the endpoint is unreachable.
 pub(super) fn unheard(
-    silence: &Silence,
+    silence: &TransportError,
     (endpoint, method): (&Endpoint, &Method),
     (api, next): (&str, &str),
 ) -> anyhow::Error {
     match silence {
-        Silence::Unreached(cause) => {
+        TransportError::Unreached(cause) => {
             anyhow!("cannot reach {api} at {endpoint}: {cause}\nNext: {next}")
         }
-        Silence::Odd(_) => anyhow!("{silence}"),
+        TransportError::Odd(_) => anyhow!("{silence}"),
         // The server continues an operation even after the client stops waiting.
-        Silence::TooLate(patience) => {
+        TransportError::TooLate(patience) => {
             anyhow!("{endpoint} did not respond within {patience:?}{}", in_doubt(method))
         }
-        Silence::BrokenOff(_) | Silence::CutShort(_) => {
+        TransportError::BrokenOff(_) | TransportError::CutShort(_) => {
             anyhow!("{endpoint}: {silence}{}", in_doubt(method))
         }
     }

@@ -4,21 +4,21 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
-use crate::types::bare;
+use crate::types::trim_value;
 
 /// Parses a string.
 pub(super) fn text(given: &str) -> Result<String, Infallible> {
-    Ok(bare(given).to_owned())
+    Ok(trim_value(given).to_owned())
 }
 
 /// Parses a path.
 pub(super) fn path(given: &str) -> Result<PathBuf, Infallible> {
-    Ok(bare(given).into())
+    Ok(trim_value(given).into())
 }
 
 /// Parses a boolean. Every value is true except the empty string and the usual spellings of false.
 pub(super) fn yes(given: &str) -> Result<bool, Infallible> {
-    let given = bare(given).to_ascii_lowercase();
+    let given = trim_value(given).to_ascii_lowercase();
     Ok(!["", "0", "n", "no", "f", "false", "off"].contains(&&*given))
 }
 

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use crate::admin::{
     BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyInfo, SetKeyRequest,
 };
-use crate::client::encoded;
+use crate::client::encode_component;
 use crate::directory::settings::{Right, Rights};
 
 use super::Output;
@@ -146,7 +146,7 @@ async fn change_grant(
     request: GrantRequest,
     output: Output,
 ) -> anyhow::Result<Report> {
-    let path = format!("/v1/buckets/{}/grants", encoded(bucket));
+    let path = format!("/v1/buckets/{}/grants", encode_component(bucket));
     let bucket: BucketInfo = admin.patch(&path, &request).await?;
     Report::of(output, &bucket, |bucket| {
         let mut grants = bucket.grants.iter();
@@ -170,7 +170,7 @@ pub(super) fn rights(rights: &[Right]) -> String {
 }
 
 fn path(access_key_id: &str) -> String {
-    format!("/v1/keys/{}", encoded(access_key_id))
+    format!("/v1/keys/{}", encode_component(access_key_id))
 }
 
 fn created(key: &KeyCreated) -> String {

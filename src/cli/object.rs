@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use crate::admin::{BytesReport, HistoryReport, ShareInfo, WriteInfo};
-use crate::client::encoded;
+use crate::client::encode_component;
 use crate::types::counted;
 
 use super::Output;
@@ -39,7 +39,11 @@ pub(super) async fn run(
     output: Output,
 ) -> anyhow::Result<Report> {
     let path = |what: &str, bucket: &str, key: &str| {
-        format!("/v1/object/{what}?bucket={}&key={}", encoded(bucket), encoded(key))
+        format!(
+            "/v1/object/{what}?bucket={}&key={}",
+            encode_component(bucket),
+            encode_component(key)
+        )
     };
     match command {
         ObjectCommand::List(args) => object_list::run(admin, args, output).await,

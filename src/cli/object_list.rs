@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::admin::{ListedObject, ObjectList, ObjectPart};
 use crate::blob::Availability;
-use crate::client::encoded;
+use crate::client::encode_component;
 use crate::types::counted;
 
 use super::Output;
@@ -56,13 +56,13 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let mut first_page = format!("/v1/objects?state={}", args.state.name());
     if let Some(bucket) = &args.bucket {
-        first_page.push_str(&format!("&bucket={}", encoded(bucket)));
+        first_page.push_str(&format!("&bucket={}", encode_component(bucket)));
     }
     let limit = args.limit.map_or(usize::MAX, |limit| limit as usize);
     let mut all: ObjectList = admin.get(&first_page).await?;
     while let Some(cursor) = all.next.as_ref().filter(|_| all.objects.len() < limit) {
         let page: ObjectList =
-            admin.get(&format!("{first_page}&cursor={}", encoded(cursor))).await?;
+            admin.get(&format!("{first_page}&cursor={}", encode_component(cursor))).await?;
         all.objects.extend(page.objects);
         all.examined += page.examined;
         all.unreadable_omitted += page.unreadable_omitted;

@@ -4,7 +4,7 @@
 use clap::Args;
 
 use crate::admin::{Holding, Location, RingReport, Role};
-use crate::client::encoded;
+use crate::client::encode_component;
 use crate::membership::Liveness;
 
 use super::Output;
@@ -32,7 +32,11 @@ pub(super) async fn locate(
     args: LocateArgs,
     output: Output,
 ) -> anyhow::Result<Report> {
-    let path = format!("/v1/locate?bucket={}&key={}", encoded(&args.bucket), encoded(&args.key));
+    let path = format!(
+        "/v1/locate?bucket={}&key={}",
+        encode_component(&args.bucket),
+        encode_component(&args.key)
+    );
     let location: Location = admin.get(&path).await?;
     Report::of(output, &location, render_location)
 }

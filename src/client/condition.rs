@@ -29,7 +29,7 @@ impl Condition<'_> {
 
 /// Causal context or precondition of a write or delete in the key-value API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Base<'a> {
+pub enum KvPrecondition<'a> {
     /// The client supplies no context.
     Anything,
     /// The write supersedes the values that this context covers.
@@ -38,7 +38,7 @@ pub enum Base<'a> {
     Nothing,
 }
 
-impl Base<'_> {
+impl KvPrecondition<'_> {
     /// Returns the request header for this context or precondition, if it needs one.
     #[must_use]
     pub fn header(self) -> Option<(&'static str, String)> {
@@ -50,7 +50,7 @@ impl Base<'_> {
     }
 }
 
-impl<'a> From<Option<&'a str>> for Base<'a> {
+impl<'a> From<Option<&'a str>> for KvPrecondition<'a> {
     fn from(context: Option<&'a str>) -> Self {
         context.map_or(Self::Anything, Self::Seen)
     }

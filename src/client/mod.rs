@@ -9,9 +9,9 @@
 //!    have reached the server.
 //! 2. A response counts as received only when its entire body has arrived.
 
-mod answer;
 mod condition;
 mod endpoint;
+mod response;
 mod trust;
 
 use std::error::Error;
@@ -32,14 +32,14 @@ use crate::auth::percent;
 use crate::env::{Clock, timeout_at};
 
 pub use crate::auth::{Credentials, Signer};
-pub use answer::{Answer, Silence, elements};
-pub use condition::{Base, Condition};
+pub use condition::{Condition, KvPrecondition};
 pub use endpoint::Endpoint;
+pub use response::{HttpResponse, TransportError, elements};
 pub use trust::{Trust, TrustError};
 
 /// Idle time after which a connection is no longer reused. If a node was killed, the packet that
 /// closes the connection may have been lost.
-const IDLE_MAX: Duration = Duration::from_secs(3);
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Authentication method for requests.
 pub enum Authorization {
@@ -53,7 +53,7 @@ pub enum Authorization {
 
 /// HTTP request to send to an endpoint.
 #[derive(Clone, Debug, Default)]
-pub struct Call<B = Full<Bytes>> {
+pub struct ClientRequest<B = Full<Bytes>> {
     /// HTTP method.
     pub method: Method,
     /// Percent-encoded path and query, as they appear in the request line. See [`target`].
@@ -66,7 +66,7 @@ pub struct Call<B = Full<Bytes>> {
 
 /// Percent-encodes `text` for use as one path segment or query component.
 #[must_use]
-pub fn encoded(text: &str) -> String {
+pub fn encode_component(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     percent::encode_component(&mut out, text);
     out
@@ -76,8 +76,8 @@ pub fn encoded(text: &str) -> String {
 #[must_use]
 pub fn target(path: &str, query: &[(&str, &str)]) -> String {
     let mut target = percent::encode_path(path);
-    for (number, (name, value)) in query.iter().enumerate() {
-        target.push(if number == 0 { '?' } else { '&' });
+    for (index, (name, value)) in query.iter().enumerate() {
+        target.push(if index == 0 { '?' } else { '&' });
         percent::encode_component(&mut target, name);
         target.push('=');
         percent::encode_component(&mut target, value);
@@ -90,7 +90,7 @@ pub struct Client<B = Full<Bytes>> {
     connections: Connections<HttpsConnector<HttpConnector>, B>,
     authorization: Authorization,
     clock: Arc<dyn Clock>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl<B> Client<B>
@@ -99,7 +99,7 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    /// Creates a client that waits at most `patience` for each response.
+    /// Creates a client that waits at most `timeout` for each response.
     ///
     /// # Errors
     /// Returns an error if the trusted certificates cannot be loaded.
@@ -107,53 +107,61 @@ where
         authorization: Authorization,
         trust: &Trust,
         clock: Arc<dyn Clock>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, TrustError> {
         let connections = Connections::builder(TokioExecutor::new())
             .retry_canceled_requests(false)
-            .pool_idle_timeout(IDLE_MAX)
+            .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .build(trust::connector(trust)?);
-        Ok(Self { connections, authorization, clock, patience })
+        Ok(Self { connections, authorization, clock, timeout })
     }
 
     /// Returns this client with a different response timeout.
     #[must_use]
-    pub fn patient(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn patient(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
     /// Sends a request and waits for the complete response, up to the client's timeout.
     ///
     /// # Errors
-    /// Returns [`Silence`] if no complete response arrives. A response with an error status is
+    /// Returns [`TransportError`] if no complete response arrives. A response with an error status is
     /// returned as `Ok`.
-    pub async fn ask(&self, endpoint: &Endpoint, call: Call<B>) -> Result<Answer, Silence> {
-        let exchange = async { Answer::of(self.send(endpoint, call).await?).await };
-        let deadline = self.clock.monotonic() + self.patience;
-        let answer = timeout_at(&*self.clock, deadline, exchange).await;
-        answer.unwrap_or(Err(Silence::TooLate(self.patience)))
+    pub async fn ask(
+        &self,
+        endpoint: &Endpoint,
+        call: ClientRequest<B>,
+    ) -> Result<HttpResponse, TransportError> {
+        let exchange = async { HttpResponse::of(self.send(endpoint, call).await?).await };
+        let deadline = self.clock.monotonic() + self.timeout;
+        let response = timeout_at(&*self.clock, deadline, exchange).await;
+        response.unwrap_or(Err(TransportError::TooLate(self.timeout)))
     }
 
     /// Sends a request and waits for the response headers, without a timeout.
     ///
     /// # Errors
-    /// Returns [`Silence`] if the request is invalid or the connection fails before the headers
+    /// Returns [`TransportError`] if the request is invalid or the connection fails before the headers
     /// arrive.
     pub async fn send(
         &self,
         endpoint: &Endpoint,
-        call: Call<B>,
-    ) -> Result<Response<Incoming>, Silence> {
+        call: ClientRequest<B>,
+    ) -> Result<Response<Incoming>, TransportError> {
         let request = self.request(endpoint, call)?;
         self.connections.request(request).await.map_err(|error: Failure| match error.is_connect() {
-            true => Silence::Unreached(answer::root_cause(&error)),
-            false => Silence::BrokenOff(answer::root_cause(&error)),
+            true => TransportError::Unreached(response::root_cause(&error)),
+            false => TransportError::BrokenOff(response::root_cause(&error)),
         })
     }
 
-    fn request(&self, endpoint: &Endpoint, call: Call<B>) -> Result<Request<B>, Silence> {
-        let odd = |error: &dyn Error| Silence::Odd(error.to_string());
+    fn request(
+        &self,
+        endpoint: &Endpoint,
+        call: ClientRequest<B>,
+    ) -> Result<Request<B>, TransportError> {
+        let invalid_request = |error: &dyn Error| TransportError::Odd(error.to_string());
         let mut request = Request::builder()
             .method(call.method)
             .uri(format!("{endpoint}{}", call.target))
@@ -164,10 +172,10 @@ where
         if let Authorization::Token(token) = &self.authorization {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
-        let request = request.body(call.body).map_err(|error| odd(&error))?;
+        let request = request.body(call.body).map_err(|error| invalid_request(&error))?;
         match &self.authorization {
             Authorization::Signature(signer) => {
-                signer.sign(request, self.clock.wall()).map_err(|error| odd(&error))
+                signer.sign(request, self.clock.wall()).map_err(|error| invalid_request(&error))
             }
             Authorization::Nobody | Authorization::Token(_) => Ok(request),
         }

@@ -12,7 +12,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
-use crate::types::text_of;
+use crate::types::decode_text;
 
 /// Policy for verifying server certificates.
 #[derive(Clone, Debug)]
@@ -57,14 +57,18 @@ pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, 
         Trust::System => builder
             .with_provider_and_native_roots(Arc::unwrap_or_clone(provider))
             .map_err(TrustError::System)?,
-        Trust::Nobody => builder.with_tls_config(trusting(provider, RootCertStore::empty())?),
-        Trust::File(file) => builder.with_tls_config(trusting(provider, roots(file)?)?),
+        Trust::Nobody => {
+            builder.with_tls_config(config_with_roots(provider, RootCertStore::empty())?)
+        }
+        Trust::File(file) => {
+            builder.with_tls_config(config_with_roots(provider, load_roots(file)?)?)
+        }
         Trust::Anyone => {
-            let anyone = Arc::new(Anyone(Arc::clone(&provider)));
+            let verifier = Arc::new(Anyone(Arc::clone(&provider)));
             let config = ClientConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()?
                 .dangerous()
-                .with_custom_certificate_verifier(anyone)
+                .with_custom_certificate_verifier(verifier)
                 .with_no_client_auth();
             builder.with_tls_config(config)
         }
@@ -72,30 +76,32 @@ pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, 
     Ok(builder.https_or_http().enable_http1().wrap_connector(plain))
 }
 
-fn trusting(
+fn config_with_roots(
     provider: Arc<CryptoProvider>,
-    roots: RootCertStore,
+    root_store: RootCertStore,
 ) -> Result<ClientConfig, TrustError> {
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
+        .with_root_certificates(root_store)
         .with_no_client_auth())
 }
 
-fn roots(file: &Path) -> Result<RootCertStore, TrustError> {
-    let bad = |problem: String| TrustError::File { file: file.to_owned(), problem };
-    let mut roots = RootCertStore::empty();
-    let bytes = std::fs::read(file).map_err(|error| bad(format!("cannot be read: {error}")))?;
-    let pem = text_of(bytes).map_err(|error| bad(format!("is not a valid PEM file: {error}")))?;
+fn load_roots(file: &Path) -> Result<RootCertStore, TrustError> {
+    let file_error = |problem: String| TrustError::File { file: file.to_owned(), problem };
+    let mut root_store = RootCertStore::empty();
+    let bytes =
+        std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
+    let pem = decode_text(bytes)
+        .map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let certificate =
-            certificate.map_err(|error| bad(format!("is not a valid PEM file: {error}")))?;
-        let added = roots.add(certificate);
-        added.map_err(|error| bad(format!("contains an invalid certificate: {error}")))?;
+            certificate.map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
+        let added = root_store.add(certificate);
+        added.map_err(|error| file_error(format!("contains an invalid certificate: {error}")))?;
     }
-    match roots.is_empty() {
-        true => Err(bad("contains no certificates".to_owned())),
-        false => Ok(roots),
+    match root_store.is_empty() {
+        true => Err(file_error("contains no certificates".to_owned())),
+        false => Ok(root_store),
     }
 }
 

@@ -31,12 +31,12 @@ mod tests {
     use super::Crc32c;
 
     #[test]
-    fn the_check_value_of_the_standard_holds() {
+    fn matches_standard_check_value() {
         assert_eq!(Crc32c::of(b"123456789"), Crc32c(0xe306_9283));
     }
 
     #[test]
-    fn one_flipped_bit_is_noticed() {
+    fn detects_changed_byte() {
         let sum = Crc32c::of(b"quorate");
 
         assert!(sum.matches(b"quorate"));

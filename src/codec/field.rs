@@ -1,8 +1,8 @@
 //! Access to a single field of a stored value. Replacing one field this way preserves fields that
 //! are unknown to this release.
 
-use super::encoded::{Named, fields};
 use super::format::{Format, payload_of};
+use super::msgpack_scan::{MapField, map_fields};
 
 /// A field of a stored value, with the bytes before and after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +20,9 @@ impl<'a> Field<'a> {
     /// value is in a format that this release does not write.
     #[must_use]
     pub fn of<T: Format>(stored: &'a [u8], name: &str) -> Option<Self> {
-        let mut whole = fields(payload_of::<T>(stored)?).flatten();
-        let Named { value, after, .. } = whole.find(|field| field.name == name.as_bytes())?;
+        let mut valid_fields = map_fields(payload_of::<T>(stored)?).flatten();
+        let MapField { value, after, .. } =
+            valid_fields.find(|field| field.name == name.as_bytes())?;
         Some(Self { before: &stored[..stored.len() - value.len() - after.len()], value, after })
     }
 
@@ -57,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_replaced_and_all_else_stays() {
+    fn replacing_field_preserves_other_bytes() {
         let stored = encode_format(&sample("here")).unwrap();
         let there = sample("there, which is longer");
 
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_found_among_very_many() {
+    fn field_is_found_in_large_map() {
         let fields: BTreeMap<String, u32> =
             (0..70_000).map(|number| (format!("{number:05}"), number)).collect();
         for count in [15, 16, 70_000] {
@@ -83,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_such_field_has_none() {
+    fn missing_field_returns_none() {
         let stored = encode_format(&sample("here")).unwrap();
         let mut older = stored.clone();
         older[0] = 2;

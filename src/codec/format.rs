@@ -4,7 +4,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{DecodeError, EncodeError, decode_message, encode_behind};
+use super::message::{DecodeError, EncodeError, decode_message, encode_with_prefix};
 
 /// A type that is stored on disk and must remain readable by all later releases.
 ///
@@ -91,7 +91,7 @@ pub enum FormatError {
 /// # Errors
 /// Returns an error if the type cannot be represented in MessagePack.
 pub fn encode_format<T: Format>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    encode_behind(&value.number().to_le_bytes(), value)
+    encode_with_prefix(&value.number().to_le_bytes(), value)
 }
 
 /// Returns the payload after the format number of a stored `T`, or `None` if this release does not
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_survives_the_way_to_disk_and_back() {
+    fn value_round_trips() {
         let bytes = encode_format(&Sample { count: 7 }).unwrap();
 
         assert_eq!(&bytes[..2], &[3, 0]);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused_with_its_name() {
+    fn newer_format_error_names_type() {
         let mut bytes = encode_format(&Sample { count: 7 }).unwrap();
         bytes[0] = 4;
 
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_value_is_damage_and_not_a_panic() {
+    fn truncated_value_returns_error() {
         let bytes = encode_format(&Sample { count: 7 }).unwrap();
 
         for length in 0..bytes.len() {

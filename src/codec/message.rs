@@ -6,10 +6,10 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::encoded::behind_first;
+use super::msgpack_scan::skip_value;
 
 /// Initial buffer capacity. Typical object records and messages fit without reallocation.
-const USUAL_BYTES_MAX: usize = 512;
+const INITIAL_CAPACITY: usize = 512;
 
 /// Error from encoding a value as MessagePack. It indicates a bug in the type, not invalid input.
 #[derive(Debug, thiserror::Error)]
@@ -51,13 +51,16 @@ pub enum DecodeError {
 /// # Errors
 /// Returns an error if the type cannot be represented in MessagePack.
 pub fn encode_message<T: Serialize>(value: &T) -> Result<Vec<u8>, EncodeError> {
-    encode_behind(&[], value)
+    encode_with_prefix(&[], value)
 }
 
-/// Encodes `value` like [`encode_message`], prefixed with `front`.
-pub(super) fn encode_behind<T: Serialize>(front: &[u8], value: &T) -> Result<Vec<u8>, EncodeError> {
-    let mut bytes = Vec::with_capacity(USUAL_BYTES_MAX);
-    bytes.extend_from_slice(front);
+/// Encodes `value` like [`encode_message`], prefixed with `prefix`.
+pub(super) fn encode_with_prefix<T: Serialize>(
+    prefix: &[u8],
+    value: &T,
+) -> Result<Vec<u8>, EncodeError> {
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    bytes.extend_from_slice(prefix);
     rmp_serde::encode::write_named(&mut bytes, value)
         .map_err(|source| EncodeError { type_name: std::any::type_name::<T>(), source })?;
     Ok(bytes)
@@ -81,7 +84,7 @@ pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeErro
         Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
         _ => Err(DecodeError::Trailing {
             type_name: std::any::type_name::<T>(),
-            trailing: behind_first(bytes).map_or(0, <[u8]>::len),
+            trailing: skip_value(bytes).map_or(0, <[u8]>::len),
         }),
     }
 }
@@ -104,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_side_by_side_understand_each_other() {
+    fn adjacent_releases_are_compatible() {
         let old = encode_message(&Old { name: "n1".into() }).unwrap();
         let new = encode_message(&New { name: "n1".into(), zone: Some("a".into()) }).unwrap();
 
@@ -113,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn trailing_bytes_are_refused() {
+    fn trailing_bytes_are_rejected() {
         // An integer, an array without its single element, and an invalid marker.
         for trailing in [0, 0x91, 0xc1] {
             let mut bytes = encode_message(&Old { name: "n1".into() }).unwrap();

@@ -7,17 +7,17 @@
 //! 3. Integers are little-endian, except in keys whose byte order must match their numeric order.
 
 mod crc32c;
-mod encoded;
 mod field;
 mod format;
 mod md5;
 mod message;
+mod msgpack_scan;
 mod murmur;
 
 pub use crc32c::Crc32c;
-pub use encoded::{Named, fields};
 pub use field::Field;
 pub use format::{Format, FormatError, decode_format, encode_format, payload_of};
 pub use md5::{Md5, SharedMd5};
 pub use message::{DecodeError, EncodeError, decode_message, encode_message};
+pub use msgpack_scan::{MapField, map_fields};
 pub use murmur::murmur128;

@@ -16,19 +16,19 @@ pub fn murmur128(bytes: &[u8]) -> u128 {
     let (blocks, tail) = bytes.as_chunks::<16>();
     let (mut low, mut high) = (0_u64, 0_u64);
     for block in blocks {
-        let [first, second] = scrambled(*block);
-        low = stirred((low ^ first).rotate_left(27), high).wrapping_add(0x52dc_e729);
-        high = stirred((high ^ second).rotate_left(31), low).wrapping_add(0x3849_5ab5);
+        let [first, second] = mix_block(*block);
+        low = mix_state((low ^ first).rotate_left(27), high).wrapping_add(0x52dc_e729);
+        high = mix_state((high ^ second).rotate_left(31), low).wrapping_add(0x3849_5ab5);
     }
     let mut last = [0; 16];
     last[..tail.len()].copy_from_slice(tail);
-    let ([first, second], length) = (scrambled(last), bytes.len() as u64);
-    let [low, high] = joined([low ^ first ^ length, high ^ second ^ length]);
-    let [low, high] = joined([avalanche(low), avalanche(high)]);
+    let ([first, second], length) = (mix_block(last), bytes.len() as u64);
+    let [low, high] = cross_add([low ^ first ^ length, high ^ second ^ length]);
+    let [low, high] = cross_add([avalanche(low), avalanche(high)]);
     (u128::from(high) << 64) | u128::from(low)
 }
 
-fn scrambled(block: [u8; 16]) -> [u64; 2] {
+fn mix_block(block: [u8; 16]) -> [u64; 2] {
     let half = |at: usize| u64::from_le_bytes(block.as_chunks().0[at]);
     [
         half(0).wrapping_mul(C1).rotate_left(31).wrapping_mul(C2),
@@ -36,11 +36,11 @@ fn scrambled(block: [u8; 16]) -> [u64; 2] {
     ]
 }
 
-const fn stirred(half: u64, other: u64) -> u64 {
+const fn mix_state(half: u64, other: u64) -> u64 {
     half.wrapping_add(other).wrapping_mul(5)
 }
 
-const fn joined([low, high]: [u64; 2]) -> [u64; 2] {
+const fn cross_add([low, high]: [u64; 2]) -> [u64; 2] {
     let low = low.wrapping_add(high);
     [low, high.wrapping_add(low)]
 }
@@ -59,7 +59,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_length_has_the_hash_that_the_crate_gives(
+        fn matches_murmur3_crate_for_all_lengths(
             bytes in prop::collection::vec(any::<u8>(), 100),
         ) {
             for length in 0..=bytes.len() {

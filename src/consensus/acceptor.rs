@@ -5,20 +5,23 @@ use serde::{Deserialize, Serialize};
 use crate::causality::HybridTime;
 
 use super::ballot::Ballot;
-use super::cell::{Cell, Content};
-use super::electorate::ElectorateNumber;
-use super::message::{Answer, Asked, Declined, Past, Refusal, Request, Why};
-use super::rules::{Position, Rules};
-use super::trail::{Inquiry, Recall, Testimony, Trail};
+use super::cell::{Content, RegisterValue};
+use super::history::{AcceptHistory, AttemptQuery, AttemptReport, HistoryCoverage};
+use super::message::{
+    AcceptorRejection, AcceptorRequest, AcceptorResponse, PriorAcceptance, RejectedRequest,
+    RejectionReason, Request,
+};
+use super::rules::{AcceptorBallots, Rules};
+use super::voter_config::VoterConfigNumber;
 
 /// Acceptor state that applies to all keys of a partition on one node, including keys without a
 /// record. It must be durable before a response depends on it, and it only moves forward.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ground {
+pub struct PartitionVoteState {
     /// The voter configuration in which this node votes (rule 12).
-    pub electorate: ElectorateNumber,
+    pub electorate: VoterConfigNumber,
     /// Whether this node still has its Paxos state.
-    pub memory: Memory,
+    pub memory: VoteMemory,
     /// The fence: ballots up to this time are rejected (rule 11). Every replica raises its fence
     /// before a purge.
     pub fence: HybridTime,
@@ -29,7 +32,7 @@ pub struct Ground {
 
 /// Whether a node still has all promises and accepted values of a partition (rule 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Memory {
+pub enum VoteMemory {
     /// The Paxos state is intact.
     Whole,
     /// The disk was wiped or rolled back, or a record is corrupt. The node stores the values that
@@ -48,7 +51,7 @@ pub struct Accepted<V> {
     /// The ballot in which the value was accepted.
     pub ballot: Ballot,
     /// The accepted value.
-    pub cell: Cell<V>,
+    pub cell: RegisterValue<V>,
 }
 
 /// A response, and whether the caller must persist the acceptor before sending it.
@@ -58,15 +61,15 @@ pub struct Accepted<V> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<V> {
     /// The state is unchanged, so the response can be sent immediately.
-    Answer(Answer<V>),
+    Answer(AcceptorResponse<V>),
     /// The new state must be persisted before the response is sent.
-    StoreThenAnswer(Answer<V>),
+    StoreThenAnswer(AcceptorResponse<V>),
 }
 
 impl<V> Effect<V> {
     /// Returns the response, regardless of whether the state must be persisted first.
     #[must_use]
-    pub fn into_answer(self) -> Answer<V> {
+    pub fn into_answer(self) -> AcceptorResponse<V> {
         match self {
             Self::Answer(answer) | Self::StoreThenAnswer(answer) => answer,
         }
@@ -81,27 +84,31 @@ impl<V> Effect<V> {
 pub struct Acceptor<V> {
     promised: Ballot,
     accepted: Option<Accepted<V>>,
-    trail: Trail,
+    trail: AcceptHistory,
 }
 
 impl<V> Default for Acceptor<V> {
     fn default() -> Self {
-        Self { promised: Ballot::NONE, accepted: None, trail: Trail::default() }
+        Self { promised: Ballot::NONE, accepted: None, trail: AcceptHistory::default() }
     }
 }
 
 impl<V: Content> Acceptor<V> {
     /// Restores an acceptor from its stored parts. See [`Acceptor::into_parts`].
     #[must_use]
-    pub fn from_parts(promised: Ballot, accepted: Option<Accepted<V>>, trail: Trail) -> Self {
-        let least = accepted.as_ref().map_or(Ballot::NONE, |accepted| accepted.ballot);
-        Self { promised: promised.max(least), accepted, trail }
+    pub fn from_parts(
+        promised: Ballot,
+        accepted: Option<Accepted<V>>,
+        trail: AcceptHistory,
+    ) -> Self {
+        let accepted_ballot = accepted.as_ref().map_or(Ballot::NONE, |accepted| accepted.ballot);
+        Self { promised: promised.max(accepted_ballot), accepted, trail }
     }
 
     /// Splits the acceptor for storage. The value is stored with the table's other values. The
     /// promise and the acceptance history are stored separately, because only Paxos reads them.
     #[must_use]
-    pub fn into_parts(self) -> (Ballot, Option<Accepted<V>>, Trail) {
+    pub fn into_parts(self) -> (Ballot, Option<Accepted<V>>, AcceptHistory) {
         (self.promised, self.accepted, self.trail)
     }
 
@@ -119,33 +126,43 @@ impl<V: Content> Acceptor<V> {
 
     /// Returns the history of earlier accepted values.
     #[must_use]
-    pub const fn trail(&self) -> &Trail {
+    pub const fn trail(&self) -> &AcceptHistory {
         &self.trail
     }
 
     /// Handles a prepare or accept request.
-    pub fn handle(&mut self, rules: &impl Rules, ground: &Ground, asked: Asked<V>) -> Effect<V> {
-        if !rules.serves(ground.electorate, asked.electorate) {
-            let why = Why::OtherElectorate { number: ground.electorate };
-            return self.refuse(rules, ground, &asked.request, why);
+    pub fn handle(
+        &mut self,
+        rules: &impl Rules,
+        acceptor_context: &PartitionVoteState,
+        incoming: AcceptorRequest<V>,
+    ) -> Effect<V> {
+        if !rules.serves(acceptor_context.electorate, incoming.electorate) {
+            let why = RejectionReason::OtherElectorate { number: acceptor_context.electorate };
+            return self.reject(rules, acceptor_context, &incoming.request, why);
         }
-        if !rules.votes(ground.memory) {
-            return self.take_without_vote(rules, ground, asked.request);
+        if !rules.votes(acceptor_context.memory) {
+            return self.handle_as_non_voter(rules, acceptor_context, incoming.request);
         }
-        if let Request::Accept { ballot, .. } = asked.request
+        if let Request::Accept { ballot, .. } = incoming.request
             && rules.acknowledges_again(ballot, self.accepted_ballot())
         {
-            return Effect::Answer(Answer::Accepted { ballot });
+            return Effect::Answer(AcceptorResponse::Accepted { ballot });
         }
-        if let Some(why) = self.objection(rules, ground, &asked.request) {
-            return self.refuse(rules, ground, &asked.request, why);
+        if let Some(why) = self.rejection_reason(rules, acceptor_context, &incoming.request) {
+            return self.reject(rules, acceptor_context, &incoming.request, why);
         }
-        match asked.request {
+        match incoming.request {
             Request::Prepare { ballot, inquiry } => {
                 self.promised = ballot;
-                let accepted = self.standing(ground).cloned();
-                let testimony = inquiry.map(|asked| self.testify(rules, ground, &asked));
-                Effect::StoreThenAnswer(Answer::Promised { ballot, accepted, testimony })
+                let accepted = self.standing(acceptor_context).cloned();
+                let evidence = inquiry
+                    .map(|incoming| self.report_attempts(rules, acceptor_context, &incoming));
+                Effect::StoreThenAnswer(AcceptorResponse::Promised {
+                    ballot,
+                    accepted,
+                    testimony: evidence,
+                })
             }
             Request::Accept { ballot, cell } => self.accept(rules, Accepted { ballot, cell }),
         }
@@ -155,8 +172,13 @@ impl<V: Content> Acceptor<V> {
     /// full disk or a changed bucket. Nothing is stored, so a duplicate of the request may still
     /// succeed.
     #[must_use]
-    pub fn decline(&self, rules: &impl Rules, ground: &Ground, request: &Request<V>) -> Answer<V> {
-        self.refuse(rules, ground, request, Why::Abstains).into_answer()
+    pub fn decline(
+        &self,
+        rules: &impl Rules,
+        acceptor_context: &PartitionVoteState,
+        request: &Request<V>,
+    ) -> AcceptorResponse<V> {
+        self.reject(rules, acceptor_context, request, RejectionReason::Abstains).into_answer()
     }
 
     /// Discards an accepted value that was lost or removed other than by a purge. The acceptor
@@ -170,22 +192,29 @@ impl<V: Content> Acceptor<V> {
     /// Returns the current value. A tombstone at or below the purge watermark counts as absent even
     /// before it is erased, so that the replicas agree immediately.
     #[must_use]
-    pub fn standing(&self, ground: &Ground) -> Option<&Accepted<V>> {
-        self.accepted.as_ref().filter(|accepted| !is_purged(accepted, ground))
+    pub fn standing(&self, acceptor_context: &PartitionVoteState) -> Option<&Accepted<V>> {
+        self.accepted.as_ref().filter(|accepted| !is_purged(accepted, acceptor_context))
     }
 
     /// Returns the reason to reject a prepare or accept request, if there is one.
-    fn objection(&self, rules: &impl Rules, ground: &Ground, request: &Request<V>) -> Option<Why> {
+    fn rejection_reason(
+        &self,
+        rules: &impl Rules,
+        acceptor_context: &PartitionVoteState,
+        request: &Request<V>,
+    ) -> Option<RejectionReason> {
         let accepted = self.accepted_ballot().unwrap_or(Ballot::NONE);
-        let position = Position { promised: self.promised, accepted };
-        let (ballot, agrees) = match request {
+        let position = AcceptorBallots { promised: self.promised, accepted };
+        let (ballot, is_allowed) = match request {
             Request::Prepare { ballot, .. } => (*ballot, rules.may_promise(*ballot, position)),
             Request::Accept { ballot, .. } => (*ballot, rules.may_accept(*ballot, position)),
         };
-        if rules.is_fenced(ballot, ground) {
-            return Some(Why::Fenced { fence: ground.fence.max(ground.purged) });
+        if rules.is_fenced(ballot, acceptor_context) {
+            return Some(RejectionReason::Fenced {
+                fence: acceptor_context.fence.max(acceptor_context.purged),
+            });
         }
-        (!agrees).then(|| Why::Overtaken { seen: self.promised.max(accepted) })
+        (!is_allowed).then(|| RejectionReason::Overtaken { seen: self.promised.max(accepted) })
     }
 
     fn accept(&mut self, rules: &impl Rules, new: Accepted<V>) -> Effect<V> {
@@ -195,71 +224,85 @@ impl<V: Content> Acceptor<V> {
             self.trail.note(old.ballot, old.cell.lineage, bound, horizon);
         }
         self.promised = self.promised.max(ballot);
-        Effect::StoreThenAnswer(Answer::Accepted { ballot })
+        Effect::StoreThenAnswer(AcceptorResponse::Accepted { ballot })
     }
 
     /// Handles a request on a non-voting node, which may store the value but always responds with
     /// an abstention (rule 9).
-    fn take_without_vote(
+    fn handle_as_non_voter(
         &mut self,
         rules: &impl Rules,
-        ground: &Ground,
+        acceptor_context: &PartitionVoteState,
         request: Request<V>,
     ) -> Effect<V> {
-        let refusal = self.refuse(rules, ground, &request, Why::Abstains).into_answer();
-        let passes =
-            |ballot: Ballot| !rules.fences_without_vote() || !rules.is_fenced(ballot, ground);
+        let rejection =
+            self.reject(rules, acceptor_context, &request, RejectionReason::Abstains).into_answer();
+        let passes_fence = |ballot: Ballot| {
+            !rules.fences_without_vote() || !rules.is_fenced(ballot, acceptor_context)
+        };
         match request {
             Request::Accept { ballot, cell }
                 if Some(ballot) > self.accepted_ballot()
                     && (ballot >= self.promised || !rules.promises_without_vote())
-                    && passes(ballot) =>
+                    && passes_fence(ballot) =>
             {
                 self.accept(rules, Accepted { ballot, cell });
                 if !rules.remembers_without_vote() {
                     self.trail.forget();
                 }
-                Effect::StoreThenAnswer(refusal)
+                Effect::StoreThenAnswer(rejection)
             }
-            _ => Effect::Answer(refusal),
+            _ => Effect::Answer(rejection),
         }
     }
 
-    fn refuse(
+    fn reject(
         &self,
         rules: &impl Rules,
-        ground: &Ground,
+        acceptor_context: &PartitionVoteState,
         request: &Request<V>,
-        why: Why,
+        why: RejectionReason,
     ) -> Effect<V> {
         let of = match *request {
-            Request::Prepare { ballot, .. } => Declined::Prepare(ballot),
+            Request::Prepare { ballot, .. } => RejectedRequest::Prepare(ballot),
             Request::Accept { ballot, .. } => {
-                let remembers = rules.votes(ground.memory);
-                let denied = remembers && self.denies(rules, ground, ballot);
-                let past = if denied { Past::Never } else { Past::Perhaps };
-                Declined::Accept { ballot, past }
+                let is_voting = rules.votes(acceptor_context.memory);
+                let denied = is_voting && self.denies(rules, acceptor_context, ballot);
+                let past = if denied { PriorAcceptance::Never } else { PriorAcceptance::Perhaps };
+                RejectedRequest::Accept { ballot, past }
             }
         };
-        Effect::Answer(Answer::Refused(Refusal { of, why }))
+        Effect::Answer(AcceptorResponse::Refused(AcceptorRejection { of, why }))
     }
 
     /// Reports the acceptor's evidence about an operation's earlier attempts (R3). The acceptor
     /// must already have promised a later ballot.
-    fn testify(&self, rules: &impl Rules, ground: &Ground, inquiry: &Inquiry) -> Testimony {
+    fn report_attempts(
+        &self,
+        rules: &impl Rules,
+        acceptor_context: &PartitionVoteState,
+        inquiry: &AttemptQuery,
+    ) -> AttemptReport {
         let earlier = inquiry.earlier.iter().copied();
-        let denied = earlier.filter(|ballot| self.denies(rules, ground, *ballot)).collect();
+        let denied =
+            earlier.filter(|ballot| self.denies(rules, acceptor_context, *ballot)).collect();
         let present =
             self.accepted.as_ref().map(|accepted| (accepted.ballot, &accepted.cell.lineage));
         let (carried, recall) = self.trail.carried(inquiry, present);
         // A purge may have erased a value later than the first attempt, together with its history.
-        let erased = inquiry.earlier.first().is_some_and(|first| first.time <= ground.purged);
-        let recall = if erased { Recall::Partial } else { recall };
-        Testimony { denied, carried, is_whole: rules.vouches(recall) }
+        let erased =
+            inquiry.earlier.first().is_some_and(|first| first.time <= acceptor_context.purged);
+        let recall = if erased { HistoryCoverage::Partial } else { recall };
+        AttemptReport { denied, carried, is_whole: rules.vouches(recall) }
     }
 
-    fn denies(&self, rules: &impl Rules, ground: &Ground, ballot: Ballot) -> bool {
-        rules.denies(self.trail.recollect(ballot, self.accepted_ballot(), ground.purged))
+    fn denies(
+        &self,
+        rules: &impl Rules,
+        acceptor_context: &PartitionVoteState,
+        ballot: Ballot,
+    ) -> bool {
+        rules.denies(self.trail.recollect(ballot, self.accepted_ballot(), acceptor_context.purged))
     }
 
     fn accepted_ballot(&self) -> Option<Ballot> {
@@ -267,8 +310,8 @@ impl<V: Content> Acceptor<V> {
     }
 }
 
-fn is_purged<V: Content>(accepted: &Accepted<V>, ground: &Ground) -> bool {
-    accepted.cell.is_deleted() && accepted.ballot.time <= ground.purged
+fn is_purged<V: Content>(accepted: &Accepted<V>, acceptor_context: &PartitionVoteState) -> bool {
+    accepted.cell.is_deleted() && accepted.ballot.time <= acceptor_context.purged
 }
 
 #[cfg(test)]
@@ -277,12 +320,12 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{Acceptor, Ground, Memory};
+    use super::{Acceptor, PartitionVoteState, VoteMemory};
     use crate::causality::HybridTime;
-    use crate::consensus::rules::Binding;
+    use crate::consensus::rules::ProductionRules;
     use crate::consensus::{
-        Answer, Asked, Ballot, Cell, Content, Declined, ElectorateNumber, Past, Refusal, Request,
-        Why,
+        AcceptorRejection, AcceptorRequest, AcceptorResponse, Ballot, Content, PriorAcceptance,
+        RegisterValue, RejectedRequest, RejectionReason, Request, VoterConfigNumber,
     };
 
     /// Zero represents a tombstone.
@@ -292,11 +335,11 @@ mod tests {
         }
     }
 
-    const NOW: ElectorateNumber = ElectorateNumber(1);
+    const CURRENT_CONFIG: VoterConfigNumber = VoterConfigNumber(1);
 
-    fn ground(fence: u64, purged: u64) -> Ground {
+    fn acceptor_context(fence: u64, purged: u64) -> PartitionVoteState {
         let (fence, purged) = (HybridTime(fence), HybridTime(purged));
-        Ground { electorate: NOW, memory: Memory::Whole, fence, purged }
+        PartitionVoteState { electorate: CURRENT_CONFIG, memory: VoteMemory::Whole, fence, purged }
     }
 
     fn prepare(time: u64) -> Request<u64> {
@@ -305,12 +348,25 @@ mod tests {
 
     /// Derives the value from the ballot, so that each ballot has exactly one value.
     fn accept(time: u64) -> Request<u64> {
-        let cell = Cell { content: (!time.is_multiple_of(4)).then_some(time), ..Cell::NOTHING };
+        let cell = RegisterValue {
+            content: (!time.is_multiple_of(4)).then_some(time),
+            ..RegisterValue::NOTHING
+        };
         Request::Accept { ballot: Ballot::at(time), cell }
     }
 
-    fn ask(acceptor: &mut Acceptor<u64>, ground: &Ground, request: Request<u64>) -> Answer<u64> {
-        acceptor.handle(&Binding, ground, Asked { electorate: NOW, request }).into_answer()
+    fn send_request(
+        acceptor: &mut Acceptor<u64>,
+        acceptor_context: &PartitionVoteState,
+        request: Request<u64>,
+    ) -> AcceptorResponse<u64> {
+        acceptor
+            .handle(
+                &ProductionRules,
+                acceptor_context,
+                AcceptorRequest { electorate: CURRENT_CONFIG, request },
+            )
+            .into_answer()
     }
 
     fn requests() -> impl Strategy<Value = Request<u64>> {
@@ -321,30 +377,30 @@ mod tests {
         /// Under reordering, loss and duplication, ballots never decrease, promises are honored,
         /// and responses match the state.
         #[test]
-        fn an_acceptor_never_goes_back(
-            asked in prop::collection::vec((requests(), 1_u64..3), 1..60),
+        fn acceptor_ballots_never_decrease(
+            incoming in prop::collection::vec((requests(), 1_u64..3), 1..60),
             fence in 0_u64..6,
         ) {
-            let ground = ground(fence, 0);
+            let ground = acceptor_context(fence, 0);
             let mut acceptor = Acceptor::default();
             let mut accepted = BTreeMap::new();
-            for (request, electorate) in asked {
+            for (request, electorate) in incoming {
                 let before = acceptor.clone();
-                let electorate = ElectorateNumber(electorate);
-                let asked = Asked { electorate, request: request.clone() };
-                let answer = acceptor.handle(&Binding, &ground, asked).into_answer();
+                let electorate = VoterConfigNumber(electorate);
+                let incoming = AcceptorRequest { electorate, request: request.clone() };
+                let answer = acceptor.handle(&ProductionRules, &ground, incoming).into_answer();
 
                 let ballot = |acceptor: &Acceptor<u64>| acceptor.accepted().map(|at| at.ballot);
                 prop_assert!(acceptor.promised() >= before.promised());
                 prop_assert!(ballot(&acceptor) >= ballot(&before));
                 prop_assert!(ballot(&acceptor) <= Some(acceptor.promised()));
                 match answer {
-                    Answer::Refused(_) => prop_assert_eq!(&acceptor, &before),
-                    Answer::Promised { ballot, .. } => {
+                    AcceptorResponse::Refused(_) => prop_assert_eq!(&acceptor, &before),
+                    AcceptorResponse::Promised { ballot, .. } => {
                         prop_assert_eq!(acceptor.promised(), ballot);
                         prop_assert!(ballot.time.0 > fence && ballot > before.promised());
                     }
-                    Answer::Accepted { ballot: of } => {
+                    AcceptorResponse::Accepted { ballot: of } => {
                         prop_assert!(ballot(&before) == Some(of) || of >= before.promised());
                         prop_assert_eq!(ballot(&acceptor), Some(of));
                         accepted.insert(of, acceptor.accepted().cloned());
@@ -352,13 +408,13 @@ mod tests {
                 }
                 let (promised, held, trail) = acceptor.clone().into_parts();
                 prop_assert_eq!(&Acceptor::from_parts(promised, held, trail), &acceptor);
-                prop_assert!(electorate == NOW || acceptor == before);
+                prop_assert!(electorate == CURRENT_CONFIG || acceptor == before);
                 for ballot in accepted.keys() {
                     let again = accept(ballot.time.0);
-                    let told = ask(&mut acceptor.clone(), &ground, again);
+                    let response = send_request(&mut acceptor.clone(), &ground, again);
                     let denied = matches!(
-                        told,
-                        Answer::Refused(Refusal { of: Declined::Accept { past: Past::Never, .. }, .. })
+                        response,
+                        AcceptorResponse::Refused(AcceptorRejection { of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. }, .. })
                     );
                     prop_assert!(!denied, "the acceptor denies {ballot:?}, which it accepted");
                 }
@@ -367,40 +423,45 @@ mod tests {
     }
 
     #[test]
-    fn an_acceptance_that_came_twice_is_acknowledged_below_a_later_promise() {
+    fn duplicate_accept_is_acknowledged_despite_a_later_promise() {
         let mut acceptor = Acceptor::default();
-        ask(&mut acceptor, &ground(0, 0), accept(1));
-        ask(&mut acceptor, &ground(0, 0), prepare(5));
+        send_request(&mut acceptor, &acceptor_context(0, 0), accept(1));
+        send_request(&mut acceptor, &acceptor_context(0, 0), prepare(5));
 
-        let again = ask(&mut acceptor, &ground(0, 0), accept(1));
+        let again = send_request(&mut acceptor, &acceptor_context(0, 0), accept(1));
 
-        assert_eq!(again, Answer::Accepted { ballot: Ballot::at(1) });
+        assert_eq!(again, AcceptorResponse::Accepted { ballot: Ballot::at(1) });
         assert_eq!(acceptor.promised(), Ballot::at(5));
     }
 
     #[test]
-    fn nothing_of_the_closed_past_is_let_in_where_there_is_no_record() {
+    fn fence_applies_to_keys_without_a_record() {
         let mut acceptor = Acceptor::default();
 
         for late in [prepare(4), accept(3)] {
-            let refused = ask(&mut acceptor, &ground(4, 0), late);
-            assert!(matches!(refused, Answer::Refused(_)));
+            let refused = send_request(&mut acceptor, &acceptor_context(4, 0), late);
+            assert!(matches!(refused, AcceptorResponse::Refused(_)));
         }
         assert_eq!(acceptor, Acceptor::default());
     }
 
     #[test]
-    fn who_forgot_its_votes_takes_what_comes_and_has_no_say() {
-        let lost = Ground { memory: Memory::Lost, ..ground(0, 0) };
+    fn non_voter_stores_values_but_abstains() {
+        let lost = PartitionVoteState { memory: VoteMemory::Lost, ..acceptor_context(0, 0) };
         let mut acceptor = Acceptor::default();
 
-        let told =
-            [accept(3), prepare(5), accept(2)].map(|request| ask(&mut acceptor, &lost, request));
+        let response = [accept(3), prepare(5), accept(2)]
+            .map(|request| send_request(&mut acceptor, &lost, request));
 
-        let abstains = |of| Answer::Refused(Refusal { of, why: Why::Abstains });
-        let of = |time| Declined::Accept { ballot: Ballot::at(time), past: Past::Perhaps };
-        let prepared = Declined::Prepare(Ballot::at(5));
-        assert_eq!(told, [of(3), prepared, of(2)].map(abstains));
+        let abstains = |of| {
+            AcceptorResponse::Refused(AcceptorRejection { of, why: RejectionReason::Abstains })
+        };
+        let of = |time| RejectedRequest::Accept {
+            ballot: Ballot::at(time),
+            past: PriorAcceptance::Perhaps,
+        };
+        let prepared = RejectedRequest::Prepare(Ballot::at(5));
+        assert_eq!(response, [of(3), prepared, of(2)].map(abstains));
         assert_eq!(
             acceptor.accepted().map(|held| held.ballot),
             Some(Ballot::at(3)),
@@ -410,30 +471,32 @@ mod tests {
     }
 
     #[test]
-    fn who_lost_a_value_denies_nothing_and_keeps_its_promise() {
+    fn acceptor_that_lost_its_value_keeps_its_promise_and_denies_nothing() {
         let mut acceptor = Acceptor::default();
-        ask(&mut acceptor, &ground(0, 0), accept(3));
-        ask(&mut acceptor, &ground(0, 0), prepare(5));
+        send_request(&mut acceptor, &acceptor_context(0, 0), accept(3));
+        send_request(&mut acceptor, &acceptor_context(0, 0), prepare(5));
 
         acceptor.lose();
 
-        assert_eq!(acceptor.standing(&ground(0, 0)), None);
+        assert_eq!(acceptor.standing(&acceptor_context(0, 0)), None);
         assert_eq!(acceptor.promised(), Ballot::at(5));
-        let Answer::Refused(refusal) = ask(&mut acceptor, &ground(0, 0), accept(2)) else {
+        let AcceptorResponse::Refused(rejection) =
+            send_request(&mut acceptor, &acceptor_context(0, 0), accept(2))
+        else {
             panic!("the acceptor broke its promise");
         };
-        let of = Declined::Accept { ballot: Ballot::at(2), past: Past::Perhaps };
-        assert_eq!(refusal.of, of);
+        let of = RejectedRequest::Accept { ballot: Ballot::at(2), past: PriorAcceptance::Perhaps };
+        assert_eq!(rejection.of, of);
     }
 
     #[test]
-    fn a_delete_that_a_purge_covers_is_nothing_before_it_is_erased() {
+    fn tombstone_below_the_watermark_reads_as_absent() {
         let (mut live, mut deleted) = (Acceptor::default(), Acceptor::default());
-        ask(&mut live, &ground(0, 0), accept(3));
-        ask(&mut deleted, &ground(0, 0), accept(4));
+        send_request(&mut live, &acceptor_context(0, 0), accept(3));
+        send_request(&mut deleted, &acceptor_context(0, 0), accept(4));
 
         let ballot = |acceptor: &Acceptor<u64>, purged| {
-            acceptor.standing(&ground(purged, purged)).map(|accepted| accepted.ballot)
+            acceptor.standing(&acceptor_context(purged, purged)).map(|accepted| accepted.ballot)
         };
 
         assert_eq!(ballot(&live, 5), Some(Ballot::at(3)));

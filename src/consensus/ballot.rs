@@ -58,13 +58,13 @@ impl fmt::Debug for Ballot {
 
 /// The ballot generator. Each process has exactly one, which all of its rounds share.
 #[derive(Debug)]
-pub struct Mint {
+pub struct BallotGenerator {
     node: NodeId,
     boot: u32,
     serial: u64,
 }
 
-impl Mint {
+impl BallotGenerator {
     /// Creates the generator for one boot of a node. `boot` must already be on stable storage, or a
     /// ballot could be generated twice.
     #[must_use]
@@ -98,7 +98,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{Ballot, Mint};
+    use super::{Ballot, BallotGenerator};
     use crate::causality::{HybridTime, Stamp};
     use crate::types::NodeId;
 
@@ -109,28 +109,28 @@ mod tests {
     proptest! {
         /// Ballots stay unique even if clocks stall, jump back or are pushed ahead.
         #[test]
-        fn no_ballot_is_drawn_twice(
-            draws in prop::collection::vec((0_u8..3, 0_u32..2, 0_u64..4, 0_u64..4, 0_u8..8), 1..200),
+        fn ballots_are_unique(
+            steps in prop::collection::vec((0_u8..3, 0_u32..2, 0_u64..4, 0_u64..4, 0_u8..8), 1..200),
         ) {
             let mut boots = [0_u32; 3];
-            let mut mints = [0_u8, 1, 2].map(|name| Mint::new(node(name), 0));
-            let mut drawn = BTreeSet::new();
-            for (who, era, now, above, restart) in draws {
-                let (mint, boot) = (&mut mints[usize::from(who)], &mut boots[usize::from(who)]);
+            let mut generators = [0_u8, 1, 2].map(|name| BallotGenerator::new(node(name), 0));
+            let mut generated = BTreeSet::new();
+            for (proposer, era, now, above, restart) in steps {
+                let (generator, boot) = (&mut generators[usize::from(proposer)], &mut boots[usize::from(proposer)]);
                 if restart == 0 {
                     *boot += 1;
-                    *mint = Mint::new(node(who), *boot);
+                    *generator = BallotGenerator::new(node(proposer), *boot);
                 }
 
-                let ballot = mint.draw(era, HybridTime(now), HybridTime(above));
+                let ballot = generator.draw(era, HybridTime(now), HybridTime(above));
 
-                prop_assert!(drawn.insert(ballot));
+                prop_assert!(generated.insert(ballot));
                 prop_assert!(ballot.time > HybridTime(above) && ballot.time >= HybridTime(now));
             }
         }
 
         #[test]
-        fn era_comes_before_time_and_time_before_the_rest(
+        fn ballots_order_by_bucket_epoch_then_time(
             a in (0_u32..3, 0_u64..3, 0_u8..3, 0_u32..3, 0_u64..3),
             b in (0_u32..3, 0_u64..3, 0_u8..3, 0_u32..3, 0_u64..3),
         ) {
@@ -144,18 +144,18 @@ mod tests {
     }
 
     #[test]
-    fn any_round_of_a_later_era_supersedes_a_last_write_wins_stamp_from_the_future() {
+    fn later_bucket_epoch_supersedes_a_future_timestamp() {
         let stamp = Stamp { time: HybridTime(u64::MAX), node: node(9) };
 
         let old = Ballot::legacy(0, stamp, 4, 7);
-        let round = Mint::new(node(1), 1).draw(1, HybridTime(5), HybridTime(0));
+        let round = BallotGenerator::new(node(1), 1).draw(1, HybridTime(5), HybridTime(0));
 
         assert!(round > old && old > Ballot::NONE);
     }
 
     #[test]
-    fn one_boot_is_never_taken_for_another() {
-        let [mut before, mut after] = [1, 2].map(|boot| Mint::new(node(1), boot));
+    fn different_boots_generate_different_ballots() {
+        let [mut before, mut after] = [1, 2].map(|boot| BallotGenerator::new(node(1), boot));
 
         let first = before.draw(1, HybridTime(5), HybridTime(0));
         let again = after.draw(1, HybridTime(5), HybridTime(0));

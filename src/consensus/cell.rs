@@ -86,7 +86,7 @@ pub trait Content: Clone + Eq {
 /// The value of one key's register. A deleted key also has a value, because a delete is a write
 /// (rule 11).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Cell<V> {
+pub struct RegisterValue<V> {
     /// The content visible to clients, or `None` if the key never existed or was deleted.
     #[serde(rename = "v")]
     pub content: Option<V>,
@@ -95,12 +95,12 @@ pub struct Cell<V> {
     pub lineage: Lineage,
 }
 
-impl<V> Cell<V> {
+impl<V> RegisterValue<V> {
     /// The value of a key that never existed.
     pub const NOTHING: Self = Self { content: None, lineage: Lineage::EMPTY };
 }
 
-impl<V: Content> Cell<V> {
+impl<V: Content> RegisterValue<V> {
     /// Returns whether the content is absent or a tombstone.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_ring_drops_its_oldest_and_says_so() {
+    fn full_lineage_drops_the_oldest_operation_and_records_it() {
         let blind = Lineage::of_blind(operation(1), Ballot::at(1));
 
         let full = blind.extended(operation(2), Ballot::at(2), 2);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_chain_stays_conclusive_for_those_who_raced_for_its_end() {
+    fn long_lineage_stays_conclusive_for_recent_operations() {
         let mut chain = Lineage::of_blind(operation(0), Ballot::at(1));
         for write in 1..100 {
             chain = chain.extended(operation(write), Ballot::at(10 * u64::from(write)), 8);

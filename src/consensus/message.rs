@@ -6,15 +6,15 @@ use crate::causality::HybridTime;
 
 use super::acceptor::Accepted;
 use super::ballot::Ballot;
-use super::cell::Cell;
-use super::electorate::ElectorateNumber;
-use super::trail::{Inquiry, Testimony};
+use super::cell::RegisterValue;
+use super::history::{AttemptQuery, AttemptReport};
+use super::voter_config::VoterConfigNumber;
 
 /// A request to one acceptor of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Asked<V> {
+pub struct AcceptorRequest<V> {
     /// The voter configuration of the round (rule 12).
-    pub electorate: ElectorateNumber,
+    pub electorate: VoterConfigNumber,
     /// The prepare or accept request.
     pub request: Request<V>,
 }
@@ -27,7 +27,7 @@ pub enum Request<V> {
         /// The ballot of the round.
         ballot: Ballot,
         /// A query about the operation's earlier attempts, if there were any.
-        inquiry: Option<Inquiry>,
+        inquiry: Option<AttemptQuery>,
     },
     /// Asks the acceptor to accept a value unless it has promised a later ballot. Anti-entropy uses
     /// the same request to copy a value from another replica (rule 10).
@@ -35,13 +35,13 @@ pub enum Request<V> {
         /// The ballot of the round.
         ballot: Ballot,
         /// The proposed value.
-        cell: Cell<V>,
+        cell: RegisterValue<V>,
     },
 }
 
 /// An acceptor's response.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Answer<V> {
+pub enum AcceptorResponse<V> {
     /// The acceptor will reject all earlier ballots.
     Promised {
         /// The promised ballot.
@@ -50,7 +50,7 @@ pub enum Answer<V> {
         /// existed.
         accepted: Option<Accepted<V>>,
         /// The acceptor's evidence about the operation's earlier attempts, if it was requested.
-        testimony: Option<Testimony>,
+        testimony: Option<AttemptReport>,
     },
     /// The value is accepted and on stable storage.
     Accepted {
@@ -58,16 +58,16 @@ pub enum Answer<V> {
         ballot: Ballot,
     },
     /// The acceptor rejected the request.
-    Refused(Refusal),
+    Refused(AcceptorRejection),
 }
 
 /// An acceptor's rejection of a request. The rejection itself is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct AcceptorRejection {
     /// The rejected request.
-    pub of: Declined,
+    pub of: RejectedRequest,
     /// The reason for the rejection.
-    pub why: Why,
+    pub why: RejectionReason,
 }
 
 /// The request that an acceptor rejected.
@@ -75,7 +75,7 @@ pub struct Refusal {
 /// Only a rejected accept carries evidence about the past. The rejection of a duplicate prepare
 /// proves nothing about the accept that follows the original.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Declined {
+pub enum RejectedRequest {
     /// A prepare with this ballot.
     Prepare(Ballot),
     /// An accept.
@@ -83,13 +83,13 @@ pub enum Declined {
         /// The ballot of the accept.
         ballot: Ballot,
         /// Whether the acceptor had accepted this ballot earlier.
-        past: Past,
+        past: PriorAcceptance,
     },
 }
 
 /// The reason for a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Why {
+pub enum RejectionReason {
     /// The acceptor has promised or accepted a later ballot.
     Overtaken {
         /// The highest ballot that the acceptor has seen.
@@ -104,14 +104,14 @@ pub enum Why {
     /// must learn the later configuration before it can vote.
     OtherElectorate {
         /// The acceptor's configuration number.
-        number: ElectorateNumber,
+        number: VoterConfigNumber,
     },
     /// The acceptor does not vote, for example because its record of the key is corrupt and its
     /// promises are unknown (rule 9).
     Abstains,
 }
 
-impl Why {
+impl RejectionReason {
     /// Returns whether the rejection is permanent. A permanent rejection also applies to every
     /// duplicate of the request, including one that another node sends.
     #[must_use]
@@ -132,7 +132,7 @@ impl Why {
 
 /// Whether an acceptor had accepted a ballot before it rejected that ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Past {
+pub enum PriorAcceptance {
     /// The acceptor never accepted the ballot.
     Never,
     /// The acceptor accepted the ballot, or can no longer rule that out.

@@ -19,23 +19,26 @@
 //! 5. State is erased only below a fence that all replicas have raised (P10).
 
 mod acceptor;
+mod backoff;
 mod ballot;
 mod cell;
-mod electorate;
+mod history;
 mod message;
 mod operation;
-mod patience;
 mod promises;
 mod proposer;
 pub mod rules;
-mod trail;
+mod voter_config;
 
-pub use acceptor::{Accepted, Acceptor, Effect, Ground, Memory};
-pub use ballot::{Ballot, Mint};
-pub use cell::{Cell, Content, Lineage};
-pub use electorate::{Electorate, ElectorateNumber, majority, may_miss};
-pub use message::{Answer, Asked, Declined, Past, Refusal, Request, Why};
-pub use operation::{Change, Decision, Intent, Outcome, Seen};
-pub use patience::Patience;
-pub use proposer::{Opening, Proposer, Step};
-pub use trail::{Inquiry, Recall, Recollection, Testimony, Trail};
+pub use acceptor::{Accepted, Acceptor, Effect, PartitionVoteState, VoteMemory};
+pub use backoff::Backoff;
+pub use ballot::{Ballot, BallotGenerator};
+pub use cell::{Content, Lineage, RegisterValue};
+pub use history::{AcceptHistory, AttemptQuery, AttemptReport, BallotLookup, HistoryCoverage};
+pub use message::{
+    AcceptorRejection, AcceptorRequest, AcceptorResponse, PriorAcceptance, RejectedRequest,
+    RejectionReason, Request,
+};
+pub use operation::{Change, Decision, Intent, ObservedValue, Outcome};
+pub use proposer::{Proposer, RetryMode, Step};
+pub use voter_config::{VoterConfig, VoterConfigNumber, majority, tolerated_failures};

@@ -1,8 +1,8 @@
 //! Client operations on one key, and their outcomes.
 
 use super::ballot::Ballot;
-use super::cell::Cell;
-use super::rules::Kind;
+use super::cell::RegisterValue;
+use super::rules::OperationKind;
 
 /// A write that depends on the current value, such as a conditional write or an object record that
 /// retains its predecessor. It may be applied once per round, so its result must depend only on its
@@ -43,11 +43,11 @@ pub enum Intent<V, C> {
 impl<V, C> Intent<V, C> {
     /// Returns the kind of operation, which determines the retry rules.
     #[must_use]
-    pub const fn kind(&self) -> Kind {
+    pub const fn kind(&self) -> OperationKind {
         match self {
-            Self::Read | Self::Renew => Kind::Read,
-            Self::Write(_) => Kind::Write,
-            Self::Change(_) => Kind::Change,
+            Self::Read | Self::Renew => OperationKind::Read,
+            Self::Write(_) => OperationKind::Write,
+            Self::Change(_) => OperationKind::Change,
         }
     }
 }
@@ -58,9 +58,9 @@ pub enum Outcome<V> {
     /// The write took effect.
     Applied,
     /// The condition did not hold for this value, and nothing was written.
-    Mismatch(Seen<V>),
+    Mismatch(ObservedValue<V>),
     /// The value that was read.
-    Read(Seen<V>),
+    Read(ObservedValue<V>),
     /// The write may have taken effect, may take effect later, or may never take effect (rule 7).
     Unknown,
     /// The write did not take effect and never will, or the read failed.
@@ -69,10 +69,10 @@ pub enum Outcome<V> {
 
 /// A value that a majority holds.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Seen<V> {
+pub struct ObservedValue<V> {
     /// The ballot at which the majority holds the value, or `None` if the key never existed or was
     /// purged.
     pub ballot: Option<Ballot>,
     /// The register value.
-    pub cell: Cell<V>,
+    pub cell: RegisterValue<V>,
 }

@@ -7,26 +7,26 @@ use crate::types::NodeId;
 
 use super::acceptor::Accepted;
 use super::ballot::Ballot;
-use super::cell::Cell;
-use super::electorate::Electorate;
-use super::operation::Seen;
-use super::rules::{Rules, Traces};
-use super::trail::Testimony;
+use super::cell::RegisterValue;
+use super::history::AttemptReport;
+use super::operation::ObservedValue;
+use super::rules::{AttemptEvidence, Rules};
+use super::voter_config::VoterConfig;
 
 /// The accepted value that each node reported with its promise.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Accepteds<V> {
+pub(super) struct AcceptedValues<V> {
     by_node: BTreeMap<NodeId, Option<Accepted<V>>>,
 }
 
-impl<V: Clone> Accepteds<V> {
+impl<V: Clone> AcceptedValues<V> {
     /// Returns the nodes that promised.
     pub(super) fn nodes(&self) -> BTreeSet<NodeId> {
         self.by_node.keys().copied().collect()
     }
 
     /// Returns the value with the highest ballot, on which the round must build.
-    pub(super) fn highest(&self, rules: &impl Rules) -> Seen<V> {
+    pub(super) fn highest(&self, rules: &impl Rules) -> ObservedValue<V> {
         let mut highest: Option<&Accepted<V>> = None;
         for accepted in self.by_node.values().map(Option::as_ref) {
             if rules.outranks(ballot_of(accepted), ballot_of(highest)) {
@@ -34,8 +34,10 @@ impl<V: Clone> Accepteds<V> {
             }
         }
         match highest {
-            None => Seen { ballot: None, cell: Cell::NOTHING },
-            Some(Accepted { ballot, cell }) => Seen { ballot: Some(*ballot), cell: cell.clone() },
+            None => ObservedValue { ballot: None, cell: RegisterValue::NOTHING },
+            Some(Accepted { ballot, cell }) => {
+                ObservedValue { ballot: Some(*ballot), cell: cell.clone() }
+            }
         }
     }
 
@@ -55,7 +57,7 @@ fn ballot_of<V>(accepted: Option<&Accepted<V>>) -> Option<Ballot> {
 /// One accept request that carried the operation's write, and the responses to it. This is the
 /// evidence for R2 and R3.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Try {
+pub(super) struct Attempt {
     pub(super) ballot: Ballot,
     /// The nodes that accepted the request.
     pub(super) accepted: BTreeSet<NodeId>,
@@ -66,47 +68,47 @@ pub(super) struct Try {
     pub(super) untouched: BTreeSet<NodeId>,
     /// Whether the request went to a superseded voter configuration. If so, evidence from the
     /// current voters proves nothing.
-    pub(super) is_past: bool,
+    pub(super) is_from_old_config: bool,
 }
 
-impl Try {
+impl Attempt {
     pub(super) fn new(ballot: Ballot) -> Self {
-        let nobody = BTreeSet::new;
-        let (accepted, denied, untouched) = (nobody(), nobody(), nobody());
-        Self { ballot, accepted, denied, untouched, is_past: false }
+        let empty = BTreeSet::new;
+        let (accepted, denied, untouched) = (empty(), empty(), empty());
+        Self { ballot, accepted, denied, untouched, is_from_old_config: false }
     }
 
     /// Creates an attempt that was sent to a superseded voter configuration.
-    pub(super) fn passed(ballot: Ballot) -> Self {
-        Self { is_past: true, ..Self::new(ballot) }
+    pub(super) fn from_old_config(ballot: Ballot) -> Self {
+        Self { is_from_old_config: true, ..Self::new(ballot) }
     }
 }
 
 /// The promises of one round.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Promises<V> {
-    pub(super) accepted: Accepteds<V>,
+    pub(super) accepted: AcceptedValues<V>,
     /// Each node's evidence about the operation's earlier attempts.
-    testimonies: BTreeMap<NodeId, Testimony>,
+    evidence_by_node: BTreeMap<NodeId, AttemptReport>,
 }
 
 impl<V: Clone> Promises<V> {
     pub(super) fn none() -> Self {
-        let accepted = Accepteds { by_node: BTreeMap::new() };
-        Self { accepted, testimonies: BTreeMap::new() }
+        let accepted = AcceptedValues { by_node: BTreeMap::new() };
+        Self { accepted, evidence_by_node: BTreeMap::new() }
     }
 
     /// Records a promise, ignoring duplicates from the same node. A promise without the requested
     /// evidence proves nothing about earlier attempts.
-    pub(super) fn note(
+    pub(super) fn record(
         &mut self,
         node: NodeId,
         accepted: Option<Accepted<V>>,
-        testimony: Option<Testimony>,
+        evidence: Option<AttemptReport>,
     ) {
         self.accepted.by_node.entry(node).or_insert(accepted);
-        if let Some(testimony) = testimony {
-            self.testimonies.entry(node).or_insert(testimony);
+        if let Some(evidence) = evidence {
+            self.evidence_by_node.entry(node).or_insert(evidence);
         }
     }
 
@@ -118,49 +120,55 @@ impl<V: Clone> Promises<V> {
     /// that has promised, and that node reports the round. The write therefore did not take effect
     /// if a majority has a complete history and each reported round is denied by a majority. These
     /// denials are final, because the nodes have promised a later ballot.
-    pub(super) fn traces(
+    pub(super) fn summarize_attempts(
         &self,
         rules: &impl Rules,
-        electorate: &Electorate,
-        tries: &[Try],
-        base: &Seen<V>,
-    ) -> Traces {
-        if tries.iter().any(|past| past.is_past) {
+        config: &VoterConfig,
+        attempts: &[Attempt],
+        base: &ObservedValue<V>,
+    ) -> AttemptEvidence {
+        if attempts.iter().any(|attempt| attempt.is_from_old_config) {
             // A joining replica may have received only a later value, so its denial proves nothing
             // (R10).
-            return Traces { in_highest: false, chosen: false, denied: false, adopted: true };
+            return AttemptEvidence {
+                in_highest: false,
+                chosen: false,
+                denied: false,
+                adopted: true,
+            };
         }
-        let own = |round: &Ballot| tries.iter().any(|past| past.ballot == *round);
+        let is_own_round = |round: &Ballot| attempts.iter().any(|attempt| attempt.ballot == *round);
         let rounds: BTreeSet<Ballot> =
-            self.testimonies.values().flat_map(|told| &told.carried).copied().collect();
-        let whole = self.those(|told| told.is_whole);
-        let first = tries.iter().map(|past| past.ballot).min();
+            self.evidence_by_node.values().flat_map(|report| &report.carried).copied().collect();
+        let complete = self.nodes_where(|report| report.is_whole);
+        let first = attempts.iter().map(|attempt| attempt.ballot).min();
         // The base value may include the write even if its lineage has dropped the operation.
         let lineage = &base.cell.lineage;
-        let is_clear =
+        let is_conclusive =
             base.ballot <= first || first.is_none_or(|first| rules.is_clear(lineage, first));
         let may_be_chosen = |round: &Ballot| {
-            let others = self.those(|told| told.is_whole && !told.carried.contains(round));
-            !rules.rule_out(electorate, &others)
+            let others =
+                self.nodes_where(|report| report.is_whole && !report.carried.contains(round));
+            !rules.rule_out(config, &others)
         };
         let was_chosen = |round: &Ballot| {
-            let mut accepted = self.those(|told| told.carried.contains(round));
-            let heard = tries.iter().filter(|past| past.ballot == *round);
-            accepted.extend(heard.flat_map(|past| &past.accepted));
-            rules.was_chosen(electorate, &accepted)
+            let mut accepted = self.nodes_where(|report| report.carried.contains(round));
+            let own_attempts = attempts.iter().filter(|attempt| attempt.ballot == *round);
+            accepted.extend(own_attempts.flat_map(|attempt| &attempt.accepted));
+            rules.was_chosen(config, &accepted)
         };
-        Traces {
+        AttemptEvidence {
             in_highest: false,
             chosen: rounds.iter().any(was_chosen),
-            denied: tries.iter().all(|past| rules.rule_out(electorate, &past.denied)),
-            adopted: !is_clear
-                || !rules.are_enough(electorate, &whole)
-                || rounds.iter().filter(|round| !own(round)).any(may_be_chosen),
+            denied: attempts.iter().all(|attempt| rules.rule_out(config, &attempt.denied)),
+            adopted: !is_conclusive
+                || !rules.are_enough(config, &complete)
+                || rounds.iter().filter(|round| !is_own_round(round)).any(may_be_chosen),
         }
     }
 
-    fn those(&self, tell: impl Fn(&Testimony) -> bool) -> BTreeSet<NodeId> {
-        let told = self.testimonies.iter().filter(|(_, testimony)| tell(testimony));
-        told.map(|(node, _)| *node).collect()
+    fn nodes_where(&self, predicate: impl Fn(&AttemptReport) -> bool) -> BTreeSet<NodeId> {
+        let report = self.evidence_by_node.iter().filter(|(_, evidence)| predicate(evidence));
+        report.map(|(node, _)| *node).collect()
     }
 }

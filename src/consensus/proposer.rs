@@ -11,17 +11,20 @@ use crate::causality::HybridTime;
 use crate::types::{NodeId, OperationId};
 
 use super::ballot::Ballot;
-use super::cell::{Cell, Lineage};
-use super::electorate::Electorate;
-use super::message::{Answer, Asked, Declined, Past, Refusal, Request, Why};
-use super::operation::{Change, Decision, Intent, Outcome, Seen};
-use super::promises::{Promises, Try};
-use super::rules::{Rules, Traces, Verdict};
-use super::trail::Inquiry;
+use super::cell::{Lineage, RegisterValue};
+use super::history::AttemptQuery;
+use super::message::{
+    AcceptorRejection, AcceptorRequest, AcceptorResponse, PriorAcceptance, RejectedRequest,
+    RejectionReason, Request,
+};
+use super::operation::{Change, Decision, Intent, ObservedValue, Outcome};
+use super::promises::{Attempt, Promises};
+use super::rules::{AttemptEvidence, Rules, Verdict};
+use super::voter_config::VoterConfig;
 
 /// The way in which the next attempt may start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Opening {
+pub enum RetryMode {
     /// Like a first attempt, so an unconditional write may skip the prepare phase.
     AsNew,
     /// Only with [`Proposer::prepare`].
@@ -34,7 +37,7 @@ pub enum Step<V> {
     /// Wait for more responses.
     Wait,
     /// Send this request exactly once to every voter.
-    Send(Asked<V>),
+    Send(AcceptorRequest<V>),
     /// A majority now holds the operation's base value (R7). Prepare again immediately.
     Settled,
     /// This attempt failed. Either give up, or back off (see [`Patience`](super::Patience)) and
@@ -43,7 +46,7 @@ pub enum Step<V> {
         /// The time that the next ballot must exceed.
         above: HybridTime,
         /// The way in which the next attempt may start.
-        opening: Opening,
+        opening: RetryMode,
     },
     /// The operation has finished with this outcome.
     Done(Outcome<V>),
@@ -55,20 +58,20 @@ enum Purpose {
     /// The value includes the operation's write, either from this attempt or from an earlier one.
     Apply,
     /// The value is the result of a read, or the value that failed the condition.
-    Confirm,
+    WriteBack,
     /// The value is the base for the operation's next round.
-    Settle,
+    CommitBase,
     /// The value supersedes the operation's failed attempts, so that they can never take effect.
-    Bury,
+    Supersede,
 }
 
 /// The uses for which the base value is on enough replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Support {
+struct BaseSupport {
     /// The value may be returned to the client.
-    told: bool,
+    may_return: bool,
     /// The value may be retained as the predecessor of a new value.
-    kept: bool,
+    may_retain: bool,
 }
 
 /// The phase of the current round.
@@ -77,7 +80,7 @@ enum Phase<V> {
     Idle,
     Preparing(Preparing<V>),
     Accepting(Accepting<V>),
-    Over,
+    Finished,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,13 +90,13 @@ struct Preparing<V> {
     refused: BTreeSet<NodeId>,
     /// Whether an acceptor rejected the prepare because of a later ballot. A retry can still obtain
     /// that acceptor's evidence.
-    overtaken: bool,
+    was_preempted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Accepting<V> {
     ballot: Ballot,
-    cell: Cell<V>,
+    cell: RegisterValue<V>,
     purpose: Purpose,
     accepted: BTreeSet<NodeId>,
     refused: BTreeSet<NodeId>,
@@ -105,14 +108,14 @@ pub struct Proposer<V, C, R> {
     rules: R,
     operation: OperationId,
     intent: Intent<V, C>,
-    electorate: Arc<Electorate>,
+    electorate: Arc<VoterConfig>,
     phase: Phase<V>,
     /// The accept requests that carried the operation's write.
-    tries: Vec<Try>,
+    attempts: Vec<Attempt>,
     /// The highest time in any rejection so far.
     above: HybridTime,
     /// Whether an acceptor reported a later voter configuration.
-    stale: bool,
+    is_config_stale: bool,
 }
 
 impl<V, C, R> Proposer<V, C, R>
@@ -127,7 +130,7 @@ where
         rules: R,
         operation: OperationId,
         intent: Intent<V, C>,
-        electorate: Arc<Electorate>,
+        electorate: Arc<VoterConfig>,
     ) -> Self {
         Self {
             rules,
@@ -135,9 +138,9 @@ where
             intent,
             electorate,
             phase: Phase::Idle,
-            tries: Vec::new(),
+            attempts: Vec::new(),
             above: HybridTime(0),
-            stale: false,
+            is_config_stale: false,
         }
     }
 
@@ -147,7 +150,7 @@ where
     }
 
     /// Returns the voter configuration.
-    pub fn electorate(&self) -> &Electorate {
+    pub fn electorate(&self) -> &VoterConfig {
         &self.electorate
     }
 
@@ -155,9 +158,9 @@ where
     /// the operation is of another kind or was already sent.
     pub fn write_blind(&mut self, ballot: Ballot) -> Step<V> {
         match &self.intent {
-            Intent::Write(content) if self.tries.is_empty() => {
+            Intent::Write(content) if self.attempts.is_empty() => {
                 let lineage = Lineage::of_blind(self.operation, ballot);
-                let cell = Cell { content: content.clone(), lineage };
+                let cell = RegisterValue { content: content.clone(), lineage };
                 self.send_accept(ballot, cell, Purpose::Apply)
             }
             _ => self.prepare(ballot),
@@ -167,9 +170,10 @@ where
     /// Starts a full round with the prepare phase.
     pub fn prepare(&mut self, ballot: Ballot) -> Step<V> {
         let (promises, refused) = (Promises::none(), BTreeSet::new());
-        self.phase = Phase::Preparing(Preparing { ballot, promises, refused, overtaken: false });
-        let earlier: Vec<Ballot> = self.tries.iter().map(|past| past.ballot).collect();
-        let inquiry = Inquiry { operation: self.operation, earlier };
+        self.phase =
+            Phase::Preparing(Preparing { ballot, promises, refused, was_preempted: false });
+        let earlier: Vec<Ballot> = self.attempts.iter().map(|attempt| attempt.ballot).collect();
+        let inquiry = AttemptQuery { operation: self.operation, earlier };
         let inquiry = (!inquiry.earlier.is_empty()).then_some(inquiry);
         self.send(Request::Prepare { ballot, inquiry })
     }
@@ -177,37 +181,41 @@ where
     /// Continues the operation in a new voter configuration (R10). The new voters can prove that an
     /// earlier attempt took effect, if the latest value includes it, but cannot prove the opposite.
     /// The driver must discard all further responses from the old configuration.
-    pub fn go_on(&mut self, electorate: Arc<Electorate>) -> Opening {
-        self.forget_what_never_was();
-        for past in &mut self.tries {
-            *past = Try::passed(past.ballot);
+    pub fn go_on(&mut self, electorate: Arc<VoterConfig>) -> RetryMode {
+        self.discard_void_attempts();
+        for attempt in &mut self.attempts {
+            *attempt = Attempt::from_old_config(attempt.ballot);
         }
-        (self.electorate, self.phase, self.stale) = (electorate, Phase::Idle, false);
+        (self.electorate, self.phase, self.is_config_stale) = (electorate, Phase::Idle, false);
         self.opening()
     }
 
     /// Handles an acceptor's response.
-    pub fn handle(&mut self, from: NodeId, answer: Answer<V>) -> Step<V> {
-        match (&mut self.phase, answer) {
-            (Phase::Preparing(round), Answer::Promised { ballot, accepted, testimony })
-                if round.ballot == ballot =>
-            {
-                for past in &mut self.tries {
-                    let denied = |told: &BTreeSet<Ballot>| told.contains(&past.ballot);
-                    if testimony.as_ref().is_some_and(|told| denied(&told.denied)) {
-                        past.denied.insert(from);
+    pub fn handle(&mut self, from: NodeId, response: AcceptorResponse<V>) -> Step<V> {
+        match (&mut self.phase, response) {
+            (
+                Phase::Preparing(round),
+                AcceptorResponse::Promised { ballot, accepted, testimony: report },
+            ) if round.ballot == ballot => {
+                for attempt in &mut self.attempts {
+                    let denied =
+                        |may_return: &BTreeSet<Ballot>| may_return.contains(&attempt.ballot);
+                    if report.as_ref().is_some_and(|may_return| denied(&may_return.denied)) {
+                        attempt.denied.insert(from);
                     }
                 }
-                round.promises.note(from, accepted, testimony);
+                round.promises.record(from, accepted, report);
                 self.after_promise()
             }
-            (Phase::Accepting(round), Answer::Accepted { ballot }) if round.ballot == ballot => {
+            (Phase::Accepting(round), AcceptorResponse::Accepted { ballot })
+                if round.ballot == ballot =>
+            {
                 round.accepted.insert(from);
                 self.after_acceptance()
             }
-            (Phase::Over, _) => Step::Wait,
-            (_, Answer::Accepted { ballot }) => self.late_acceptance(from, ballot),
-            (_, Answer::Refused(refusal)) => self.refused(from, refusal),
+            (Phase::Finished, _) => Step::Wait,
+            (_, AcceptorResponse::Accepted { ballot }) => self.handle_late_acceptance(from, ballot),
+            (_, AcceptorResponse::Refused(rejection)) => self.refused(from, rejection),
             _ => Step::Wait,
         }
     }
@@ -216,41 +224,41 @@ where
     pub fn unsent(&mut self, to: NodeId) -> Step<V> {
         if let Phase::Accepting(Accepting { ballot, purpose: Purpose::Apply, .. }) = &self.phase {
             let ballot = *ballot;
-            self.try_of(ballot).map(|past| past.untouched.insert(to));
+            self.attempt_mut(ballot).map(|attempt| attempt.untouched.insert(to));
         }
-        self.lose(to)
+        self.record_missing_vote(to)
     }
 
     /// Records that the driver has stopped waiting for a voter's response. The voter may still have
     /// executed the request.
     pub fn silent(&mut self, from: NodeId) -> Step<V> {
-        self.lose(from)
+        self.record_missing_vote(from)
     }
 
     /// Ends the current attempt without waiting for the remaining responses.
     pub fn time_out(&mut self) -> Step<V> {
         match &self.phase {
-            Phase::Over => Step::Wait,
+            Phase::Finished => Step::Wait,
             // A majority promised but could not determine the outcome of the earlier attempts. No
             // acceptor rejected the prepare for a later ballot, so a retry is not expected to add
             // evidence.
             Phase::Preparing(round)
-                if !round.overtaken
+                if !round.was_preempted
                     && self
                         .rules
                         .are_enough(&self.electorate, &round.promises.accepted.nodes()) =>
             {
                 self.end(Outcome::Unknown)
             }
-            _ => self.try_ended(),
+            _ => self.end_attempt(),
         }
     }
 
     /// Ends the operation and returns the outcome that the current evidence supports.
     pub fn give_up(&mut self) -> Outcome<V> {
-        self.forget_what_never_was();
-        self.phase = Phase::Over;
-        match self.rules.is_uncertain(self.tries.len()) {
+        self.discard_void_attempts();
+        self.phase = Phase::Finished;
+        match self.rules.is_uncertain(self.attempts.len()) {
             true => Outcome::Unknown,
             false => Outcome::NotBegun,
         }
@@ -264,17 +272,19 @@ where
         }
         let (ballot, base) = (round.ballot, accepted.highest(&self.rules));
         let holders = accepted.holders(base.ballot);
-        let support = Support {
-            told: self.rules.may_tell_mismatch(&self.electorate, &holders),
-            kept: self.rules.may_keep(&self.electorate, &holders),
+        let support = BaseSupport {
+            may_return: self.rules.may_tell_mismatch(&self.electorate, &holders),
+            may_retain: self.rules.may_keep(&self.electorate, &holders),
         };
-        if self.tries.is_empty() {
+        if self.attempts.is_empty() {
             return self.propose(ballot, base, support);
         }
-        let known = round.promises.traces(&self.rules, &self.electorate, &self.tries, &base);
+        let attempt_evidence =
+            round.promises.summarize_attempts(&self.rules, &self.electorate, &self.attempts, &base);
         let in_highest = base.cell.lineage.contains(self.operation);
-        let (tried, stands) = (self.tries.iter().map(|past| past.ballot).max(), base.ballot);
-        match self.rules.judge(Traces { in_highest, ..known }) {
+        let (tried, base_ballot) =
+            (self.attempts.iter().map(|attempt| attempt.ballot).max(), base.ballot);
+        match self.rules.judge(AttemptEvidence { in_highest, ..attempt_evidence }) {
             Verdict::Applied => self.end(Outcome::Applied),
             // A majority must hold the value before the client gets a response (R3 (a)).
             Verdict::Adopted => self.send_accept(ballot, base.cell, Purpose::Apply),
@@ -283,53 +293,53 @@ where
             }
             // The operation is not retried (R4).
             Verdict::NotApplied
-                if self.rules.is_buried(&self.electorate, &holders, tried, stands) =>
+                if self.rules.is_buried(&self.electorate, &holders, tried, base_ballot) =>
             {
                 self.end(Outcome::NotBegun)
             }
             // A minority may still hold the write, and a later round could build on it. Rewrite the
             // base value at a higher ballot first.
-            Verdict::NotApplied => self.send_accept(ballot, base.cell, Purpose::Bury),
-            Verdict::Unclear => self.unclear(),
+            Verdict::NotApplied => self.send_accept(ballot, base.cell, Purpose::Supersede),
+            Verdict::Unclear => self.handle_unclear_outcome(),
         }
     }
 
     /// Handles promises that leave the outcome of earlier attempts open. Waits for the remaining
     /// voters, which may have the evidence.
-    fn unclear(&mut self) -> Step<V> {
+    fn handle_unclear_outcome(&mut self) -> Step<V> {
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
-        let heard = round.promises.accepted.nodes();
-        let all: BTreeSet<NodeId> = heard.union(&round.refused).copied().collect();
-        match (self.electorate.is_everybody(&all), round.overtaken) {
+        let promised = round.promises.accepted.nodes();
+        let all: BTreeSet<NodeId> = promised.union(&round.refused).copied().collect();
+        match (self.electorate.is_everybody(&all), round.was_preempted) {
             (false, _) => Step::Wait,
-            (true, true) => self.try_ended(),
+            (true, true) => self.end_attempt(),
             (true, false) => self.end(Outcome::Unknown),
         }
     }
 
     /// Chooses the value to propose once a majority has promised. The value derives from `base`,
     /// the accepted value with the highest ballot (rule 3).
-    fn propose(&mut self, ballot: Ballot, base: Seen<V>, support: Support) -> Step<V> {
+    fn propose(&mut self, ballot: Ballot, base: ObservedValue<V>, support: BaseSupport) -> Step<V> {
         let decision = match &self.intent {
             Intent::Read | Intent::Renew => None,
             Intent::Write(content) => Some(Decision::Write(content.clone())),
             Intent::Change(change) => Some(change.apply(base.cell.content.as_ref())),
         };
         match decision {
-            Some(Decision::Write(_)) if self.keeps_base() && !support.kept => {
-                self.send_accept(ballot, base.cell, Purpose::Settle)
+            Some(Decision::Write(_)) if self.keeps_base() && !support.may_retain => {
+                self.send_accept(ballot, base.cell, Purpose::CommitBase)
             }
             Some(Decision::Write(content)) => {
                 let bound = self.rules.lineage_bound();
                 let lineage = base.cell.lineage.extended(self.operation, ballot, bound);
-                self.send_accept(ballot, Cell { content, lineage }, Purpose::Apply)
+                self.send_accept(ballot, RegisterValue { content, lineage }, Purpose::Apply)
             }
-            None | Some(Decision::Mismatch) if support.told && !self.renews() => {
-                self.end(self.told(base))
+            None | Some(Decision::Mismatch) if support.may_return && !self.renews() => {
+                self.end(self.may_return(base))
             }
             // Run an identity round, which writes the value to a majority before it is returned.
             None | Some(Decision::Mismatch) => {
-                self.send_accept(ballot, base.cell, Purpose::Confirm)
+                self.send_accept(ballot, base.cell, Purpose::WriteBack)
             }
         }
     }
@@ -341,9 +351,11 @@ where
         }
         let (own, cell) = (round.ballot, round.cell.clone());
         match round.purpose {
-            Purpose::Confirm => self.end(self.told(Seen { ballot: Some(own), cell })),
-            Purpose::Bury => self.end(Outcome::NotBegun),
-            Purpose::Settle => {
+            Purpose::WriteBack => {
+                self.end(self.may_return(ObservedValue { ballot: Some(own), cell }))
+            }
+            Purpose::Supersede => self.end(Outcome::NotBegun),
+            Purpose::CommitBase => {
                 self.phase = Phase::Idle;
                 Step::Settled
             }
@@ -353,81 +365,87 @@ where
 
     /// Handles a late acceptance of an earlier attempt. The write took effect if a majority has now
     /// accepted that attempt.
-    fn late_acceptance(&mut self, from: NodeId, ballot: Ballot) -> Step<V> {
-        let Some(past) = self.try_of(ballot) else { return Step::Wait };
-        past.accepted.insert(from);
-        let accepted = past.accepted.clone();
+    fn handle_late_acceptance(&mut self, from: NodeId, ballot: Ballot) -> Step<V> {
+        let Some(attempt) = self.attempt_mut(ballot) else { return Step::Wait };
+        attempt.accepted.insert(from);
+        let accepted = attempt.accepted.clone();
         match self.rules.are_enough(&self.electorate, &accepted) {
             true => self.end(Outcome::Applied),
             false => Step::Wait,
         }
     }
 
-    fn refused(&mut self, from: NodeId, refusal: Refusal) -> Step<V> {
-        let Refusal { of, why } = refusal;
+    fn refused(&mut self, from: NodeId, rejection: AcceptorRejection) -> Step<V> {
+        let AcceptorRejection { of, why } = rejection;
         self.above = self.above.max(why.above());
-        if let Declined::Accept { ballot, past: Past::Never } = of
-            && let Some(tried) = self.try_of(ballot)
+        if let RejectedRequest::Accept { ballot, past: PriorAcceptance::Never } = of
+            && let Some(tried) = self.attempt_mut(ballot)
         {
             let evidence = if why.is_final() { &mut tried.denied } else { &mut tried.untouched };
             evidence.insert(from);
         }
-        let present = match (&self.phase, of) {
-            (Phase::Preparing(round), Declined::Prepare(ballot)) => round.ballot == ballot,
-            (Phase::Accepting(round), Declined::Accept { ballot, .. }) => round.ballot == ballot,
+        let is_current = match (&self.phase, of) {
+            (Phase::Preparing(round), RejectedRequest::Prepare(ballot)) => round.ballot == ballot,
+            (Phase::Accepting(round), RejectedRequest::Accept { ballot, .. }) => {
+                round.ballot == ballot
+            }
             _ => false,
         };
-        if !present {
+        if !is_current {
             return Step::Wait;
         }
         let own = self.electorate.number();
-        self.stale |= matches!(why, Why::OtherElectorate { number } if number > own);
+        self.is_config_stale |=
+            matches!(why, RejectionReason::OtherElectorate { number } if number > own);
         if let Phase::Preparing(round) = &mut self.phase {
             let era = round.ballot.era;
-            round.overtaken |= matches!(why, Why::Overtaken { seen } if seen.era <= era);
+            round.was_preempted |=
+                matches!(why, RejectionReason::Overtaken { seen } if seen.era <= era);
         }
-        self.lose(from)
+        self.record_missing_vote(from)
     }
 
     /// Records that `node` will not vote for the current request.
-    fn lose(&mut self, node: NodeId) -> Step<V> {
+    fn record_missing_vote(&mut self, node: NodeId) -> Step<V> {
         let lost = match &mut self.phase {
             Phase::Preparing(round) => &mut round.refused,
             Phase::Accepting(round) => &mut round.refused,
-            Phase::Idle | Phase::Over => return Step::Wait,
+            Phase::Idle | Phase::Finished => return Step::Wait,
         };
         lost.insert(node);
-        let open = self.electorate.can_do_without(lost);
-        match open || self.may_prove_never() {
+        let has_quorum = self.electorate.can_do_without(lost);
+        match has_quorum || self.may_prove_void() {
             // A majority may already have promised without resolving the earlier attempts.
             true => self.after_promise(),
-            false => self.try_ended(),
+            false => self.end_attempt(),
         }
     }
 
     /// Returns whether all voters may yet turn out to have rejected the current value. That would
     /// prove that the attempt had no effect (R2), so the remaining responses are worth waiting for.
-    fn may_prove_never(&self) -> bool {
+    fn may_prove_void(&self) -> bool {
         let Phase::Accepting(round) = &self.phase else { return false };
-        let Some(past) = self.tries.iter().find(|past| past.ballot == round.ballot) else {
+        let Some(attempt) = self.attempts.iter().find(|attempt| attempt.ballot == round.ballot)
+        else {
             return false;
         };
-        let proven: BTreeSet<NodeId> = past.denied.union(&past.untouched).copied().collect();
+        let rejecting: BTreeSet<NodeId> =
+            attempt.denied.union(&attempt.untouched).copied().collect();
         round.accepted.is_empty()
-            && round.refused.is_subset(&proven)
-            && !self.electorate.is_everybody(&proven)
+            && round.refused.is_subset(&rejecting)
+            && !self.electorate.is_everybody(&rejecting)
     }
 
-    fn try_ended(&mut self) -> Step<V> {
+    fn end_attempt(&mut self) -> Step<V> {
         if let Phase::Accepting(round) = &self.phase {
             let (ballot, accepted) = (round.ballot, round.accepted.clone());
-            if let Some(past) = self.try_of(ballot) {
-                past.accepted = accepted;
+            if let Some(attempt) = self.attempt_mut(ballot) {
+                attempt.accepted = accepted;
             }
         }
-        self.forget_what_never_was();
+        self.discard_void_attempts();
         // Evidence does not carry over to another voter configuration, so the operation ends here.
-        if self.stale {
+        if self.is_config_stale {
             let outcome = self.give_up();
             return self.end(outcome);
         }
@@ -435,21 +453,22 @@ where
         Step::Again { above: self.above, opening: self.opening() }
     }
 
-    const fn opening(&self) -> Opening {
-        if self.tries.is_empty() { Opening::AsNew } else { Opening::Prepared }
+    const fn opening(&self) -> RetryMode {
+        if self.attempts.is_empty() { RetryMode::AsNew } else { RetryMode::Prepared }
     }
 
     /// Discards the attempts that provably had no effect (R2).
-    fn forget_what_never_was(&mut self) {
+    fn discard_void_attempts(&mut self) {
         let (rules, electorate) = (&self.rules, &self.electorate);
-        self.tries.retain(|past| {
-            past.is_past || !rules.never_was(electorate, &past.denied, &past.untouched)
+        self.attempts.retain(|attempt| {
+            attempt.is_from_old_config
+                || !rules.never_was(electorate, &attempt.denied, &attempt.untouched)
         });
     }
 
-    fn send_accept(&mut self, ballot: Ballot, cell: Cell<V>, purpose: Purpose) -> Step<V> {
+    fn send_accept(&mut self, ballot: Ballot, cell: RegisterValue<V>, purpose: Purpose) -> Step<V> {
         if purpose == Purpose::Apply {
-            self.tries.push(Try::new(ballot));
+            self.attempts.push(Attempt::new(ballot));
         }
         let (accepted, refused) = (BTreeSet::new(), BTreeSet::new());
         let sent = cell.clone();
@@ -458,7 +477,7 @@ where
     }
 
     fn send(&self, request: Request<V>) -> Step<V> {
-        Step::Send(Asked { electorate: self.electorate.number(), request })
+        Step::Send(AcceptorRequest { electorate: self.electorate.number(), request })
     }
 
     const fn renews(&self) -> bool {
@@ -470,7 +489,7 @@ where
     }
 
     /// Returns the client's outcome for a value that a majority holds.
-    fn told(&self, seen: Seen<V>) -> Outcome<V> {
+    fn may_return(&self, seen: ObservedValue<V>) -> Outcome<V> {
         match self.intent {
             Intent::Read | Intent::Renew => Outcome::Read(seen),
             Intent::Write(_) | Intent::Change(_) => Outcome::Mismatch(seen),
@@ -478,12 +497,12 @@ where
     }
 
     fn end(&mut self, outcome: Outcome<V>) -> Step<V> {
-        self.phase = Phase::Over;
+        self.phase = Phase::Finished;
         Step::Done(outcome)
     }
 
-    fn try_of(&mut self, ballot: Ballot) -> Option<&mut Try> {
-        self.tries.iter_mut().find(|past| past.ballot == ballot)
+    fn attempt_mut(&mut self, ballot: Ballot) -> Option<&mut Attempt> {
+        self.attempts.iter_mut().find(|attempt| attempt.ballot == ballot)
     }
 }
 

@@ -11,23 +11,23 @@ use std::collections::BTreeSet;
 use crate::causality::HybridTime;
 use crate::types::NodeId;
 
-use super::acceptor::{Ground, Memory};
+use super::acceptor::{PartitionVoteState, VoteMemory};
 use super::ballot::Ballot;
 use super::cell::Lineage;
-use super::electorate::{Electorate, ElectorateNumber};
-use super::trail::{Recall, Recollection};
+use super::history::{BallotLookup, HistoryCoverage};
+use super::voter_config::{VoterConfig, VoterConfigNumber};
 
 /// The maximum number of operations in a value's lineage.
-pub const LINEAGE_BOUND: usize = 8;
+pub const LINEAGE_LENGTH_MAX: usize = 8;
 /// The maximum number of entries in an acceptor's history.
-pub const TRAIL_BOUND: usize = 32;
+pub const HISTORY_LENGTH_MAX: usize = 32;
 /// The retention time of an acceptor's history, in milliseconds. It exceeds the lifetime of any
 /// request.
-pub const TRAIL_MILLIS: u64 = 60_000;
+pub const HISTORY_RETENTION_MILLIS: u64 = 60_000;
 
 /// An acceptor's ballots at the time when a request arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct AcceptorBallots {
     /// The highest promised ballot.
     pub promised: Ballot,
     /// The highest accepted ballot, or [`Ballot::NONE`].
@@ -36,7 +36,7 @@ pub struct Position {
 
 /// The evidence about a write's earlier attempts, once a majority has promised its next ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Traces {
+pub struct AttemptEvidence {
     /// The value with the highest ballot among the promises includes the write.
     pub in_highest: bool,
     /// A majority accepted a value that includes the write in a single round. The value may have
@@ -64,7 +64,7 @@ pub enum Verdict {
 
 /// The kind of an operation, which determines its retry rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum OperationKind {
     /// A read, which changes nothing.
     Read,
     /// An unconditional write.
@@ -78,13 +78,13 @@ pub enum Kind {
 pub trait Rules {
     /// Returns whether `ballot` may be promised. It must exceed every promised and accepted ballot
     /// (rule 3).
-    fn may_promise(&self, ballot: Ballot, position: Position) -> bool {
+    fn may_promise(&self, ballot: Ballot, position: AcceptorBallots) -> bool {
         ballot > position.promised && ballot > position.accepted
     }
 
     /// Returns whether `ballot` may be accepted. It must not break a promise or replace a later
     /// value, even if it comes from anti-entropy (rules 3 and 10).
-    fn may_accept(&self, ballot: Ballot, position: Position) -> bool {
+    fn may_accept(&self, ballot: Ballot, position: AcceptorBallots) -> bool {
         ballot >= position.promised && ballot >= position.accepted
     }
 
@@ -96,20 +96,20 @@ pub trait Rules {
 
     /// Returns whether `ballot` is at or below the fence or the purge watermark. This applies to
     /// every key, including keys without a record (rule 11 and R9).
-    fn is_fenced(&self, ballot: Ballot, ground: &Ground) -> bool {
-        ballot.time <= ground.fence.max(ground.purged)
+    fn is_fenced(&self, ballot: Ballot, partition_state: &PartitionVoteState) -> bool {
+        ballot.time <= partition_state.fence.max(partition_state.purged)
     }
 
     /// Returns whether the request is for the only voter configuration in which the acceptor votes
     /// (rule 12).
-    fn serves(&self, own: ElectorateNumber, asked: ElectorateNumber) -> bool {
-        own == asked
+    fn serves(&self, own: VoterConfigNumber, requested: VoterConfigNumber) -> bool {
+        own == requested
     }
 
     /// Returns whether the acceptor may vote. It must not vote if it may have lost Paxos state
     /// (rule 9).
-    fn votes(&self, memory: Memory) -> bool {
-        memory == Memory::Whole
+    fn votes(&self, memory: VoteMemory) -> bool {
+        memory == VoteMemory::Whole
     }
 
     /// Returns whether a non-voting node keeps replaced values in its history. It must not, because
@@ -133,15 +133,15 @@ pub trait Rules {
 
     /// Returns whether the acceptor may deny having accepted a ballot. Its history must cover the
     /// ballot and must not contain it (R3).
-    fn denies(&self, recollection: Recollection) -> bool {
-        let Recollection { present, past, dropped } = recollection;
+    fn denies(&self, recollection: BallotLookup) -> bool {
+        let BallotLookup { present, past, dropped } = recollection;
         !present && !past && !dropped
     }
 
     /// Returns whether the acceptor may claim to have reported every round in which it accepted a
     /// write. Its history must be complete (R3).
-    fn vouches(&self, recall: Recall) -> bool {
-        recall == Recall::Whole
+    fn vouches(&self, recall: HistoryCoverage) -> bool {
+        recall == HistoryCoverage::Whole
     }
 
     /// Returns whether an operation's absence from `lineage` proves that the value does not include
@@ -152,20 +152,20 @@ pub trait Rules {
 
     /// Returns the maximum number of operations in a value's lineage.
     fn lineage_bound(&self) -> usize {
-        LINEAGE_BOUND
+        LINEAGE_LENGTH_MAX
     }
 
     /// Returns the maximum length of an acceptor's history, and the time up to which entries
     /// expire, given the latest accepted ballot.
     fn trail_bounds(&self, latest: Ballot) -> (usize, HybridTime) {
-        let horizon = latest.time.millis().saturating_sub(TRAIL_MILLIS);
-        (TRAIL_BOUND, HybridTime::from_millis(horizon))
+        let horizon = latest.time.millis().saturating_sub(HISTORY_RETENTION_MILLIS);
+        (HISTORY_LENGTH_MAX, HybridTime::from_millis(horizon))
     }
 
     /// Returns whether `nodes` form a quorum for a prepare, an accept or a fast read (rules 5 and
     /// 12).
-    fn are_enough(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
-        electorate.is_majority(nodes)
+    fn are_enough(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+        config.is_majority(nodes)
     }
 
     /// Returns whether the value at ballot `one` takes precedence over the value at `other` as the
@@ -177,15 +177,15 @@ pub trait Rules {
     /// Returns whether a failed condition may be reported directly from the promises. A failed
     /// condition is a read, so a majority must hold the highest value. Otherwise, the value must be
     /// written back first (rule 6).
-    fn may_tell_mismatch(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
-        electorate.is_majority(same)
+    fn may_tell_mismatch(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        config.is_majority(holders)
     }
 
     /// Returns whether a write may retain the base value as its predecessor, as a versioned object
     /// does. A majority must hold the base value. Otherwise, the value must be written back first
     /// (R7).
-    fn may_keep(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
-        electorate.is_majority(same)
+    fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        config.is_majority(holders)
     }
 
     /// Returns whether an attempt provably had no effect, because no voter stored it or ever will
@@ -193,69 +193,69 @@ pub trait Rules {
     /// not store the single request sent to them.
     fn never_was(
         &self,
-        electorate: &Electorate,
+        config: &VoterConfig,
         denied: &BTreeSet<NodeId>,
         untouched: &BTreeSet<NodeId>,
     ) -> bool {
-        electorate.is_everybody(&denied.union(untouched).copied().collect())
+        config.is_everybody(&denied.union(untouched).copied().collect())
     }
 
     /// Returns whether an operation may be retried after its attempts were proven not to have taken
     /// effect. Reads and unconditional writes may. A write that depends on the current value is
     /// reported as not applied instead (R4).
-    fn may_try_again(&self, kind: Kind) -> bool {
-        kind != Kind::Change
+    fn may_try_again(&self, kind: OperationKind) -> bool {
+        kind != OperationKind::Change
     }
 
     /// Returns whether a round's value can never be chosen, given that `nodes` never accepted it
     /// and never will (R3).
-    fn rule_out(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
-        electorate.is_majority(nodes)
+    fn rule_out(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+        config.is_majority(nodes)
     }
 
     /// Returns whether a round's value was chosen, given that `nodes` accepted it at some point
     /// (R3).
-    fn was_chosen(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
-        electorate.is_majority(nodes)
+    fn was_chosen(&self, config: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
+        config.is_majority(nodes)
     }
 
     /// Returns whether a failed change may be reported as not applied without another round (R4).
     ///
     /// A minority may still hold the change, and a later round could build on it. That is
-    /// impossible if the nodes in `same`, which accepted ballot `stands`, are a majority, and
-    /// `stands` is later than `tried`, the change's last ballot. Otherwise, the base value must be
+    /// impossible if the nodes in `holders`, which accepted ballot `base_ballot`, are a majority, and
+    /// `base_ballot` is later than `last_attempt`, the change's last ballot. Otherwise, the base value must be
     /// written back first.
     fn is_buried(
         &self,
-        electorate: &Electorate,
-        same: &BTreeSet<NodeId>,
-        tried: Option<Ballot>,
-        stands: Option<Ballot>,
+        config: &VoterConfig,
+        holders: &BTreeSet<NodeId>,
+        last_attempt: Option<Ballot>,
+        base_ballot: Option<Ballot>,
     ) -> bool {
-        stands > tried && electorate.is_majority(same)
+        base_ballot > last_attempt && config.is_majority(holders)
     }
 
     /// Determines whether an earlier attempt took effect (R3).
-    fn judge(&self, traces: Traces) -> Verdict {
-        match traces {
+    fn judge(&self, evidence: AttemptEvidence) -> Verdict {
+        match evidence {
             // Check this case first. The current value may carry the version of an earlier attempt,
             // and the client must receive exactly that version.
-            Traces { in_highest: true, .. } => Verdict::Adopted,
-            Traces { chosen: true, .. } => Verdict::Applied,
-            Traces { denied: true, adopted: false, .. } => Verdict::NotApplied,
+            AttemptEvidence { in_highest: true, .. } => Verdict::Adopted,
+            AttemptEvidence { chosen: true, .. } => Verdict::Applied,
+            AttemptEvidence { denied: true, adopted: false, .. } => Verdict::NotApplied,
             _ => Verdict::Unclear,
         }
     }
 
     /// Returns whether the outcome is unknown. A write that was sent but not acknowledged is never
     /// reported as failed (rule 7).
-    fn is_uncertain(&self, tries: usize) -> bool {
-        tries > 0
+    fn is_uncertain(&self, attempts: usize) -> bool {
+        attempts > 0
     }
 }
 
 /// The production rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Binding;
+pub struct ProductionRules;
 
-impl Rules for Binding {}
+impl Rules for ProductionRules {}

@@ -15,7 +15,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker, deadline_in, probe};
+use crate::env::{NextStep, Step, Worker, deadline_in, probe};
 use crate::membership::Liveness;
 use crate::replication::{Level, Outcome, ReplicationError, TableId};
 use crate::types::{BucketId, NodeId};
@@ -199,12 +199,12 @@ impl Directory {
         let step: Step<(Self, BTreeSet<BucketName>)> = |(directory, left)| {
             async move {
                 *left = directory.finish_deletions(left).await;
-                Some(Next::after(END_EVERY))
+                Some(NextStep::after(END_EVERY))
             }
             .boxed()
         };
         let state = (self.clone(), BTreeSet::new());
-        Worker::new("bucket deletions", Next::after(END_EVERY), state, step)
+        Worker::new("bucket deletions", NextStep::after(END_EVERY), state, step)
     }
 
     /// Completes deletions that were interrupted, for example by a crash.

@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
 use crate::codec::murmur128;
-use crate::env::{Next, Step, Worker, blocking, probe};
+use crate::env::{NextStep, Step, Worker, blocking, probe};
 use crate::membership::Liveness;
 use crate::replication::{
     FullCopyRows, Outcome, PeerView, Purpose, ReplicationError, Resolution, RowKey, TableId,
     Undecided, Want,
 };
 use crate::ring::Partition;
-use crate::store::{Edition, StoreError};
+use crate::store::{FamilyVersion, StoreError};
 use crate::types::NodeId;
 
 use super::changes::{DirectoryReply, DirectoryRequest, ask};
@@ -96,7 +96,7 @@ pub(super) struct TableSum {
 }
 
 /// Summary of each table, with the edition from which it was computed.
-pub(super) type TableSums = Mutex<BTreeMap<TableId, (Edition, TableSum)>>;
+pub(super) type TableSums = Mutex<BTreeMap<TableId, (FamilyVersion, TableSum)>>;
 
 /// State of the exchange worker.
 #[derive(Default)]
@@ -170,8 +170,8 @@ impl Directory {
         Worker::new("full copy exchange", self.next_exchange(), state, step)
     }
 
-    fn next_exchange(&self) -> Next {
-        Next::after(if self.freshness.is_known() { EXCHANGE_EVERY } else { FIRST_EXCHANGE })
+    fn next_exchange(&self) -> NextStep {
+        NextStep::after(if self.freshness.is_known() { EXCHANGE_EVERY } else { FIRST_EXCHANGE })
     }
 
     async fn exchange_next(&self, progress: &mut Progress) {

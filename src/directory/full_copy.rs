@@ -100,7 +100,7 @@ impl Reach {
         match self {
             Self::Decided => members,
             Self::Everybody => 0,
-            Self::Owners(n) => consensus::may_miss(usize::from(n).min(members)),
+            Self::Owners(n) => consensus::tolerated_failures(usize::from(n).min(members)),
         }
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::causality::HybridTime;
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::replication::{Level, TableId};
 use crate::types::BucketId;
 
@@ -152,11 +152,11 @@ impl Directory {
                 if directory.decider().is_ok_and(|decider| decider == me) {
                     directory.settle_levels().await;
                 }
-                Some(Next::after(SETTLE_EVERY))
+                Some(NextStep::after(SETTLE_EVERY))
             }
             .boxed()
         };
-        Worker::new("levels", Next::after(SETTLE_EVERY), self.clone(), step)
+        Worker::new("levels", NextStep::after(SETTLE_EVERY), self.clone(), step)
     }
 
     async fn settle_levels(&self) {

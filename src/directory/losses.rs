@@ -19,7 +19,7 @@ use crate::codec::{Format, decode_format, encode_format};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::replication::ReplicationError;
 use crate::ring::{Layout, Partition};
-use crate::store::{Batch, Decided, Family};
+use crate::store::{Batch, Family, RowUpdate};
 use crate::types::BucketId;
 
 use super::records::BucketRecord;
@@ -163,7 +163,7 @@ impl Directory {
                     .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
                 batch.put(Family::Local, LOSSES_KEY, encoded);
             }
-            Ok::<_, ReplicationError>(Decided { batch, outcome: () })
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
         });
         updated.await?
     }

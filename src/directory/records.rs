@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::auth::Signatory;
+use crate::auth::SigningCredential;
 use crate::env::UnixMillis;
 use crate::replication::Level;
 use crate::types::BucketId;
@@ -280,7 +280,7 @@ pub struct Credential {
     pub created: UnixMillis,
 }
 
-impl Signatory for Credential {
+impl SigningCredential for Credential {
     fn access_key_id(&self) -> &str {
         &self.access_key_id
     }

@@ -40,8 +40,8 @@ pub trait Clock: Send + Sync + 'static {
     /// Returns the wall-clock time, for HLC timestamps and display.
     fn wall(&self) -> UnixMillis;
 
-    /// Sleeps until `moment`. Completes immediately if that time has passed.
-    fn sleep_until(&self, moment: Monotonic) -> BoxFuture<'static, ()>;
+    /// Sleeps until `deadline`. Completes immediately if that time has passed.
+    fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()>;
 
     /// Sleeps for `duration`.
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {

@@ -20,8 +20,8 @@ pub const LATENCY_BUCKETS: [f64; 16] = [
     clippy::expect_used,
     reason = "names and labels are literals, and tests register every metric"
 )]
-fn registered<C: Collector + Clone + 'static>(made: prometheus::Result<C>) -> C {
-    let collector = made.expect("metric name and labels must be valid");
+fn register<C: Collector + Clone + 'static>(result: prometheus::Result<C>) -> C {
+    let collector = result.expect("metric name and labels must be valid");
     prometheus::register(Box::new(collector.clone()))
         .expect("each metric must be registered only once");
     collector
@@ -30,38 +30,38 @@ fn registered<C: Collector + Clone + 'static>(made: prometheus::Result<C>) -> C 
 /// Registers a counter. Call it once per name, from a `LazyLock`.
 #[must_use]
 pub fn counter(name: &str, help: &str) -> IntCounter {
-    registered(IntCounter::new(name, help))
+    register(IntCounter::new(name, help))
 }
 
 /// Registers a counter with labels.
 #[must_use]
 pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    registered(IntCounterVec::new(Opts::new(name, help), labels))
+    register(IntCounterVec::new(Opts::new(name, help), labels))
 }
 
 /// Registers a floating-point counter of seconds, with labels.
 #[must_use]
 pub fn seconds(name: &str, help: &str, labels: &[&str]) -> CounterVec {
-    registered(CounterVec::new(Opts::new(name, help), labels))
+    register(CounterVec::new(Opts::new(name, help), labels))
 }
 
 /// Registers a gauge.
 #[must_use]
 pub fn gauge(name: &str, help: &str) -> IntGauge {
-    registered(IntGauge::new(name, help))
+    register(IntGauge::new(name, help))
 }
 
 /// Registers a gauge with labels.
 #[must_use]
 pub fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    registered(IntGaugeVec::new(Opts::new(name, help), labels))
+    register(IntGaugeVec::new(Opts::new(name, help), labels))
 }
 
 /// Registers a latency histogram in seconds, with labels.
 #[must_use]
 pub fn latencies(name: &str, help: &str, labels: &[&str]) -> HistogramVec {
     let options = HistogramOpts::new(name, help).buckets(LATENCY_BUCKETS.to_vec());
-    registered(HistogramVec::new(options, labels))
+    register(HistogramVec::new(options, labels))
 }
 
 /// Renders all registered metrics in the Prometheus text format.

@@ -7,7 +7,7 @@
 //! 3. Deadlines and durations use [`Monotonic`]. [`UnixMillis`] is used for HLC timestamps and for
 //!    display.
 
-mod bulk_threads;
+mod bulk_runtime;
 mod clock;
 mod cpu;
 mod entropy;
@@ -18,10 +18,10 @@ mod real;
 mod tasks;
 mod workers;
 
-pub use bulk_threads::BulkThreads;
+pub use bulk_runtime::BulkThreads;
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
 pub use entropy::Entropy;
 pub use real::{OsClock, OsEntropy, TokioTasks};
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
-pub use workers::{Doing, LastStep, Next, Step, Worker, WorkerState, Workers};
+pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};

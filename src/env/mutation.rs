@@ -161,11 +161,11 @@ mod planted {
 
     std::thread_local! {
         /// The active bug. It is thread-local because each simulation runs on one thread.
-        static PLANTED: Cell<Option<Mutation>> = Cell::new(named());
+        static PLANTED: Cell<Option<Mutation>> = Cell::new(from_environment());
     }
 
     /// Returns the bug named by `QUORATE_PLANT`, which lets any test run with a planted bug.
-    fn named() -> Option<Mutation> {
+    fn from_environment() -> Option<Mutation> {
         let name = std::env::var("QUORATE_PLANT").ok()?;
         Mutation::ALL.iter().copied().find(|mutation| mutation.name() == name)
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Whether any thread of this process has ever installed a listener.
-static LISTENED: AtomicBool = AtomicBool::new(false);
+static LISTENER_INSTALLED: AtomicBool = AtomicBool::new(false);
 
 std::thread_local! {
     static LISTENER: RefCell<Option<Rc<dyn Listener>>> = const { RefCell::new(None) };
@@ -26,7 +26,7 @@ pub trait Listener {
 
 /// Installs or removes the probe listener for this thread.
 pub fn listen(listener: Option<Rc<dyn Listener>>) {
-    LISTENED.store(true, Ordering::Relaxed);
+    LISTENER_INSTALLED.store(true, Ordering::Relaxed);
     let replaced = LISTENER.with(|slot| slot.replace(listener));
     drop(replaced);
 }
@@ -34,23 +34,23 @@ pub fn listen(listener: Option<Rc<dyn Listener>>) {
 /// Marks a point where the simulation may crash the node.
 #[inline]
 pub fn crash_point(name: &'static str) {
-    tell(|listener| listener.crash_point(name));
+    notify(|listener| listener.crash_point(name));
 }
 
 /// Marks an event that the simulation is expected to reach in some runs.
 #[inline]
 pub fn sometimes(name: &'static str) {
-    tell(|listener| listener.sometimes(name));
+    notify(|listener| listener.sometimes(name));
 }
 
 #[inline]
-fn tell(what: impl FnOnce(&dyn Listener)) {
-    if !LISTENED.load(Ordering::Relaxed) {
+fn notify(callback: impl FnOnce(&dyn Listener)) {
+    if !LISTENER_INSTALLED.load(Ordering::Relaxed) {
         return;
     }
     let listener = LISTENER.with(|slot| slot.borrow().clone());
     if let Some(listener) = listener {
-        what(&*listener);
+        callback(&*listener);
     }
 }
 
@@ -62,9 +62,9 @@ mod tests {
     use super::{Listener, crash_point, listen, sometimes};
 
     #[derive(Default)]
-    struct Heard(RefCell<Vec<&'static str>>);
+    struct RecordingListener(RefCell<Vec<&'static str>>);
 
-    impl Listener for Heard {
+    impl Listener for RecordingListener {
         fn crash_point(&self, name: &'static str) {
             self.0.borrow_mut().push(name);
         }
@@ -75,9 +75,9 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_is_heard_by_the_listener_of_its_thread_only() {
-        let heard = Rc::new(Heard::default());
-        listen(Some(heard.clone()));
+    fn listener_receives_only_probes_of_its_thread() {
+        let recorded = Rc::new(RecordingListener::default());
+        listen(Some(recorded.clone()));
 
         crash_point("here");
         #[expect(clippy::disallowed_methods, reason = "the test needs a second thread")]
@@ -86,6 +86,6 @@ mod tests {
         listen(None);
         sometimes("later");
 
-        assert_eq!(*heard.0.borrow(), ["here"]);
+        assert_eq!(*recorded.0.borrow(), ["here"]);
     }
 }

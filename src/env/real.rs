@@ -46,10 +46,10 @@ impl Clock for OsClock {
         UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 
-    fn sleep_until(&self, moment: Monotonic) -> BoxFuture<'static, ()> {
+    fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {
         // Cap the deadline at a century, which is effectively never but does not overflow in Tokio.
-        let far = Duration::from_secs(100 * 365 * 86_400);
-        let target = self.started + moment.0.min(far);
+        let horizon = Duration::from_secs(100 * 365 * 86_400);
+        let target = self.started + deadline.0.min(horizon);
         Box::pin(async move { tokio::time::sleep_until(target).await })
     }
 }

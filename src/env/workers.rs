@@ -41,14 +41,14 @@ static SECONDS: LazyLock<CounterVec> = LazyLock::new(|| {
 
 /// Schedule for a worker's next step, and the error of its last step.
 #[derive(Clone, Debug, Default)]
-pub struct Next {
+pub struct NextStep {
     pause: Option<Duration>,
-    call: Option<Arc<Notify>>,
-    gather: Duration,
+    notify: Option<Arc<Notify>>,
+    debounce: Duration,
     error: Option<String>,
 }
 
-impl Next {
+impl NextStep {
     /// Schedules the step immediately.
     #[must_use]
     pub fn now() -> Self {
@@ -64,7 +64,7 @@ impl Next {
     /// Schedules the step for when `by` is notified.
     #[must_use]
     pub fn called(by: &Arc<Notify>) -> Self {
-        Self { call: Some(Arc::clone(by)), ..Self::default() }
+        Self { notify: Some(Arc::clone(by)), ..Self::default() }
     }
 
     /// Runs the step after `pause` at the latest, even without a notification.
@@ -75,8 +75,8 @@ impl Next {
 
     /// Adds a debounce delay, so that one step handles several notifications.
     #[must_use]
-    pub fn gathering(self, gather: Duration) -> Self {
-        Self { gather, ..self }
+    pub fn gathering(self, debounce: Duration) -> Self {
+        Self { debounce, ..self }
     }
 
     /// Records the error in `result`, if any. The step is responsible for logging it.
@@ -85,7 +85,7 @@ impl Next {
         Self { error: result.as_ref().err().map(ToString::to_string), ..self }
     }
 
-    async fn come(&self, clock: &dyn Clock) {
+    async fn wait(&self, clock: &dyn Clock) {
         let pause = async {
             match self.pause {
                 Some(pause) if pause.is_zero() => {}
@@ -93,24 +93,24 @@ impl Next {
                 None => pending().await,
             }
         };
-        match &self.call {
-            Some(call) => {
-                select(pin!(call.notified()), pin!(pause)).await;
+        match &self.notify {
+            Some(notify) => {
+                select(pin!(notify.notified()), pin!(pause)).await;
             }
             None => pause.await,
         }
-        if !self.gather.is_zero() {
-            clock.sleep(self.gather).await;
+        if !self.debounce.is_zero() {
+            clock.sleep(self.debounce).await;
         }
     }
 }
 
 /// Function that runs one step on the worker's state. It returns `None` to stop the worker, for
 /// example when the component that it serves has been dropped.
-pub type Step<S> = for<'a> fn(&'a mut S) -> BoxFuture<'a, Option<Next>>;
+pub type Step<S> = for<'a> fn(&'a mut S) -> BoxFuture<'a, Option<NextStep>>;
 
 trait Steps: Send {
-    fn step(&mut self) -> BoxFuture<'_, Option<Next>>;
+    fn step(&mut self) -> BoxFuture<'_, Option<NextStep>>;
 }
 
 struct Stateful<S> {
@@ -119,7 +119,7 @@ struct Stateful<S> {
 }
 
 impl<S: Send> Steps for Stateful<S> {
-    fn step(&mut self) -> BoxFuture<'_, Option<Next>> {
+    fn step(&mut self) -> BoxFuture<'_, Option<NextStep>> {
         (self.step)(&mut self.state)
     }
 }
@@ -127,15 +127,15 @@ impl<S: Send> Steps for Stateful<S> {
 /// A background job that runs in steps.
 pub struct Worker {
     name: &'static str,
-    first: Next,
+    first: NextStep,
     steps: Box<dyn Steps>,
-    count: Count,
+    count: ProgressCounter,
 }
 
 /// The name and reader of a worker's progress counter.
 #[derive(Clone, Copy)]
-struct Count {
-    what: &'static str,
+struct ProgressCounter {
+    unit: &'static str,
     read: fn() -> u64,
 }
 
@@ -145,25 +145,25 @@ impl Worker {
     #[must_use]
     pub fn new<S: Send + 'static>(
         name: &'static str,
-        first: Next,
+        first: NextStep,
         state: S,
         step: Step<S>,
     ) -> Self {
-        let count = Count { what: "", read: || 0 };
+        let count = ProgressCounter { unit: "", read: || 0 };
         Self { name, first, steps: Box::new(Stateful { state, step }), count }
     }
 
-    /// Attaches a progress counter. `what` names its unit, and `read` returns its value from a
+    /// Attaches a progress counter. `unit` names its unit, and `read` returns its value from a
     /// metric.
     #[must_use]
-    pub fn counting(self, what: &'static str, read: fn() -> u64) -> Self {
-        Self { count: Count { what, read }, ..self }
+    pub fn counting(self, unit: &'static str, read: fn() -> u64) -> Self {
+        Self { count: ProgressCounter { unit, read }, ..self }
     }
 }
 
 /// Current activity of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doing {
+pub enum WorkerPhase {
     /// The worker is running a step that started at this time.
     Working(Monotonic),
     /// The worker is waiting for a timer or a notification.
@@ -195,7 +195,7 @@ pub struct WorkerState {
     /// The worker's name, which is also its metric label.
     pub name: &'static str,
     /// The current activity.
-    pub doing: Doing,
+    pub doing: WorkerPhase,
     /// Number of completed steps, including failed ones.
     pub steps: u64,
     /// Number of failed steps.
@@ -230,12 +230,12 @@ impl Workers {
             let name = worker.name;
             let state = Arc::new(Mutex::new(WorkerState {
                 name,
-                doing: Doing::Waiting { until: None, is_callable: false },
+                doing: WorkerPhase::Waiting { until: None, is_callable: false },
                 steps: 0,
                 errors: 0,
                 last: None,
                 error: None,
-                counts: worker.count.what,
+                counts: worker.count.unit,
                 total: (worker.count.read)(),
             }));
             let run = run(worker, Arc::clone(&self.clock), Arc::clone(&state));
@@ -256,26 +256,26 @@ async fn run(mut worker: Worker, clock: Arc<dyn Clock>, state: Arc<Mutex<WorkerS
     let mut next = worker.first;
     loop {
         let until = next.pause.map(|pause| clock.monotonic() + pause);
-        state.lock().doing = Doing::Waiting { until, is_callable: next.call.is_some() };
-        next.come(&*clock).await;
-        let begun = clock.monotonic();
-        state.lock().doing = Doing::Working(begun);
+        state.lock().doing = WorkerPhase::Waiting { until, is_callable: next.notify.is_some() };
+        next.wait(&*clock).await;
+        let started = clock.monotonic();
+        state.lock().doing = WorkerPhase::Working(started);
         let Some(after) = worker.steps.step().await else { break };
-        let took = clock.monotonic().since(begun);
-        state.lock().note((begun, took), (worker.count.read)(), &after);
+        let elapsed = clock.monotonic().since(started);
+        state.lock().record_step((started, elapsed), (worker.count.read)(), &after);
         next = after;
     }
-    state.lock().doing = Doing::Ended;
+    state.lock().doing = WorkerPhase::Ended;
 }
 
 impl WorkerState {
-    fn note(&mut self, (begun, took): (Monotonic, Duration), total: u64, next: &Next) {
-        let broke_off = u64::from(next.error.is_some());
+    fn record_step(&mut self, (begun, took): (Monotonic, Duration), total: u64, next: &NextStep) {
+        let failed = u64::from(next.error.is_some());
         STEPS.with_label_values(&[self.name]).inc();
-        ERRORS.with_label_values(&[self.name]).inc_by(broke_off);
+        ERRORS.with_label_values(&[self.name]).inc_by(failed);
         SECONDS.with_label_values(&[self.name]).inc_by(took.as_secs_f64());
         self.steps += 1;
-        self.errors += broke_off;
+        self.errors += failed;
         self.error.clone_from(&next.error);
         let before = std::mem::replace(&mut self.total, total);
         self.last = Some(LastStep { begun, took, done: total.saturating_sub(before) });
@@ -292,12 +292,12 @@ mod tests {
     use futures_util::future::BoxFuture;
     use tokio::sync::Notify;
 
-    use super::{Doing, Next, Worker, Workers};
+    use super::{NextStep, Worker, WorkerPhase, Workers};
     use crate::env::{Clock, OsClock, TokioTasks};
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    struct Owner {
+    struct Component {
         steps: AtomicU64,
         wake: Arc<Notify>,
     }
@@ -307,70 +307,74 @@ mod tests {
         (Workers::new(clock.clone(), Arc::new(TokioTasks::current())), clock)
     }
 
-    fn worker(owner: &Arc<Owner>, first: Next, step: super::Step<Weak<Owner>>) -> Worker {
-        Worker::new("test", first, Arc::downgrade(owner), step)
+    fn worker(
+        component: &Arc<Component>,
+        first: NextStep,
+        step: super::Step<Weak<Component>>,
+    ) -> Worker {
+        Worker::new("test", first, Arc::downgrade(component), step)
     }
 
-    fn owner() -> Arc<Owner> {
-        Arc::new(Owner { steps: AtomicU64::new(0), wake: Arc::default() })
+    fn component() -> Arc<Component> {
+        Arc::new(Component { steps: AtomicU64::new(0), wake: Arc::default() })
     }
 
-    async fn step_once(owner: &Weak<Owner>) -> Option<Arc<Owner>> {
-        let owner = owner.upgrade()?;
-        owner.steps.fetch_add(1, Ordering::Relaxed);
-        Some(owner)
+    async fn step_once(component: &Weak<Component>) -> Option<Arc<Component>> {
+        let component = component.upgrade()?;
+        component.steps.fetch_add(1, Ordering::Relaxed);
+        Some(component)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steps_come_after_their_pauses_until_the_owner_is_gone() {
-        let ((workers, clock), owner) = (workers(), owner());
-        let steps = |owner: &Owner| owner.steps.load(Ordering::Relaxed);
-        workers.start([worker(&owner, Next::after(SECOND), |owner| {
-            async move { step_once(owner).await.map(|_| Next::after(10 * SECOND)) }.boxed()
+    async fn steps_run_on_schedule_until_component_is_dropped() {
+        let ((workers, clock), component) = (workers(), component());
+        let steps = |component: &Component| component.steps.load(Ordering::Relaxed);
+        workers.start([worker(&component, NextStep::after(SECOND), |component| {
+            async move { step_once(component).await.map(|_| NextStep::after(10 * SECOND)) }.boxed()
         })]);
 
         clock.sleep(SECOND / 2).await;
-        assert_eq!(steps(&owner), 0);
+        assert_eq!(steps(&component), 0);
         clock.sleep(15 * SECOND).await;
-        assert_eq!(steps(&owner), 2);
-        assert!(matches!(workers.states()[0].doing, Doing::Waiting { until: Some(_), .. }));
+        assert_eq!(steps(&component), 2);
+        assert!(matches!(workers.states()[0].doing, WorkerPhase::Waiting { until: Some(_), .. }));
 
-        drop(owner);
+        drop(component);
         clock.sleep(10 * SECOND).await;
         let state = &workers.states()[0];
-        assert_eq!((state.steps, state.doing), (2, Doing::Ended));
+        assert_eq!((state.steps, state.doing), (2, WorkerPhase::Ended));
     }
 
     /// A step that notifies its own worker during its first run.
-    fn step_called(owner: &mut Weak<Owner>) -> BoxFuture<'_, Option<Next>> {
+    fn self_notifying_step(component: &mut Weak<Component>) -> BoxFuture<'_, Option<NextStep>> {
         let step = async move {
-            let owner = step_once(owner).await?;
-            if owner.steps.load(Ordering::Relaxed) == 1 {
-                owner.wake.notify_one();
+            let component = step_once(component).await?;
+            if component.steps.load(Ordering::Relaxed) == 1 {
+                component.wake.notify_one();
             }
-            Some(Next::called(&owner.wake).within(60 * SECOND).gathering(SECOND))
+            Some(NextStep::called(&component.wake).within(60 * SECOND).gathering(SECOND))
         };
         step.boxed()
     }
 
     /// A step that fails on its first run.
-    fn step_broken(owner: &mut Weak<Owner>) -> BoxFuture<'_, Option<Next>> {
+    fn failing_step(component: &mut Weak<Component>) -> BoxFuture<'_, Option<NextStep>> {
         let step = async move {
-            let is_first = step_once(owner).await?.steps.load(Ordering::Relaxed) == 1;
+            let is_first = step_once(component).await?.steps.load(Ordering::Relaxed) == 1;
             let result = if is_first { Err("the disk is full") } else { Ok(()) };
-            Some(Next::after(SECOND).telling(&result))
+            Some(NextStep::after(SECOND).telling(&result))
         };
         step.boxed()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_brings_a_step_sooner_and_is_not_lost_while_one_is_done() {
-        let ((workers, clock), owner) = (workers(), owner());
-        workers.start([worker(&owner, Next::after(Duration::ZERO), step_called)]);
+    async fn notification_triggers_step_and_is_not_lost() {
+        let ((workers, clock), component) = (workers(), component());
+        workers.start([worker(&component, NextStep::after(Duration::ZERO), self_notifying_step)]);
 
         clock.sleep(SECOND * 3 / 2).await;
         assert_eq!(workers.states()[0].steps, 2);
-        owner.wake.notify_one();
+        component.wake.notify_one();
         clock.sleep(SECOND * 3 / 2).await;
         assert_eq!(workers.states()[0].steps, 3);
         clock.sleep(61 * SECOND).await;
@@ -378,16 +382,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_step_that_broke_off_is_told_until_the_next_does_not() {
-        let ((workers, clock), owner) = (workers(), owner());
-        workers.start([worker(&owner, Next::after(SECOND), step_broken)]);
+    async fn error_is_reported_until_next_success() {
+        let ((workers, clock), component) = (workers(), component());
+        workers.start([worker(&component, NextStep::after(SECOND), failing_step)]);
 
         clock.sleep(SECOND * 3 / 2).await;
         let broken = workers.states().remove(0);
         clock.sleep(SECOND).await;
-        let well = workers.states().remove(0);
+        let recovered = workers.states().remove(0);
 
         assert_eq!((broken.errors, broken.error.as_deref()), (1, Some("the disk is full")));
-        assert_eq!((well.errors, well.error), (1, None));
+        assert_eq!((recovered.errors, recovered.error), (1, None));
     }
 }

@@ -20,22 +20,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::env::{Tasks, timeout_at};
 
-use super::answers::{Answers, serve_stream};
-use super::health::is_check;
+use super::bulk::{BulkState, declared_body_length};
+use super::drain::BodyDrain;
+use super::health::is_health_check;
 use super::limits::Limits;
-use super::linger::{Lent, linger};
+use super::linger::{RecoverableSocket, linger};
 use super::listener::Environment;
-use super::remainder::Remainder;
-use super::requests::{Requests, Room};
+use super::request_limiter::{RequestLimiter, SlotClass};
+use super::responses::{ResponseTracker, serve_stream};
 use super::stall::StallGuard;
 use super::tls::Tls;
-use super::weight::{Weight, announced_bytes};
 
 /// Executor that runs the internal tasks of HTTP/2 on the injected [`Tasks`].
 #[derive(Clone)]
 struct TasksExecutor {
     tasks: Arc<dyn Tasks>,
-    weight: Weight,
+    bulk_state: BulkState,
 }
 
 impl<F> Executor<F> for TasksExecutor
@@ -43,7 +43,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, future: F) {
-        self.weight.clone().run(&self.tasks, "http stream", Box::pin(serve_stream(future)));
+        self.bulk_state.clone().run(&self.tasks, "http stream", Box::pin(serve_stream(future)));
     }
 }
 
@@ -67,20 +67,20 @@ impl Caller {
 }
 
 /// The way in which a connection ended.
-enum End {
+enum ConnectionEnd {
     /// The connection ended normally, after the last response was sent in full.
-    Answered,
+    Graceful,
     /// The connection failed or timed out.
-    Broken,
+    Aborted,
 }
 
 /// The listener state that one connection needs.
 pub(super) struct Connection {
     pub(super) environment: Environment,
     pub(super) limits: Limits,
-    pub(super) requests: Requests,
+    pub(super) requests: RequestLimiter,
     pub(super) stopping: CancellationToken,
-    pub(super) weight: Weight,
+    pub(super) bulk_state: BulkState,
 }
 
 impl Connection {
@@ -94,27 +94,27 @@ impl Connection {
         // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`.
         let address = stream.peer_addr().ok().map(|it| (it.ip().to_canonical(), it.port()).into());
         let caller = Caller { address, encrypted: tls.is_some() };
-        let (stream, back) = Lent::new(stream);
+        let (stream, returned_socket) = RecoverableSocket::new(stream);
         let guarded = StallGuard::new(stream, Arc::clone(&clock), self.limits.write_stall_max);
         let stopping = self.stopping.clone();
         let ended = match tls {
-            None => self.speak(guarded, caller, service).await,
+            None => self.serve_http(guarded, caller, service).await,
             Some(tls) => {
                 let deadline = clock.monotonic() + self.limits.header_timeout;
                 match timeout_at(&*clock, deadline, tls.acceptor().accept(guarded)).await {
-                    Some(Ok(encrypted)) => self.speak(encrypted, caller, service).await,
+                    Some(Ok(encrypted)) => self.serve_http(encrypted, caller, service).await,
                     Some(Err(error)) => {
                         tracing::debug!(%error, "TLS handshake failed");
-                        End::Broken
+                        ConnectionEnd::Aborted
                     }
                     None => {
                         tracing::debug!("TLS handshake timed out");
-                        End::Broken
+                        ConnectionEnd::Aborted
                     }
                 }
             }
         };
-        if let (End::Answered, Ok(stream)) = (ended, back.await) {
+        if let (ConnectionEnd::Graceful, Ok(stream)) = (ended, returned_socket.await) {
             tokio::select! {
                 biased;
                 () = stopping.cancelled() => (),
@@ -123,7 +123,7 @@ impl Connection {
         }
     }
 
-    async fn speak<T, S, F>(self, stream: T, caller: Caller, service: S) -> End
+    async fn serve_http<T, S, F>(self, stream: T, caller: Caller, service: S) -> ConnectionEnd
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -132,18 +132,20 @@ impl Connection {
         let (seen, first_request) = watch::channel(false);
         let header_bytes_max = self.limits.header_bytes_max;
         let requests = self.requests.clone();
-        let answers = Answers::new(Arc::clone(&self.environment.clock), self.weight.clone());
-        let weight = self.weight.clone();
-        let begun = answers.clone();
+        let responses =
+            ResponseTracker::new(Arc::clone(&self.environment.clock), self.bulk_state.clone());
+        let bulk_state = self.bulk_state.clone();
+        let tracker = responses.clone();
         let clock = Arc::clone(&self.environment.clock);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(caller);
             seen.send_replace(true);
-            let refusal = refusal(&request, header_bytes_max);
-            let room = if is_check(&request) { Room::Small } else { Room::Any };
-            let upload = weight.add(announced_bytes(&request));
-            let (request, remainder) = Remainder::of(request);
-            let (service, requests, begun) = (service.clone(), requests.clone(), begun.clone());
+            let rejection = validate_headers(&request, header_bytes_max);
+            let slot_class =
+                if is_health_check(&request) { SlotClass::Small } else { SlotClass::General };
+            let upload = bulk_state.add(declared_body_length(&request));
+            let (request, drain) = BodyDrain::wrap(request);
+            let (service, requests, tracker) = (service.clone(), requests.clone(), tracker.clone());
             let clock = Arc::clone(&clock);
             async move {
                 if upload.is_some() {
@@ -151,27 +153,27 @@ impl Connection {
                     // body.
                     tokio::task::yield_now().await;
                 }
-                let (mut answer, slot) = match refusal {
+                let (mut response, slot) = match rejection {
                     Some((status, reason)) => {
                         drop(request);
-                        (refused(status, reason), None)
+                        (error_response(status, reason), None)
                     }
-                    None => requests.admit(service(request), room).await,
+                    None => requests.admit(service(request), slot_class).await,
                 };
-                remainder.settle(&mut answer, &*clock).await;
-                Ok::<_, Infallible>(begun.begin(answer, slot).await)
+                drain.finish(&mut response, &*clock).await;
+                Ok::<_, Infallible>(tracker.track(response, slot).await)
             }
         });
         let builder = self.builder();
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
-        let mut late = pin!(self.late(first_request));
+        let mut timeout = pin!(self.first_request_timeout(first_request));
         let served = tokio::select! {
             biased;
             served = connection.as_mut() => served,
-            () = late.as_mut() => return End::Broken,
-            () = answers.stalled(self.limits.write_stall_max) => {
+            () = timeout.as_mut() => return ConnectionEnd::Aborted,
+            () = responses.stalled(self.limits.write_stall_max) => {
                 tracing::debug!("closed connection because the client stopped reading the response");
-                return End::Broken;
+                return ConnectionEnd::Aborted;
             }
             () = self.stopping.cancelled() => {
                 connection.as_mut().graceful_shutdown();
@@ -179,11 +181,11 @@ impl Connection {
             }
         };
         match served {
-            Ok(()) => End::Answered,
+            Ok(()) => ConnectionEnd::Graceful,
             Err(error) => {
                 // Disconnects and protocol errors are routine, so they are logged at debug level.
                 tracing::debug!(%error, "connection ended with an error");
-                End::Broken
+                ConnectionEnd::Aborted
             }
         }
     }
@@ -191,12 +193,12 @@ impl Connection {
     /// Resolves if the first request does not arrive within the header timeout. Hyper starts its
     /// own timer only after it has detected the HTTP version, and a client may never send enough
     /// bytes for that.
-    async fn late(&self, mut first_request: watch::Receiver<bool>) {
+    async fn first_request_timeout(&self, mut first_request: watch::Receiver<bool>) {
         let clock = &*self.environment.clock;
         let deadline = clock.monotonic() + self.limits.header_timeout;
-        let came =
+        let arrived =
             timeout_at(clock, deadline, first_request.wait_for(|seen| *seen)).await.is_some();
-        if came {
+        if arrived {
             std::future::pending::<()>().await;
         }
         tracing::debug!("timed out waiting for the first request");
@@ -204,8 +206,8 @@ impl Connection {
 
     fn builder(&self) -> Builder<TasksExecutor> {
         let limits = &self.limits;
-        let (tasks, weight) = (Arc::clone(&self.environment.tasks), self.weight.clone());
-        let mut builder = Builder::new(TasksExecutor { tasks, weight });
+        let (tasks, bulk_state) = (Arc::clone(&self.environment.tasks), self.bulk_state.clone());
+        let mut builder = Builder::new(TasksExecutor { tasks, bulk_state });
         builder
             .http1()
             .timer(TokioTimer::new())
@@ -227,7 +229,7 @@ impl Connection {
 }
 
 /// Returns the status and reason with which to reject a request whose headers are invalid.
-fn refusal(
+fn validate_headers(
     request: &Request<Incoming>,
     header_bytes_max: usize,
 ) -> Option<(StatusCode, &'static str)> {
@@ -250,7 +252,7 @@ fn header_bytes(target: &http::Uri, headers: &HeaderMap) -> usize {
     target + fields.sum::<usize>()
 }
 
-fn refused(status: StatusCode, reason: &'static str) -> Response<Body> {
+fn error_response(status: StatusCode, reason: &'static str) -> Response<Body> {
     let mut response = Response::new(Body::from(reason));
     *response.status_mut() = status;
     response

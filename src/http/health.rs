@@ -35,7 +35,7 @@ impl HealthCheck {
 }
 
 /// Returns whether `request` is a health check without an `Authorization` header.
-pub(super) fn is_check<B>(request: &http::Request<B>) -> bool {
+pub(super) fn is_health_check<B>(request: &http::Request<B>) -> bool {
     !request.headers().contains_key(header::AUTHORIZATION)
         && HealthCheck::of(request.method(), request.uri().path()).is_some()
 }

@@ -19,16 +19,16 @@ use crate::env::{Clock, timeout_at};
 const LINGER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A socket wrapper that returns the open socket through a channel when it is dropped.
-pub(super) struct Lent {
+pub(super) struct RecoverableSocket {
     stream: Option<TcpStream>,
-    home: Option<oneshot::Sender<TcpStream>>,
+    return_to: Option<oneshot::Sender<TcpStream>>,
 }
 
-impl Lent {
+impl RecoverableSocket {
     /// Wraps `stream`, and also returns the receiver that gets the socket back.
     pub(super) fn new(stream: TcpStream) -> (Self, oneshot::Receiver<TcpStream>) {
-        let (home, back) = oneshot::channel();
-        (Self { stream: Some(stream), home: Some(home) }, back)
+        let (return_to, receiver) = oneshot::channel();
+        (Self { stream: Some(stream), return_to: Some(return_to) }, receiver)
     }
 
     fn with<T>(
@@ -42,16 +42,16 @@ impl Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for RecoverableSocket {
     fn drop(&mut self) {
-        if let (Some(stream), Some(home)) = (self.stream.take(), self.home.take()) {
+        if let (Some(stream), Some(return_to)) = (self.stream.take(), self.return_to.take()) {
             // If the receiver is gone, the socket is closed here.
-            drop(home.send(stream));
+            drop(return_to.send(stream));
         }
     }
 }
 
-impl AsyncRead for Lent {
+impl AsyncRead for RecoverableSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -61,7 +61,7 @@ impl AsyncRead for Lent {
     }
 }
 
-impl AsyncWrite for Lent {
+impl AsyncWrite for RecoverableSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,8 +95,8 @@ impl AsyncWrite for Lent {
 /// passed.
 pub(super) async fn linger(mut stream: TcpStream, clock: &dyn Clock) {
     let reading = async {
-        let mut piece = vec![0; 16 << 10];
-        while !matches!(stream.read(&mut piece).await, Ok(0) | Err(_)) {}
+        let mut buffer = vec![0; 16 << 10];
+        while !matches!(stream.read(&mut buffer).await, Ok(0) | Err(_)) {}
     };
     let deadline = clock.monotonic() + LINGER_TIME_MAX;
     // The socket is closed whether or not the timeout expired.

@@ -17,25 +17,25 @@ use tower::ServiceExt;
 
 use crate::env::{Clock, TaskHandle, Tasks, metrics, timeout_at};
 
+use super::bulk::BulkState;
 use super::connection::Connection;
 use super::limits::Limits;
-use super::requests::Requests;
+use super::request_limiter::RequestLimiter;
 use super::tls::Tls;
-use super::weight::Weight;
 
 /// Limit on the unsent data that the kernel buffers for a socket (`TCP_NOTSENT_LOWAT`, see tcp(7)).
 /// Without it, the kernel would buffer several MiB for each slow client, and that memory counts
 /// towards the node's memory limit.
-const UNSENT_BYTES: u32 = 128 << 10;
+const KERNEL_UNSENT_BYTES_MAX: u32 = 128 << 10;
 
-static OPEN: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+static OPEN_CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_http_connections",
         "Number of open HTTP connections. The label listener identifies the port.",
         &["listener"],
     )
 });
-static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+static REFUSED_CONNECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_http_connections_refused_total",
         "Number of HTTP connections refused because the connection limit was reached. The label \
@@ -45,7 +45,8 @@ static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
 });
 
 /// The response sent to a connection that exceeds the connection limit.
-const TOO_MANY: &[u8] = b"HTTP/1.1 503 Slow Down\r\nconnection: close\r\nretry-after: 1\r\n\
+const TOO_MANY_CONNECTIONS: &[u8] =
+    b"HTTP/1.1 503 Slow Down\r\nconnection: close\r\nretry-after: 1\r\n\
     content-length: 0\r\n\r\n";
 
 /// An error from binding a listener.
@@ -117,12 +118,12 @@ impl Listener {
         limits: Limits,
         tls: Option<Tls>,
     ) -> Result<Self, ListenError> {
-        let refused = |source: io::Error| match source.kind() {
+        let bind_error = |source: io::Error| match source.kind() {
             io::ErrorKind::AddrInUse => ListenError::InUse { listener: name, address },
             _ => ListenError::Refused { listener: name, address, source },
         };
-        let socket = listen(address).map_err(refused)?;
-        let address = socket.local_addr().map_err(refused)?;
+        let socket = listen(address).map_err(bind_error)?;
+        let address = socket.local_addr().map_err(bind_error)?;
         Ok(Self { name, socket, address, limits, tls })
     }
 
@@ -134,17 +135,17 @@ impl Listener {
     {
         let (address, name) = (self.address, self.name);
         let slots = Arc::new(Semaphore::new(self.limits.connections_max));
-        let (stopping, cut) = (CancellationToken::new(), CancellationToken::new());
-        let accepting = Accepting {
-            requests: Requests::new(name, self.limits.requests_max),
+        let (stopping, abort) = (CancellationToken::new(), CancellationToken::new());
+        let accept_loop = AcceptLoop {
+            requests: RequestLimiter::new(name, self.limits.requests_max),
             listener: self,
             environment: environment.clone(),
             slots: Arc::clone(&slots),
             stopping: stopping.clone(),
-            cut: cut.clone(),
+            abort: abort.clone(),
         };
-        let connections_max = accepting.listener.limits.connections_max;
-        let accept = environment.tasks.spawn("http accept", Box::pin(accepting.run(service)));
+        let connections_max = accept_loop.listener.limits.connections_max;
+        let accept = environment.tasks.spawn("http accept", Box::pin(accept_loop.run(service)));
         tracing::info!(listener = name, %address, "listening");
         Server {
             name,
@@ -153,7 +154,7 @@ impl Listener {
             slots,
             connections_max,
             stopping,
-            cut,
+            abort,
             _accept: accept,
         }
     }
@@ -167,7 +168,7 @@ pub struct Server {
     slots: Arc<Semaphore>,
     connections_max: usize,
     stopping: CancellationToken,
-    cut: CancellationToken,
+    abort: CancellationToken,
     _accept: TaskHandle,
 }
 
@@ -199,20 +200,20 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stopping.cancel();
-        self.cut.cancel();
+        self.abort.cancel();
     }
 }
 
-struct Accepting {
+struct AcceptLoop {
     listener: Listener,
     environment: Environment,
     slots: Arc<Semaphore>,
-    requests: Requests,
+    requests: RequestLimiter,
     stopping: CancellationToken,
-    cut: CancellationToken,
+    abort: CancellationToken,
 }
 
-impl Accepting {
+impl AcceptLoop {
     async fn run<S, F>(self, service: S)
     where
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -245,40 +246,40 @@ impl Accepting {
         let slot = Arc::clone(&self.slots).try_acquire_owned();
         let shared = Arc::clone(&self.environment.connections).try_acquire_owned();
         let (Ok(slot), Ok(shared)) = (slot, shared) else {
-            REFUSED.with_label_values(&[name]).inc();
+            REFUSED_CONNECTIONS.with_label_values(&[name]).inc();
             if self.listener.tls.is_none() {
                 // This response is best effort. If the write would block, the socket is just
                 // closed.
-                drop(stream.try_write(TOO_MANY));
+                drop(stream.try_write(TOO_MANY_CONNECTIONS));
             }
             return;
         };
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(listener = name, %error, "failed to set TCP_NODELAY");
         }
-        if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES) {
+        if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX) {
             tracing::debug!(listener = name, %error, "failed to set TCP_NOTSENT_LOWAT");
         }
-        let weight = Weight::default();
+        let bulk_state = BulkState::default();
         let connection = Connection {
             environment: self.environment.clone(),
             limits: self.listener.limits,
             requests: self.requests.clone(),
             stopping: self.stopping.clone(),
-            weight: weight.clone(),
+            bulk_state: bulk_state.clone(),
         };
-        let (tls, cut) = (self.listener.tls.clone(), self.cut.clone());
+        let (tls, abort) = (self.listener.tls.clone(), self.abort.clone());
         let task = async move {
-            OPEN.with_label_values(&[name]).inc();
+            OPEN_CONNECTIONS.with_label_values(&[name]).inc();
             tokio::select! {
                 biased;
-                () = cut.cancelled() => {}
+                () = abort.cancelled() => {}
                 () = connection.serve(stream, tls, service) => {}
             }
-            OPEN.with_label_values(&[name]).dec();
+            OPEN_CONNECTIONS.with_label_values(&[name]).dec();
             drop((slot, shared));
         };
-        weight.run(&self.environment.tasks, "http connection", Box::pin(task));
+        bulk_state.run(&self.environment.tasks, "http connection", Box::pin(task));
     }
 }
 

@@ -23,18 +23,18 @@
 //!   first or sends `Connection: close` (`remainder`).
 
 pub(crate) mod admission;
-mod answers;
+mod bulk;
 mod connection;
+mod drain;
 mod health;
 mod limits;
 mod linger;
 mod listener;
 mod proxies;
-mod remainder;
-mod requests;
+mod request_limiter;
+mod responses;
 mod stall;
 mod tls;
-mod weight;
 
 #[cfg(test)]
 mod tests;

@@ -10,8 +10,8 @@ use crate::types::Network;
 
 use super::connection::Caller;
 
-const FOR: &str = "x-forwarded-for";
-const PROTO: &str = "x-forwarded-proto";
+const FORWARDED_FOR: &str = "x-forwarded-for";
+const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// The networks of the trusted proxies. `X-Forwarded-*` headers from any other peer are ignored,
 /// because a client can forge them.
@@ -47,22 +47,22 @@ impl Proxies {
     /// client address is unknown.
     fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
         let mut seen = caller.address;
-        let mut passed_on = false;
-        let lines = headers.get_all(FOR).iter().rev();
+        let mut forwarded = false;
+        let lines = headers.get_all(FORWARDED_FOR).iter().rev();
         let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
-        while seen.is_some_and(|address| self.has(address.ip())) {
+        while seen.is_some_and(|address| self.is_trusted(address.ip())) {
             let Some(hop) = hops.next() else { break };
-            passed_on = true;
+            forwarded = true;
             seen = address(hop);
         }
-        if !passed_on {
+        if !forwarded {
             return caller;
         }
-        let encrypted = headers.get(PROTO).is_some_and(|scheme| scheme == "https");
+        let encrypted = headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https");
         Caller { address: seen, encrypted }
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    fn is_trusted(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.0.iter().any(|network| network.has(address))
     }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_is_the_last_address_that_is_no_proxy_of_ours() {
+    fn the_client_is_the_last_address_that_is_not_a_trusted_proxy() {
         for (peer, hops, expected) in [
             ("192.0.2.1:1", &[][..], "192.0.2.1"),
             ("192.0.2.1:1", &["10.1.1.1"], "192.0.2.1"),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clients_side_of_a_proxy_is_encrypted_if_the_proxy_says_so() {
+    fn only_a_trusted_proxy_can_report_https() {
         for (peer, proto, expected) in [
             ("10.0.0.1:1", Some("https"), true),
             ("10.0.0.1:1", Some("http"), false),

@@ -20,26 +20,26 @@ pub(super) struct StallGuard<S> {
     clock: Arc<dyn Clock>,
     stall_max: Duration,
     /// The timer for the write that is currently blocked.
-    waiting: Option<BoxFuture<'static, ()>>,
+    timer: Option<BoxFuture<'static, ()>>,
 }
 
 impl<S> StallGuard<S> {
     /// Wraps `stream` so that a write fails if it blocks for longer than `stall_max`.
     pub(super) fn new(stream: S, clock: Arc<dyn Clock>, stall_max: Duration) -> Self {
-        Self { stream, clock, stall_max, waiting: None }
+        Self { stream, clock, stall_max, timer: None }
     }
 
-    fn judge<T>(
+    fn apply_timeout<T>(
         &mut self,
         outcome: Poll<io::Result<T>>,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
-            self.waiting = None;
+            self.timer = None;
             return outcome;
         }
-        let waiting = self.waiting.get_or_insert_with(|| self.clock.sleep(self.stall_max));
-        ready!(waiting.as_mut().poll(context));
+        let timer = self.timer.get_or_insert_with(|| self.clock.sleep(self.stall_max));
+        ready!(timer.as_mut().poll(context));
         let reason = "write timed out because the client stopped reading";
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
     }
@@ -62,17 +62,17 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for StallGuard<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let outcome = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.judge(outcome, context)
+        self.apply_timeout(outcome, context)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let outcome = Pin::new(&mut self.stream).poll_flush(context);
-        self.judge(outcome, context)
+        self.apply_timeout(outcome, context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let outcome = Pin::new(&mut self.stream).poll_shutdown(context);
-        self.judge(outcome, context)
+        self.apply_timeout(outcome, context)
     }
 
     fn poll_write_vectored(
@@ -81,7 +81,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for StallGuard<S> {
         buffers: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let outcome = Pin::new(&mut self.stream).poll_write_vectored(context, buffers);
-        self.judge(outcome, context)
+        self.apply_timeout(outcome, context)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -100,10 +100,10 @@ mod tests {
     use crate::env::OsClock;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_reads_nothing_is_cut_off() {
-        let (near, _far) = tokio::io::duplex(16);
+    async fn a_client_that_stops_reading_times_out() {
+        let (server, _client) = tokio::io::duplex(16);
         let clock = Arc::new(OsClock::new());
-        let mut guarded = StallGuard::new(near, clock, Duration::from_secs(60));
+        let mut guarded = StallGuard::new(server, clock, Duration::from_secs(60));
 
         let error = guarded.write_all(&[7; 64]).await.unwrap_err();
 
@@ -111,16 +111,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_reads_slowly_is_not() {
-        let (near, mut far) = tokio::io::duplex(16);
+    async fn a_slow_reader_does_not_time_out() {
+        let (server, mut client) = tokio::io::duplex(16);
         let clock = Arc::new(OsClock::new());
-        let mut guarded = StallGuard::new(near, clock, Duration::from_secs(60));
+        let mut guarded = StallGuard::new(server, clock, Duration::from_secs(60));
 
         let reader = async {
-            let mut piece = [0; 16];
+            let mut buffer = [0; 16];
             for _ in 0..4 {
                 tokio::time::advance(Duration::from_secs(40)).await;
-                far.read_exact(&mut piece).await.unwrap();
+                client.read_exact(&mut buffer).await.unwrap();
             }
         };
         let (written, ()) = tokio::join!(guarded.write_all(&[7; 64]), reader);

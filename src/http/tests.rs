@@ -43,9 +43,9 @@ async fn exchange(address: SocketAddr, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     // The server may reject the request and close the connection before it has read all of it.
     drop(stream.write_all(bytes).await);
-    let mut answer = Vec::new();
-    drop(stream.read_to_end(&mut answer).await);
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    drop(stream.read_to_end(&mut response).await);
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 fn get(headers: &str) -> Vec<u8> {
@@ -53,39 +53,39 @@ fn get(headers: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_request_is_answered() {
+async fn a_request_receives_a_response() {
     let server = serve(Limits::default()).await;
 
     let request =
         b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 5\r\n\r\nhello";
-    let answer = exchange(server.address(), request).await;
+    let response = exchange(server.address(), request).await;
 
-    assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
-    assert!(answer.ends_with("hello"));
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
+    assert!(response.ends_with("hello"));
 }
 
 #[tokio::test]
-async fn a_client_that_is_refused_while_it_sends_reads_the_refusal() {
-    let refuse = async |_: Request<Body>| {
-        let refusal = Response::builder().status(412);
-        refusal.body(Body::from("no")).unwrap()
+async fn a_client_rejected_during_an_upload_receives_the_error() {
+    let reject = async |_: Request<Body>| {
+        let rejection = Response::builder().status(412);
+        rejection.body(Body::from("no")).unwrap()
     };
-    let server = bind(Limits::default(), None).await.serve(environment(), refuse);
+    let server = bind(Limits::default(), None).await.serve(environment(), reject);
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     let size = 16 << 20;
     let head = format!("PUT / HTTP/1.1\r\nhost: x\r\ncontent-length: {size}\r\n\r\n");
 
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&vec![7; size]).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
 
-    assert!(answer.starts_with("HTTP/1.1 412"), "{answer}");
-    assert!(answer.contains("connection: close\r\n"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 412"), "{response}");
+    assert!(response.contains("connection: close\r\n"), "{response}");
 }
 
 #[tokio::test]
-async fn an_answer_that_comes_before_a_short_body_leaves_its_connection_open() {
+async fn an_early_response_to_a_short_body_keeps_the_connection_open() {
     let early = async |_: Request<Body>| Response::new(Body::from("early"));
     let server = bind(Limits::default(), None).await.serve(environment(), early);
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
@@ -95,40 +95,40 @@ async fn an_answer_that_comes_before_a_short_body_leaves_its_connection_open() {
     environment().clock.sleep(Duration::from_millis(100)).await;
     stream.write_all(b"hello").await.unwrap();
     stream.write_all(&get("")).await.unwrap();
-    let mut answers = String::new();
-    stream.read_to_string(&mut answers).await.unwrap();
+    let mut responses = String::new();
+    stream.read_to_string(&mut responses).await.unwrap();
 
-    assert_eq!(answers.matches("HTTP/1.1 200 OK").count(), 2, "{answers}");
+    assert_eq!(responses.matches("HTTP/1.1 200 OK").count(), 2, "{responses}");
 }
 
 #[tokio::test]
-async fn who_waits_to_be_told_to_send_a_body_and_is_refused_sends_nothing_more() {
-    let refuse = async |_: Request<Body>| Response::new(Body::from("no"));
-    let server = bind(Limits::default(), None).await.serve(environment(), refuse);
+async fn a_response_without_100_continue_closes_the_connection() {
+    let reject = async |_: Request<Body>| Response::new(Body::from("no"));
+    let server = bind(Limits::default(), None).await.serve(environment(), reject);
 
     let head = b"PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 5\r\n\r\n";
-    let answer = exchange(server.address(), head).await;
+    let response = exchange(server.address(), head).await;
 
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(answer.contains("connection: close\r\n"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.contains("connection: close\r\n"), "{response}");
 }
 
 #[tokio::test]
-async fn http_2_is_spoken_on_the_same_port() {
+async fn http_2_is_served_on_the_same_port() {
     let server = serve(Limits::default()).await;
     let client = hyper_util::client::legacy::Client::builder(TokioExecutor::new())
         .http2_only(true)
         .build_http::<Body>();
 
     let request = Request::post(format!("http://{}/", server.address()));
-    let answer = client.request(request.body(Body::from("hello")).unwrap()).await.unwrap();
+    let response = client.request(request.body(Body::from("hello")).unwrap()).await.unwrap();
 
-    assert_eq!(answer.version(), http::Version::HTTP_2);
-    assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "hello");
+    assert_eq!(response.version(), http::Version::HTTP_2);
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
 }
 
 #[tokio::test]
-async fn nonsense_ends_its_connection_and_nothing_else() {
+async fn malformed_input_closes_only_its_own_connection() {
     let server = serve(Limits::default()).await;
 
     let mut noise: Vec<u8> =
@@ -147,7 +147,7 @@ async fn nonsense_ends_its_connection_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn headers_that_are_too_many_or_too_long_are_refused() {
+async fn too_many_or_oversized_headers_are_rejected() {
     let limits = Limits { header_count_max: 10, header_bytes_max: 1 << 10, ..Limits::default() };
     let server = serve(limits).await;
 
@@ -156,28 +156,28 @@ async fn headers_that_are_too_many_or_too_long_are_refused() {
     let endless = format!("x-endless: {}\r\n", "y".repeat(512 << 10));
 
     for headers in [many, long, endless] {
-        let answer = exchange(server.address(), &get(&headers)).await;
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
+        let response = exchange(server.address(), &get(&headers)).await;
+        assert!(response.is_empty() || response.starts_with("HTTP/1.1 431"), "{response}");
     }
     assert!(exchange(server.address(), &get("")).await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]
-async fn a_client_that_never_finishes_its_headers_is_cut_off() {
+async fn incomplete_headers_time_out() {
     let limits = Limits { header_timeout: Duration::from_millis(100), ..Limits::default() };
     let server = serve(limits).await;
 
     for start in [&b""[..], b"P", b"GET / HTTP/1.1\r\nhost:"] {
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
         stream.write_all(start).await.unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.unwrap();
-        assert!(!answer.starts_with(b"HTTP/1.1 200"), "{start:?}");
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
+        assert!(!response.starts_with(b"HTTP/1.1 200"), "{start:?}");
     }
 }
 
 #[tokio::test]
-async fn a_connection_may_rest_between_requests_longer_than_headers_may_take() {
+async fn a_connection_may_idle_longer_than_the_header_timeout() {
     let header_timeout = Duration::from_millis(200);
     let limits = Limits { header_timeout, ..Limits::default() };
     let server = serve(limits).await;
@@ -185,34 +185,34 @@ async fn a_connection_may_rest_between_requests_longer_than_headers_may_take() {
 
     for _ in 0..2 {
         stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
-        let mut answer = [0; 256];
-        let read = stream.read(&mut answer).await.unwrap();
-        assert!(answer[..read].starts_with(b"HTTP/1.1 200"));
+        let mut response = [0; 256];
+        let read = stream.read(&mut response).await.unwrap();
+        assert!(response[..read].starts_with(b"HTTP/1.1 200"));
         environment().clock.sleep(3 * header_timeout).await;
     }
 }
 
 #[tokio::test]
-async fn a_connection_that_rests_too_long_is_closed() {
+async fn an_idle_connection_times_out() {
     let limits = Limits { idle_timeout: Duration::from_millis(100), ..Limits::default() };
     let server = serve(limits).await;
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
 
     stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.unwrap();
 
-    assert!(answer.starts_with(b"HTTP/1.1 200"));
+    assert!(response.starts_with(b"HTTP/1.1 200"));
 }
 
 #[tokio::test]
-async fn a_request_that_names_no_host_or_two_is_refused() {
+async fn a_missing_or_duplicate_host_header_is_rejected() {
     let server = serve(Limits::default()).await;
 
     for hosts in ["", "host: a\r\nhost: b\r\n"] {
         let request = format!("GET / HTTP/1.1\r\nconnection: close\r\n{hosts}\r\n");
-        let answer = exchange(server.address(), request.as_bytes()).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        let response = exchange(server.address(), request.as_bytes()).await;
+        assert!(response.starts_with("HTTP/1.1 400"), "{response}");
     }
     assert!(
         exchange(server.address(), b"GET / HTTP/1.0\r\n\r\n").await.starts_with("HTTP/1.0 200")
@@ -220,21 +220,21 @@ async fn a_request_that_names_no_host_or_two_is_refused() {
 }
 
 #[tokio::test]
-async fn a_connection_too_many_is_told_to_slow_down() {
+async fn a_connection_over_the_limit_receives_503() {
     let server = serve(Limits { connections_max: 1, ..Limits::default() }).await;
     let mut first = TcpStream::connect(server.address()).await.unwrap();
     first.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     first.read_exact(&mut [0; 12]).await.unwrap();
 
     let mut second = TcpStream::connect(server.address()).await.unwrap();
-    let mut answer = String::new();
-    second.read_to_string(&mut answer).await.unwrap();
+    let mut response = String::new();
+    second.read_to_string(&mut response).await.unwrap();
 
-    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
 }
 
 #[tokio::test]
-async fn ports_share_the_connections_that_there_are_descriptors_for() {
+async fn listeners_share_the_global_connection_limit() {
     let shared = Environment { connections: Arc::new(Semaphore::new(1)), ..environment() };
     let one = bind(Limits::default(), None).await.serve(shared.clone(), echo);
     let other = bind(Limits::default(), None).await.serve(shared.clone(), echo);
@@ -243,18 +243,18 @@ async fn ports_share_the_connections_that_there_are_descriptors_for() {
     first.read_exact(&mut [0; 12]).await.unwrap();
 
     let mut second = TcpStream::connect(other.address()).await.unwrap();
-    let mut refused = String::new();
-    second.read_to_string(&mut refused).await.unwrap();
+    let mut rejected = String::new();
+    second.read_to_string(&mut rejected).await.unwrap();
     drop(first);
     drop(shared.connections.acquire().await.unwrap());
     let served = exchange(other.address(), &get("")).await;
 
-    assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
+    assert!(rejected.starts_with("HTTP/1.1 503"), "{rejected}");
     assert!(served.starts_with("HTTP/1.1 200"), "{served}");
 }
 
 #[tokio::test]
-async fn a_request_too_many_is_told_to_slow_down_until_an_answer_was_sent() {
+async fn requests_over_the_limit_receive_503_until_a_response_completes() {
     let (entered, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let service = {
         let (entered, finish) = (Arc::clone(&entered), Arc::clone(&finish));
@@ -276,31 +276,31 @@ async fn a_request_too_many_is_told_to_slow_down_until_an_answer_was_sent() {
     first.write_all(&get("")).await.unwrap();
     entered.notified().await;
 
-    let refused = exchange(server.address(), &get("")).await;
+    let rejected = exchange(server.address(), &get("")).await;
     let check = b"GET /minio/health/live HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     let checked = exchange(server.address(), check).await;
     finish.notify_one();
-    let mut answer = String::new();
-    first.read_to_string(&mut answer).await.unwrap();
+    let mut response = String::new();
+    first.read_to_string(&mut response).await.unwrap();
     finish.notify_one();
     let served = exchange(server.address(), &get("")).await;
 
-    assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
+    assert!(rejected.starts_with("HTTP/1.1 503"), "{rejected}");
     assert!(
         checked.starts_with("HTTP/1.1 200"),
         "a busy node must pass the health check: {checked}"
     );
-    assert!(answer.contains("late"), "{answer}");
+    assert!(response.contains("late"), "{response}");
     assert!(served.starts_with("HTTP/1.1 200"), "{served}");
 }
 
 /// Returns an HTTP/2 client that accepts response headers but no body data.
-fn taker_of_heads() -> Client<HttpConnector, Body> {
-    taker_of(0)
+fn client_with_zero_window() -> Client<HttpConnector, Body> {
+    client_with_window(0)
 }
 
 /// Returns an HTTP/2 client with a stream flow-control window of `bytes`.
-fn taker_of(bytes: u32) -> Client<HttpConnector, Body> {
+fn client_with_window(bytes: u32) -> Client<HttpConnector, Body> {
     Client::builder(TokioExecutor::new())
         .http2_only(true)
         .http2_initial_stream_window_size(bytes)
@@ -308,117 +308,117 @@ fn taker_of(bytes: u32) -> Client<HttpConnector, Body> {
 }
 
 #[tokio::test]
-async fn small_answers_that_nobody_takes_keep_no_place() {
+async fn unread_small_responses_do_not_hold_request_slots() {
     let server = serve(Limits { requests_max: 4, ..Limits::default() }).await;
-    let client = taker_of_heads();
+    let client = client_with_zero_window();
 
-    let mut untaken = Vec::new();
+    let mut unread = Vec::new();
     for _ in 0..8 {
         let request = Request::post(format!("http://{}/", server.address()));
-        untaken.push(client.request(request.body(Body::from("hello")).unwrap()).await.unwrap());
+        unread.push(client.request(request.body(Body::from("hello")).unwrap()).await.unwrap());
     }
 
-    assert!(untaken.iter().all(|answer| answer.status() == 200));
+    assert!(unread.iter().all(|response| response.status() == 200));
     assert!(exchange(server.address(), &get("")).await.starts_with("HTTP/1.1 200"));
 }
 
 #[tokio::test]
-async fn a_client_that_takes_nothing_of_its_answer_loses_it_and_its_place() {
+async fn an_unread_response_is_reset_and_releases_its_slot() {
     let large = |_| async { Response::new(Body::from(vec![7_u8; 1 << 20])) };
     let write_stall_max = Duration::from_secs(1);
     let limits = Limits { requests_max: 1, write_stall_max, ..Limits::default() };
     let server = bind(limits, None).await.serve(environment(), large);
-    let (client, clock) = (taker_of_heads(), environment().clock);
+    let (client, clock) = (client_with_zero_window(), environment().clock);
     let request = Request::get(format!("http://{}/", server.address()));
-    let untaken = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
+    let unread = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
 
-    let refused = exchange(server.address(), &get("")).await;
-    let patience = clock.monotonic() + 10 * write_stall_max;
-    let end = timeout_at(&*clock, patience, untaken.into_body().collect()).await;
+    let rejected = exchange(server.address(), &get("")).await;
+    let deadline = clock.monotonic() + 10 * write_stall_max;
+    let end = timeout_at(&*clock, deadline, unread.into_body().collect()).await;
     let served = async {
         while !exchange(server.address(), &get("")).await.starts_with("HTTP/1.1 200") {
             clock.sleep(write_stall_max / 20).await;
         }
     };
 
-    assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
+    assert!(rejected.starts_with("HTTP/1.1 503"), "{rejected}");
     assert!(matches!(end, Some(Err(_))), "the response was not aborted");
-    let patience = clock.monotonic() + 10 * write_stall_max;
+    let deadline = clock.monotonic() + 10 * write_stall_max;
     assert!(
-        timeout_at(&*clock, patience, served).await.is_some(),
+        timeout_at(&*clock, deadline, served).await.is_some(),
         "the request slot was not released"
     );
 }
 
 #[tokio::test]
-async fn a_client_that_takes_the_first_byte_alone_loses_the_answer_and_its_place() {
-    let in_one_piece = |_| async { Response::new(Body::from(vec![7_u8; 1 << 20])) };
+async fn a_response_stalled_after_one_byte_is_reset_and_releases_its_slot() {
+    let single_buffer = |_| async { Response::new(Body::from(vec![7_u8; 1 << 20])) };
     let write_stall_max = Duration::from_secs(1);
     let limits = Limits { requests_max: 1, write_stall_max, ..Limits::default() };
-    let server = bind(limits, None).await.serve(environment(), in_one_piece);
-    let (client, clock) = (taker_of(1), environment().clock);
+    let server = bind(limits, None).await.serve(environment(), single_buffer);
+    let (client, clock) = (client_with_window(1), environment().clock);
     let request = Request::get(format!("http://{}/", server.address()));
-    let untaken = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
+    let unread = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
 
-    let refused = exchange(server.address(), &get("")).await;
+    let rejected = exchange(server.address(), &get("")).await;
     let served = async {
         while !exchange(server.address(), &get("")).await.starts_with("HTTP/1.1 200") {
             clock.sleep(write_stall_max / 20).await;
         }
     };
 
-    assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
-    let patience = clock.monotonic() + 10 * write_stall_max;
+    assert!(rejected.starts_with("HTTP/1.1 503"), "{rejected}");
+    let deadline = clock.monotonic() + 10 * write_stall_max;
     assert!(
-        timeout_at(&*clock, patience, served).await.is_some(),
+        timeout_at(&*clock, deadline, served).await.is_some(),
         "the request slot was not released"
     );
-    assert!(untaken.into_body().collect().await.is_err(), "a truncated response appears complete");
+    assert!(unread.into_body().collect().await.is_err(), "a truncated response appears complete");
 }
 
 #[tokio::test]
-async fn a_client_that_takes_byte_after_byte_keeps_no_scarce_place() {
+async fn a_slow_reader_is_reset_when_slots_are_scarce() {
     let large = |_| async { Response::new(Body::from(vec![7_u8; 1 << 20])) };
     let write_stall_max = Duration::from_secs(1);
     let limits = Limits { requests_max: 1, write_stall_max, ..Limits::default() };
     let server = bind(limits, None).await.serve(environment(), large);
-    let (client, clock) = (taker_of(1), environment().clock);
+    let (client, clock) = (client_with_window(1), environment().clock);
     let request = Request::get(format!("http://{}/", server.address()));
-    let answer = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
+    let response = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
 
-    let mut body = answer.into_body();
-    let taking = async {
+    let mut body = response.into_body();
+    let reading = async {
         while let Some(Ok(_)) = body.frame().await {
             clock.sleep(write_stall_max / 5).await;
         }
     };
 
-    let patience = clock.monotonic() + 10 * write_stall_max;
-    assert!(timeout_at(&*clock, patience, taking).await.is_some(), "the response was not aborted");
+    let deadline = clock.monotonic() + 10 * write_stall_max;
+    assert!(timeout_at(&*clock, deadline, reading).await.is_some(), "the response was not aborted");
 }
 
 #[tokio::test]
-async fn an_answer_that_comes_late_is_not_the_clients_fault() {
+async fn a_slow_server_does_not_trigger_the_stall_timeout() {
     let pause = Duration::from_millis(600);
     let slow = move |_| async move {
-        let pieces = stream::iter(["late", "later"]).then(move |piece| async move {
+        let chunks = stream::iter(["late", "later"]).then(move |chunk| async move {
             environment().clock.sleep(pause).await;
-            Ok::<_, std::io::Error>(piece)
+            Ok::<_, std::io::Error>(chunk)
         });
-        Response::new(Body::from_stream(pieces))
+        Response::new(Body::from_stream(chunks))
     };
     let limits = Limits { write_stall_max: pause / 2, ..Limits::default() };
     let server = bind(limits, None).await.serve(environment(), slow);
     let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http::<Body>();
 
     let request = Request::get(format!("http://{}/", server.address()));
-    let answer = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
+    let response = client.request(request.body(Body::empty()).unwrap()).await.unwrap();
 
-    assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "latelater");
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "latelater");
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_named() {
+async fn the_error_names_a_port_in_use() {
     let server = serve(Limits::default()).await;
 
     let error = Listener::bind("s3.listen", server.address(), Limits::default(), None).await;
@@ -429,7 +429,7 @@ async fn a_port_in_use_is_named() {
 }
 
 #[tokio::test]
-async fn a_stop_lets_the_request_under_way_finish() {
+async fn shutdown_lets_an_in_flight_request_finish() {
     let (entered, finish) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let service = {
         let (entered, finish) = (Arc::clone(&entered), Arc::clone(&finish));
@@ -446,23 +446,24 @@ async fn a_stop_lets_the_request_under_way_finish() {
     let address = server.address();
 
     let client = tokio::task::LocalSet::new();
-    let answer = client
+    let response = client
         .run_until(async {
-            let asked = tokio::task::spawn_local(async move { exchange(address, &get("")).await });
+            let pending =
+                tokio::task::spawn_local(async move { exchange(address, &get("")).await });
             entered.notified().await;
             let stopped = tokio::task::spawn_local(server.stop(Duration::from_secs(60)));
             finish.notify_one();
             stopped.await.unwrap();
-            asked.await.unwrap()
+            pending.await.unwrap()
         })
         .await;
 
-    assert!(answer.ends_with("done"), "{answer}");
+    assert!(response.ends_with("done"), "{response}");
     assert!(TcpStream::connect(address).await.is_err());
 }
 
 #[tokio::test]
-async fn a_stop_does_not_wait_longer_than_its_grace() {
+async fn shutdown_waits_no_longer_than_the_grace_period() {
     let never = |_| std::future::pending::<Response<Body>>();
     let server = bind(Limits::default(), None).await.serve(environment(), never);
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
@@ -476,12 +477,12 @@ async fn a_stop_does_not_wait_longer_than_its_grace() {
 }
 
 #[tokio::test]
-async fn tls_serves_those_who_trust_its_certificate() {
+async fn tls_serves_a_client_that_trusts_the_certificate() {
     use rustls::pki_types::pem::PemObject;
-    let folder = tempfile::tempdir().unwrap();
-    let tls = Tls::self_signed(folder.path(), &[]).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let tls = Tls::self_signed(directory.path(), &[]).unwrap();
     let server = bind(Limits::default(), Some(tls)).await.serve(environment(), echo);
-    let pem = std::fs::read(folder.path().join("cert.pem")).unwrap();
+    let pem = std::fs::read(directory.path().join("cert.pem")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(&pem).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -496,9 +497,9 @@ async fn tls_serves_those_who_trust_its_certificate() {
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let mut stream = connector.connect("localhost".try_into().unwrap(), stream).await.unwrap();
     stream.write_all(&get("")).await.unwrap();
-    let mut answer = Vec::new();
-    drop(stream.read_to_end(&mut answer).await);
+    let mut response = Vec::new();
+    drop(stream.read_to_end(&mut response).await);
 
     assert!(!plain.starts_with("HTTP/1.1 200"));
-    assert!(answer.starts_with(b"HTTP/1.1 200 OK"));
+    assert!(response.starts_with(b"HTTP/1.1 200 OK"));
 }

@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::env::UnixMillis;
-use crate::types::{counted, text_of};
+use crate::types::{counted, decode_text};
 
 /// An error from loading or generating a certificate.
 #[derive(Debug, thiserror::Error)]
@@ -61,14 +61,14 @@ pub enum TlsError {
 #[derive(Clone)]
 pub struct Tls {
     acceptor: TlsAcceptor,
-    shown: Arc<Shown>,
+    current: Arc<CurrentCertificate>,
 }
 
 /// The certificate that is presented to new connections.
 #[derive(Debug)]
-struct Shown(ArcSwap<CertifiedKey>);
+struct CurrentCertificate(ArcSwap<CertifiedKey>);
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CurrentCertificate {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }
@@ -82,32 +82,32 @@ impl Tls {
     pub fn from_files(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = CertificateDer::pem_slice_iter(&read(certificate)?)
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| no_pem(certificate, "certificate", &error.to_string()))?;
+            .map_err(|error| pem_error(certificate, "certificate", &error.to_string()))?;
         if chain.is_empty() {
-            return Err(no_pem(certificate, "certificate", "no CERTIFICATE section found"));
+            return Err(pem_error(certificate, "certificate", "no CERTIFICATE section found"));
         }
         let private = PrivateKeyDer::from_pem_slice(&read(key)?)
-            .map_err(|error| no_pem(key, "private key", &error.to_string()))?;
-        let unfit = |source| TlsError::Unfit { path: certificate.to_owned(), source };
+            .map_err(|error| pem_error(key, "private key", &error.to_string()))?;
+        let unusable = |source| TlsError::Unfit { path: certificate.to_owned(), source };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let certified = CertifiedKey::from_der(chain, private, &provider).map_err(unfit)?;
-        let shown = Arc::new(Shown(ArcSwap::from_pointee(certified)));
+        let certified = CertifiedKey::from_der(chain, private, &provider).map_err(unusable)?;
+        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(certified)));
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(unfit)?
+            .map_err(unusable)?
             .with_no_client_auth()
-            .with_cert_resolver(Arc::clone(&shown) as Arc<dyn ResolvesServerCert>);
+            .with_cert_resolver(Arc::clone(&current) as Arc<dyn ResolvesServerCert>);
         // Prefer HTTP/1.1. Hyper does not send `100 Continue` over HTTP/2, and Go clients wait one
         // second for it before each large upload.
         config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
-        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(config)), shown })
+        Ok(Self { acceptor: TlsAcceptor::from(Arc::new(config)), current })
     }
 
     /// Presents the certificate of `newer` to new connections. Open connections are unaffected.
     /// Returns whether the certificate changed.
     pub fn replace_with(&self, newer: &Self) -> bool {
-        let certified = newer.shown.0.load_full();
-        let before = self.shown.0.swap(Arc::clone(&certified));
+        let certified = newer.current.0.load_full();
+        let before = self.current.0.swap(Arc::clone(&certified));
         before.cert != certified.cert
     }
 
@@ -116,16 +116,16 @@ impl Tls {
     #[must_use]
     pub fn fault_of_time(&self, now: UnixMillis) -> Option<String> {
         const DAY: u64 = 86_400;
-        let (seconds, shown) = (now.0 / 1_000, self.shown.0.load_full());
-        let certificate = EndEntityCert::try_from(shown.cert.first()?).ok()?;
-        let fault_at = |seconds| {
+        let (seconds, current) = (now.0 / 1_000, self.current.0.load_full());
+        let certificate = EndEntityCert::try_from(current.cert.first()?).ok()?;
+        let error_at = |seconds| {
             let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let usage = KeyUsage::server_auth();
             // webpki checks the validity period first. Without trust anchors, verification always
             // fails after that check.
             certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
         };
-        match (fault_at(seconds), fault_at(seconds + 7 * DAY)) {
+        match (error_at(seconds), error_at(seconds + 7 * DAY)) {
             (Some(webpki::Error::CertNotValidYet { .. }), _) => Some("is not valid yet".to_owned()),
             (_, Some(webpki::Error::CertExpired { not_after, .. })) => {
                 let (end, days) =
@@ -140,14 +140,14 @@ impl Tls {
         }
     }
 
-    /// Loads `cert.pem` and `key.pem` from the directory `folder`. If either is missing, it first
+    /// Loads `cert.pem` and `key.pem` from the directory `directory`. If either is missing, it first
     /// generates a self-signed certificate for `localhost`, `127.0.0.1`, `::1` and `names`. The
     /// files are saved so that clients can be configured to trust `cert.pem`.
     ///
     /// # Errors
     /// Returns a [`TlsError`] if the files cannot be written or loaded.
-    pub fn self_signed(folder: &Path, names: &[String]) -> Result<Self, TlsError> {
-        let (certificate, key) = (folder.join("cert.pem"), folder.join("key.pem"));
+    pub fn self_signed(directory: &Path, names: &[String]) -> Result<Self, TlsError> {
+        let (certificate, key) = (directory.join("cert.pem"), directory.join("key.pem"));
         if !certificate.exists() || !key.exists() {
             let mut covered: Vec<String> =
                 ["localhost", "127.0.0.1", "::1"].iter().map(|name| (*name).to_owned()).collect();
@@ -155,10 +155,11 @@ impl Tls {
                 // The wildcard covers virtual-hosted-style requests to `bucket.name`.
                 covered.extend([name.clone(), format!("*.{name}")]);
             }
-            let made = rcgen::generate_simple_self_signed(covered)?;
-            fs::create_dir_all(folder).map_err(|source| file("create", folder, source))?;
-            write(&key, 0o600, &made.signing_key.serialize_pem())?;
-            write(&certificate, 0o644, &made.cert.pem())?;
+            let generated = rcgen::generate_simple_self_signed(covered)?;
+            fs::create_dir_all(directory)
+                .map_err(|source| file_error("create", directory, source))?;
+            write(&key, 0o600, &generated.signing_key.serialize_pem())?;
+            write(&certificate, 0o644, &generated.cert.pem())?;
         }
         Self::from_files(&certificate, &key)
     }
@@ -168,19 +169,19 @@ impl Tls {
     }
 }
 
-fn file(action: &'static str, path: &Path, source: io::Error) -> TlsError {
+fn file_error(action: &'static str, path: &Path, source: io::Error) -> TlsError {
     TlsError::File { action, path: path.to_owned(), source }
 }
 
-fn no_pem(path: &Path, wanted: &'static str, reason: &str) -> TlsError {
+fn pem_error(path: &Path, wanted: &'static str, reason: &str) -> TlsError {
     TlsError::Pem { path: path.to_owned(), wanted, reason: reason.to_owned() }
 }
 
 /// Reads a file and converts its text to UTF-8. Returns the raw bytes if the file is not text in a
 /// known encoding.
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let bytes = fs::read(path).map_err(|source| file("read", path, source))?;
-    Ok(text_of(bytes.clone()).map_or(bytes, String::into_bytes))
+    let bytes = fs::read(path).map_err(|source| file_error("read", path, source))?;
+    Ok(decode_text(bytes.clone()).map_or(bytes, String::into_bytes))
 }
 
 fn write(path: &Path, mode: u32, text: &str) -> Result<(), TlsError> {
@@ -191,7 +192,7 @@ fn write(path: &Path, mode: u32, text: &str) -> Result<(), TlsError> {
         .mode(mode)
         .open(path)
         .and_then(|mut opened| opened.write_all(text.as_bytes()))
-        .map_err(|source| file("write", path, source))
+        .map_err(|source| file_error("write", path, source))
 }
 
 #[cfg(test)]
@@ -200,21 +201,22 @@ mod tests {
     use crate::env::UnixMillis;
 
     #[test]
-    fn a_self_signed_certificate_is_kept() {
-        let folder = tempfile::tempdir().unwrap();
+    fn a_self_signed_certificate_is_reused() {
+        let directory = tempfile::tempdir().unwrap();
 
-        Tls::self_signed(folder.path(), &["s3.test".to_owned()]).unwrap();
-        let first = std::fs::read(folder.path().join("cert.pem")).unwrap();
-        Tls::self_signed(folder.path(), &[]).unwrap();
+        Tls::self_signed(directory.path(), &["s3.test".to_owned()]).unwrap();
+        let first = std::fs::read(directory.path().join("cert.pem")).unwrap();
+        Tls::self_signed(directory.path(), &[]).unwrap();
 
-        assert_eq!(std::fs::read(folder.path().join("cert.pem")).unwrap(), first);
+        assert_eq!(std::fs::read(directory.path().join("cert.pem")).unwrap(), first);
     }
 
     #[test]
-    fn certificates_are_read_as_windows_saves_them() {
-        let folder = tempfile::tempdir().unwrap();
-        Tls::self_signed(folder.path(), &[]).unwrap();
-        let (certificate, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
+    fn pem_files_in_windows_encodings_are_accepted() {
+        let directory = tempfile::tempdir().unwrap();
+        Tls::self_signed(directory.path(), &[]).unwrap();
+        let (certificate, key) =
+            (directory.path().join("cert.pem"), directory.path().join("key.pem"));
         let text = |path| std::fs::read_to_string(path).unwrap().replace('\n', "\r\n");
 
         std::fs::write(&certificate, format!("\u{feff}{}", text(&certificate))).unwrap();
@@ -226,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_out_of_its_time_is_found_out_a_week_before() {
-        let folder = tempfile::tempdir().unwrap();
+    fn expiry_is_reported_a_week_in_advance() {
+        let directory = tempfile::tempdir().unwrap();
         let mut parameters = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         parameters.not_before = rcgen::date_time_ymd(2030, 1, 1);
         parameters.not_after = rcgen::date_time_ymd(2030, 3, 1);
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = parameters.self_signed(&key).unwrap();
-        let path = folder.path().join("both.pem");
+        let path = directory.path().join("both.pem");
         std::fs::write(&path, certificate.pem() + &key.serialize_pem()).unwrap();
         let tls = Tls::from_files(&path, &path).unwrap();
 
@@ -249,9 +251,9 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_certificate_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("cert.pem");
+    fn the_error_names_a_file_without_a_certificate() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("cert.pem");
         std::fs::write(&path, "no certificate").unwrap();
 
         let error = Tls::from_files(&path, &path).err().unwrap();

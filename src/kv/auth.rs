@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::header;
 use ring::digest::{Digest, SHA256, digest};
 
-use crate::auth::{Authenticated, Authenticator, Head, Payload};
+use crate::auth::{Authenticated, Authenticator, Payload, RequestParts};
 use crate::directory::{Credential, Directory};
 use crate::http::Caller;
 
@@ -18,7 +18,7 @@ use super::error::{Kind, KvError};
 /// Returns a 401 error if the request has no credentials, and a 403 error if they are invalid.
 pub(super) fn authenticate(
     (directory, signatures): (&Directory, &Authenticator),
-    head: &Head,
+    head: &RequestParts,
     now: i64,
     caller: Option<Caller>,
 ) -> Result<Authenticated<Credential>, KvError> {

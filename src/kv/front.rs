@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{SHA256, digest};
 use tracing::Instrument as _;
 
-use crate::auth::{Authenticated, Authenticator, Head, Payload, bucket_of_host, dates};
+use crate::auth::{Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates};
 use crate::catalog::{Catalog, CatalogError, KV_VALUE_MAX};
 use crate::directory::settings::Right;
 use crate::directory::{BucketRecord, Credential, Directory};
@@ -62,7 +62,7 @@ struct Shared {
 /// An authenticated and authorized request.
 struct Admitted {
     route: Route,
-    head: Head,
+    head: RequestParts,
     bucket: Arc<BucketRecord>,
     credential: Arc<Credential>,
     payload: Payload,
@@ -112,7 +112,7 @@ impl KvFront {
         let (parts, body) = request.into_parts();
         let is_bucket = |name: &str| self.shared.catalog.directory().bucket(name).is_some();
         let roots = &self.shared.root_domains;
-        let routed = Head::parse(parts, |host| bucket_of_host(host, roots, is_bucket))
+        let routed = RequestParts::parse(parts, |host| bucket_of_host(host, roots, is_bucket))
             .map_err(KvError::from)
             .and_then(|head| Ok((route(&head.method, &head.path)?, head)));
         let (route, head) = match routed {
@@ -130,7 +130,12 @@ impl KvFront {
     }
 
     /// Runs all checks that must pass before the body is polled.
-    fn admit(&self, route: Route, head: Head, caller: Option<Caller>) -> Result<Admitted, KvError> {
+    fn admit(
+        &self,
+        route: Route,
+        head: RequestParts,
+        caller: Option<Caller>,
+    ) -> Result<Admitted, KvError> {
         let shared = &self.shared;
         if let Some(reason) = shared.catalog.directory().unready() {
             // The registry is not up to date, so an unknown bucket or credential must not be
@@ -178,7 +183,12 @@ impl KvFront {
     }
 
     /// Reads the value from the request body, and verifies its size and signed hash.
-    async fn body(&self, head: &Head, body: Body, payload: &Payload) -> Result<Bytes, KvError> {
+    async fn body(
+        &self,
+        head: &RequestParts,
+        body: Body,
+        payload: &Payload,
+    ) -> Result<Bytes, KvError> {
         let most = KV_VALUE_MAX.as_usize();
         let too_large = || {
             let message = format!(

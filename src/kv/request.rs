@@ -1,7 +1,7 @@
 //! Parsing and validation of query parameters and request headers: consistency levels, causal
 //! contexts and unsupported features. This module performs no I/O.
 
-use crate::auth::Head;
+use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::CausalContext;
 use crate::directory::settings::KvMode;
@@ -32,7 +32,7 @@ const NOT_SERVED: [&str; 7] = [
 ///
 /// # Errors
 /// Returns an access error that names the bucket.
-pub(super) fn check_host(head: &Head) -> Result<(), KvError> {
+pub(super) fn check_host(head: &RequestParts) -> Result<(), KvError> {
     let named = head.host_bucket.as_deref().filter(|name| name.parse::<BucketName>().is_ok());
     let Some(bucket) = named else { return Ok(()) };
     let message = format!(
@@ -47,7 +47,7 @@ pub(super) fn check_host(head: &Head) -> Result<(), KvError> {
 ///
 /// # Errors
 /// Returns an error that names the first such parameter or header.
-pub(super) fn check(operation: Operation, head: &Head) -> Result<(), KvError> {
+pub(super) fn check(operation: Operation, head: &RequestParts) -> Result<(), KvError> {
     let known = operation.parameters();
     for (name, _) in &head.query.pairs {
         if !known.contains(&name.as_str()) && !name.starts_with("X-Amz-") {
@@ -107,7 +107,7 @@ pub(super) fn key(text: &str) -> Result<Key, KvError> {
 /// # Errors
 /// Returns an error if the level is invalid for the bucket, or if `r` or `w` exceeds the
 /// replication factor.
-pub(super) fn level(head: &Head, bucket: &BucketRecord) -> Result<Level, KvError> {
+pub(super) fn level(head: &RequestParts, bucket: &BucketRecord) -> Result<Level, KvError> {
     if bucket.settings.kv == KvMode::Strong {
         return strong_level(head);
     }
@@ -140,7 +140,7 @@ pub(super) fn level(head: &Head, bucket: &BucketRecord) -> Result<Level, KvError
 }
 
 /// Returns `Level::Strong`, the only level that a bucket in strong mode allows.
-fn strong_level(head: &Head) -> Result<Level, KvError> {
+fn strong_level(head: &RequestParts) -> Result<Level, KvError> {
     let asked =
         ["level", "r", "w"].into_iter().filter_map(|name| Some((name, head.query.get(name)?)));
     match asked.into_iter().find(|asked| *asked != ("level", "strong")) {
@@ -155,7 +155,7 @@ fn strong_level(head: &Head) -> Result<Level, KvError> {
     }
 }
 
-fn copies(head: &Head, name: &str, n: u8) -> Result<Option<u8>, KvError> {
+fn copies(head: &RequestParts, name: &str, n: u8) -> Result<Option<u8>, KvError> {
     let Some(text) = head.query.get(name) else { return Ok(None) };
     let number = text.parse::<u8>().ok().filter(|number| *number > 0).ok_or_else(|| {
         KvError::new(
@@ -178,7 +178,11 @@ fn beyond(asked: u8, n: u8) -> KvError {
 /// # Errors
 /// Returns an error if the context was not issued for this key, or if the precondition is invalid
 /// or unsupported in this bucket.
-pub(super) fn base(head: &Head, bucket: &BucketRecord, key: &Key) -> Result<KvBase, KvError> {
+pub(super) fn base(
+    head: &RequestParts,
+    bucket: &BucketRecord,
+    key: &Key,
+) -> Result<KvBase, KvError> {
     let context = context(head, bucket, key)?;
     let Some(nothing) = head.header(IF_NONE_MATCH) else {
         return Ok(context.into());
@@ -196,7 +200,7 @@ pub(super) fn base(head: &Head, bucket: &BucketRecord, key: &Key) -> Result<KvBa
 }
 
 fn context(
-    head: &Head,
+    head: &RequestParts,
     bucket: &BucketRecord,
     key: &Key,
 ) -> Result<Option<CausalContext>, KvError> {
@@ -217,7 +221,7 @@ fn context(
 #[cfg(test)]
 mod tests {
     use super::{base, check, check_host, key, level};
-    use crate::auth::{Head, bucket_of_host};
+    use crate::auth::{RequestParts, bucket_of_host};
     use crate::catalog::{KvBase, kv_context_scope};
     use crate::causality::{CausalContext, HybridTime};
     use crate::directory::BucketRecord;
@@ -226,12 +230,12 @@ mod tests {
     use crate::kv::route::Operation;
     use crate::replication::Level;
 
-    fn head(uri: &str, headers: &[(&str, &str)]) -> Head {
+    fn head(uri: &str, headers: &[(&str, &str)]) -> RequestParts {
         let mut request = http::Request::get(uri);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        Head::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap()
+        RequestParts::parse(request.body(()).unwrap().into_parts().0, |_| None).unwrap()
     }
 
     #[test]
@@ -239,7 +243,7 @@ mod tests {
         let roots = ["example.org".to_owned(), "s3.example.org".to_owned()];
         let taken = |host: &str| {
             let request = http::Request::get("/kv/v1/b/k").header("host", host).body(()).unwrap();
-            let head = Head::parse(request.into_parts().0, |host| {
+            let head = RequestParts::parse(request.into_parts().0, |host| {
                 bucket_of_host(host, &roots, |name| name == "photos")
             });
             check_host(&head.unwrap()).is_ok()

@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use serde::Serialize;
 
-use crate::auth::Head;
+use crate::auth::RequestParts;
 use crate::catalog::{Catalog, KvEntry, KvPage, KvRead, KvScan, kv_after_prefix, kv_context_scope};
 use crate::directory::BucketRecord;
 use crate::replication::Level;
@@ -47,7 +47,7 @@ enum Values {
 }
 
 impl Asked {
-    pub(super) fn parse(head: &Head) -> Result<Self, KvError> {
+    pub(super) fn parse(head: &RequestParts) -> Result<Self, KvError> {
         let given = |name: &str| head.query.get(name).filter(|text| !text.is_empty());
         let text = |name: &str| {
             given(name).map(|text| Bytes::copy_from_slice(text.as_bytes())).unwrap_or_default()
@@ -172,7 +172,7 @@ struct KeyDocument {
 /// Returns an error if a parameter is invalid or too few replicas respond.
 pub(super) async fn scan(
     (catalog, bucket): (&Catalog, &BucketRecord),
-    head: &Head,
+    head: &RequestParts,
     level: Level,
 ) -> Result<Reply, KvError> {
     let asked = Asked::parse(head)?;
@@ -282,12 +282,12 @@ fn full_line(bucket: &BucketRecord, key: &Key, read: &KvRead) -> Option<EntryDoc
 #[cfg(test)]
 mod tests {
     use super::{Asked, Values, read_token, token};
-    use crate::auth::Head;
+    use crate::auth::RequestParts;
     use proptest::prelude::*;
 
     fn asked(query: &str) -> Option<Asked> {
         let request = http::Request::get(format!("/kv/v1/b?{query}")).body(()).unwrap();
-        Asked::parse(&Head::parse(request.into_parts().0, |_| None).unwrap()).ok()
+        Asked::parse(&RequestParts::parse(request.into_parts().0, |_| None).unwrap()).ok()
     }
 
     #[test]

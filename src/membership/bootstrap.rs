@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::codec::{decode_format, decode_message, encode_format, encode_message};
 use crate::env::{Clock, Entropy, Monotonic, Tasks, blocking, deadline_in};
-use crate::net::{HandlerError, Message, ServiceId, Transport, call_at_length};
+use crate::net::{HandlerError, Message, ServiceId, Transport, call_large};
 use crate::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use crate::store::{Disk, StoreError};
 use crate::types::{ClusterId, NodeId, Zone};
@@ -360,7 +360,7 @@ impl Membership {
         let (transport, service) = (&*self.seams.transport, (node, MEMBERSHIP_SERVICE));
         // A layout with many partitions does not fit in one frame.
         let answer =
-            call_at_length(transport, &*self.seams.clock, service, body.into(), deadline).await;
+            call_large(transport, &*self.seams.clock, service, body.into(), deadline).await;
         decode_message(&answer.map_err(|error| error.to_string())?.body)
             .map_err(|error| error.to_string())
     }

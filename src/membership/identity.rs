@@ -188,12 +188,12 @@ mod tests {
 
     use super::Identity;
     use crate::env::OsEntropy;
-    use crate::store::{Disk, FolderDisk};
+    use crate::store::{Disk, OsDisk};
 
     #[test]
     fn an_outdated_folder_is_refused_at_every_start() {
         let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(FolderDisk::open(folder.path()).unwrap());
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(folder.path()).unwrap());
         let entropy = OsEntropy::new();
         let identity = Identity::start(&disk, &entropy).unwrap();
         Identity { outdated: true, ..identity }.save(&disk).unwrap();

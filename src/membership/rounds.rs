@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use crate::consensus::majority;
-use crate::env::{Next, Step, UnixMillis, Worker, blocking, deadline_in};
+use crate::env::{NextStep, Step, UnixMillis, Worker, blocking, deadline_in};
 use crate::store::StoreError;
 use crate::types::NodeId;
 
@@ -44,9 +44,9 @@ impl Membership {
         Worker::new("membership rounds", self.pause(), (Arc::downgrade(self), 0), step)
     }
 
-    fn pause(&self) -> Next {
+    fn pause(&self) -> NextStep {
         let is_confirmed = *self.confirmed.borrow();
-        Next::after(if is_confirmed { ROUND_EVERY } else { FIRST_ROUND })
+        NextStep::after(if is_confirmed { ROUND_EVERY } else { FIRST_ROUND })
     }
 
     async fn round(&self, round: u64) {

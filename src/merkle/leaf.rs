@@ -57,11 +57,11 @@ impl RowHash {
     /// same `record` but different states.
     #[must_use]
     pub fn element(self, state: u8, record: &[u8]) -> u128 {
-        let mut named = [0; 33];
-        named[..16].copy_from_slice(&self.0.to_le_bytes());
-        named[16..32].copy_from_slice(&murmur128(record).to_le_bytes());
-        named[32] = state;
-        murmur128(&named)
+        let mut input = [0; 33];
+        input[..16].copy_from_slice(&self.0.to_le_bytes());
+        input[16..32].copy_from_slice(&murmur128(record).to_le_bytes());
+        input[32] = state;
+        murmur128(&input)
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
         }
 
         #[test]
-        fn rows_that_differ_add_something_else(a in any::<[u8; 4]>(), b in any::<[u8; 4]>()) {
+        fn different_rows_have_different_elements(a in any::<[u8; 4]>(), b in any::<[u8; 4]>()) {
             let row = RowHash::of(b"routing", b"sort");
 
             prop_assert_eq!(row.element(0, &a) == row.element(0, &b), a == b);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_cut_elsewhere_are_other_keys() {
+    fn key_boundary_affects_hash() {
         assert_ne!(RowHash::of(b"ab", b"c"), RowHash::of(b"a", b"bc"));
     }
 

@@ -229,7 +229,7 @@ mod tests {
         }
 
         #[test]
-        fn a_difference_names_exactly_the_leaves_that_differ(a in sums(), b in sums()) {
+        fn differing_returns_exactly_the_unequal_leaves(a in sums(), b in sums()) {
             let differing = a.differing(&b);
 
             prop_assert_eq!(&differing, &b.differing(&a));
@@ -241,14 +241,14 @@ mod tests {
         }
 
         #[test]
-        fn leaves_survive_the_way_to_a_peer(a in sums(), b in sums()) {
+        fn leaves_round_trip(a in sums(), b in sums()) {
             prop_assert_eq!(LeafSums::decode(&a.encode()), Some(a.clone()));
             let set = a.differing(&b);
             prop_assert_eq!(LeafSet::decode(&set.encode()), Some(set));
         }
 
         #[test]
-        fn foreign_bytes_are_refused_without_a_panic(
+        fn arbitrary_input_does_not_panic(
             bytes in prop::collection::vec(any::<u8>(), 0..200),
         ) {
             if let Some(sums) = LeafSums::decode(&bytes) {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_without_rows_has_the_empty_root_however_it_came_to_be() {
+    fn emptied_tree_has_empty_root() {
         let leaf = Leaf::new(7).unwrap();
         let mut sums = LeafSums::default();
         sums.add(leaf, 5);

@@ -11,12 +11,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{ReadError, WriteError};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::figures;
+use super::connection::PeerConnection;
 use super::frame::Header;
-use super::link::Link;
-use super::pipe::PipeError;
-use super::serve::{SMALL_BYTES_MAX, context_of, reason_of};
-use super::stream::{Inlet, InletError, Outlet, Packed, code};
+use super::metrics;
+use super::server::{SMALL_BYTES_MAX, error_payload, request_context};
+use super::stream::{StreamReadError, StreamReader, StreamWriter, WriteBuffer, code};
+use super::tcp::BulkTcpError;
 use super::transport::{BulkReceiver, BulkSender, BulkStream, HandlerError, PeerError};
 
 /// Maximum size of one piece of a bulk transfer, in bytes.
@@ -24,63 +24,68 @@ pub const PIECE_BYTES_MAX: usize = 1 << 20;
 
 /// Flag in a length prefix that marks an error: one code byte (1 rejected, 2 failed), followed by
 /// the reason.
-const FAILURE: u32 = 1 << 31;
+const FAILURE_FLAG: u32 = 1 << 31;
 const FAILURE_BYTES_MAX: usize = 4 << 10;
 const REFUSED: u8 = 1;
 const FAILED: u8 = 2;
 
-/// Builds both directions of a transfer that this node opened. The receiver holds the `room` permit
+/// Builds both directions of a transfer that this node opened. The receiver holds the `permit` permit
 /// until it is dropped.
-pub(super) fn opened(
-    link: &Arc<Link>,
-    outlet: Outlet,
-    inlet: Inlet,
-    room: Option<OwnedSemaphorePermit>,
+pub(super) fn outbound_stream(
+    link: &Arc<PeerConnection>,
+    writer: StreamWriter,
+    reader: StreamReader,
+    permit: Option<OwnedSemaphorePermit>,
 ) -> BulkStream {
-    stream(link, outlet, inlet, None, room)
+    stream(link, writer, reader, None, permit)
 }
 
 fn stream(
-    link: &Arc<Link>,
-    outlet: Outlet,
-    inlet: Inlet,
-    give_back: Option<oneshot::Sender<Outlet>>,
-    _room: Option<OwnedSemaphorePermit>,
+    link: &Arc<PeerConnection>,
+    writer: StreamWriter,
+    reader: StreamReader,
+    return_writer: Option<oneshot::Sender<StreamWriter>>,
+    _permit: Option<OwnedSemaphorePermit>,
 ) -> BulkStream {
-    let sender = Sender { link: Arc::clone(link), outlet: Some(outlet), busy: false, give_back };
-    let receiver = Receiver { link: Arc::clone(link), inlet, want: None, _room };
+    let sender = Sender {
+        link: Arc::clone(link),
+        writer: Some(writer),
+        write_in_progress: false,
+        return_writer,
+    };
+    let receiver = Receiver { link: Arc::clone(link), reader, pending_prefix: None, _permit };
     BulkStream { sender: Box::new(sender), receiver: Box::new(receiver) }
 }
 
 /// Serves a transfer that a peer opened.
 pub(super) async fn serve_bulk(
-    link: &Arc<Link>,
+    link: &Arc<PeerConnection>,
     header: Header,
-    outlet: Outlet,
-    mut inlet: Inlet,
-) -> Result<(), InletError> {
+    writer: StreamWriter,
+    mut reader: StreamReader,
+) -> Result<(), StreamReadError> {
     if header.payload_length() > SMALL_BYTES_MAX {
-        link.violated(&"bulk transfer header is too long");
+        link.close_on_violation(&"bulk transfer header is too long");
         return Ok(());
     }
     let Ok(permit) = Arc::clone(&link.peer.bulk).try_acquire_owned() else {
-        figures::refused("busy");
-        inlet.stop(code::REFUSED);
-        write_failure(outlet, REFUSED, "busy").await;
+        metrics::record_rejection("busy");
+        reader.stop(code::REJECTED);
+        write_failure(writer, REFUSED, "busy").await;
         return Ok(());
     };
-    let opening = inlet.message(&header).await?;
-    let Some(handler) = link.hub.handler.read().clone() else {
-        inlet.stop(code::REFUSED);
-        write_failure(outlet, REFUSED, "not serving yet").await;
+    let opening = reader.message(&header).await?;
+    let Some(handler) = link.manager.handler.read().clone() else {
+        reader.stop(code::REJECTED);
+        write_failure(writer, REFUSED, "not serving yet").await;
         return Ok(());
     };
-    let (give_back, given_back) = oneshot::channel();
-    let stream = stream(link, outlet, inlet, Some(give_back), None);
-    let context = context_of(link, &header);
+    let (return_writer, returned_writer) = oneshot::channel();
+    let stream = stream(link, writer, reader, Some(return_writer), None);
+    let context = request_context(link, &header);
     let result = handler.bulk(context, header.service, opening.body, stream).await;
     drop(permit);
-    let (number, reason) = match result {
+    let (failure_code, reason) = match result {
         // If the handler did not finish its stream, the writer is dropped here, which resets the
         // stream.
         Ok(()) => return Ok(()),
@@ -88,62 +93,62 @@ pub(super) async fn serve_bulk(
         Err(HandlerError::Failed(reason)) => (FAILED, reason),
     };
     // The writer is returned when the handler, or a task that it spawned, drops the sender.
-    if let Ok(outlet) = given_back.await {
-        write_failure(outlet, number, &reason).await;
+    if let Ok(writer) = returned_writer.await {
+        write_failure(writer, failure_code, &reason).await;
     }
     Ok(())
 }
 
-async fn write_failure(mut outlet: Outlet, number: u8, reason: &str) {
-    let reason = reason_of(reason).body;
+async fn write_failure(mut writer: StreamWriter, failure_code: u8, reason: &str) {
+    let reason = error_payload(reason).body;
     let mut bytes = BytesMut::with_capacity(5 + reason.len());
-    // `reason_of` truncates the reason to well below the limit.
-    bytes.put_u32_le(FAILURE | u32::try_from(reason.len() + 1).unwrap_or(1));
-    bytes.put_u8(number);
+    // `error_payload` truncates the reason to well below the limit.
+    bytes.put_u32_le(FAILURE_FLAG | u32::try_from(reason.len() + 1).unwrap_or(1));
+    bytes.put_u8(failure_code);
     bytes.extend_from_slice(&reason);
-    if outlet.write(&mut [bytes.freeze()]).await.is_ok() {
-        outlet.finish();
+    if writer.write(&mut [bytes.freeze()]).await.is_ok() {
+        writer.finish();
     }
 }
 
 struct Sender {
-    link: Arc<Link>,
+    link: Arc<PeerConnection>,
     /// `None` after the stream has finished or failed.
-    outlet: Option<Outlet>,
+    writer: Option<StreamWriter>,
     /// Set while a piece is being written. If a later call finds it set, the earlier call was
     /// cancelled and left a partial piece on the stream.
-    busy: bool,
+    write_in_progress: bool,
     /// Channel that returns an unfinished writer to `serve_bulk`, so that the handler's error can
     /// still be sent.
-    give_back: Option<oneshot::Sender<Outlet>>,
+    return_writer: Option<oneshot::Sender<StreamWriter>>,
 }
 
 impl Sender {
     /// Sends several pieces in a single write.
     async fn send_all(&mut self, pieces: &[Bytes]) -> Result<(), PeerError> {
-        if pieces.iter().any(|piece| piece.len() > PIECE_BYTES_MAX) || self.busy {
-            self.outlet = None;
+        if pieces.iter().any(|piece| piece.len() > PIECE_BYTES_MAX) || self.write_in_progress {
+            self.writer = None;
             return Err(self.link.lost("a piece exceeds 1 MiB, or an earlier write was cancelled"));
         }
-        let Some(outlet) = &mut self.outlet else {
+        let Some(writer) = &mut self.writer else {
             return Err(self.link.lost("the transfer has already ended"));
         };
-        let mut packed = Packed::default();
+        let mut packed = WriteBuffer::default();
         for piece in pieces {
             packed.copy(&u32::try_from(piece.len()).unwrap_or(u32::MAX).to_le_bytes());
             packed.add(piece.clone());
         }
-        self.busy = true;
-        let result = outlet.write(&mut packed.into_chunks()).await;
-        self.busy = false;
+        self.write_in_progress = true;
+        let result = writer.write(&mut packed.into_chunks()).await;
+        self.write_in_progress = false;
         match result {
             Ok(()) => {
-                figures::sent(pieces.iter().map(Bytes::len).sum());
+                metrics::record_sent(pieces.iter().map(Bytes::len).sum());
                 Ok(())
             }
             Err(error) => {
-                self.outlet = None;
-                Err(write_failed(&self.link, &error))
+                self.writer = None;
+                Err(map_write_error(&self.link, &error))
             }
         }
     }
@@ -160,9 +165,9 @@ impl BulkSender for Sender {
     }
 
     async fn finish(&mut self) -> Result<(), PeerError> {
-        match self.outlet.take() {
-            Some(outlet) if !self.busy && self.link.is_alive() => {
-                outlet.finish();
+        match self.writer.take() {
+            Some(writer) if !self.write_in_progress && self.link.is_alive() => {
+                writer.finish();
                 Ok(())
             }
             _ => Err(self.link.lost("the transfer has already ended")),
@@ -172,24 +177,24 @@ impl BulkSender for Sender {
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        if let (Some(outlet), Some(give_back), false) =
-            (self.outlet.take(), self.give_back.take(), self.busy)
+        if let (Some(writer), Some(return_writer), false) =
+            (self.writer.take(), self.return_writer.take(), self.write_in_progress)
         {
             // If the channel is closed, the writer is dropped, which resets the stream.
-            drop(give_back.send(outlet));
+            drop(return_writer.send(writer));
         }
     }
 }
 
-fn write_failed(link: &Link, error: &PipeError) -> PeerError {
+fn map_write_error(link: &PeerConnection, error: &BulkTcpError) -> PeerError {
     match error {
-        PipeError::Stopped(WriteError::Stopped(stopped)) if *stopped == code::REFUSED => {
+        BulkTcpError::Stopped(WriteError::Stopped(stopped)) if *stopped == code::REJECTED => {
             PeerError::Refused {
                 peer: link.node(),
                 reason: "it is not accepting bulk transfers at the moment".to_owned(),
             }
         }
-        PipeError::Stopped(WriteError::Stopped(_)) => {
+        BulkTcpError::Stopped(WriteError::Stopped(_)) => {
             link.lost("the peer stopped reading the transfer")
         }
         _ => link.lost(&error.to_string()),
@@ -197,11 +202,11 @@ fn write_failed(link: &Link, error: &PipeError) -> PeerError {
 }
 
 struct Receiver {
-    link: Arc<Link>,
-    inlet: Inlet,
+    link: Arc<PeerConnection>,
+    reader: StreamReader,
     /// Length prefix of the piece being read. It is stored here to make `next` cancel-safe.
-    want: Option<u32>,
-    _room: Option<OwnedSemaphorePermit>,
+    pending_prefix: Option<u32>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 #[async_trait]
@@ -209,53 +214,53 @@ impl BulkReceiver for Receiver {
     async fn next(&mut self) -> Result<Option<Bytes>, PeerError> {
         self.piece().await.map_err(|error| match &error {
             PieceError::Peer(error) => error.clone(),
-            PieceError::Inlet(InletError::Stream(ReadError::Reset(_))) => {
+            PieceError::Inlet(StreamReadError::Stream(ReadError::Reset(_))) => {
                 self.link.lost("the peer aborted the transfer")
             }
-            PieceError::Inlet(error) => self.link.inlet_failed(error),
+            PieceError::Inlet(error) => self.link.map_read_error(error),
         })
     }
 }
 
 /// Error from reading the next piece.
 enum PieceError {
-    Inlet(InletError),
+    Inlet(StreamReadError),
     Peer(PeerError),
 }
 
-impl From<InletError> for PieceError {
-    fn from(error: InletError) -> Self {
+impl From<StreamReadError> for PieceError {
+    fn from(error: StreamReadError) -> Self {
         Self::Inlet(error)
     }
 }
 
 impl Receiver {
     async fn piece(&mut self) -> Result<Option<Bytes>, PieceError> {
-        let word = match self.want {
-            Some(word) => word,
+        let prefix = match self.pending_prefix {
+            Some(prefix) => prefix,
             None => {
-                let Some(bytes) = self.inlet.begin(4).await? else {
+                let Some(bytes) = self.reader.take_prefix(4).await? else {
                     return Ok(None);
                 };
-                let mut word = [0; 4];
-                word.copy_from_slice(&bytes);
-                u32::from_le_bytes(word)
+                let mut prefix = [0; 4];
+                prefix.copy_from_slice(&bytes);
+                u32::from_le_bytes(prefix)
             }
         };
-        self.want = Some(word);
-        let length = (word & !FAILURE) as usize;
-        let failed = word & FAILURE != 0;
+        self.pending_prefix = Some(prefix);
+        let length = (prefix & !FAILURE_FLAG) as usize;
+        let failed = prefix & FAILURE_FLAG != 0;
         let bound = if failed { FAILURE_BYTES_MAX } else { PIECE_BYTES_MAX };
         if length > bound || (failed && length == 0) {
-            self.link.violated(&format!("invalid piece length {length}"));
+            self.link.close_on_violation(&format!("invalid piece length {length}"));
             return Err(PieceError::Peer(self.link.lost("")));
         }
         let bytes = match length {
             0 => Bytes::new(),
-            _ => self.inlet.take(length).await?.ok_or(InletError::Cut)?,
+            _ => self.reader.take(length).await?.ok_or(StreamReadError::Truncated)?,
         };
-        self.want = None;
-        figures::received(length);
+        self.pending_prefix = None;
+        metrics::record_received(length);
         if failed {
             return Err(PieceError::Peer(self.failure(&bytes)));
         }

@@ -20,17 +20,17 @@ use rustls::crypto::{CryptoProvider, ring as ring_provider};
 use rustls::server::WebPkiClientVerifier;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::drivers::Drivers;
 use super::error::NetError;
 use super::identity::PeerIdentity;
-use super::purpose::Purpose;
+use super::purpose::ConnectionPurpose;
+use super::runtime::QuinnRuntime;
 use super::verify::{DiallerVerifier, PeerVerifier};
 use crate::env::{Entropy, Tasks};
 
 /// Connection class, negotiated in the handshake. Each pair of nodes has one connection of each
 /// class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum ConnectionClass {
     /// Small requests and gossip.
     Control,
     /// Large messages and bulk transfers. They use a separate connection because all streams of a
@@ -39,7 +39,7 @@ pub(super) enum Class {
     Bulk,
 }
 
-impl Class {
+impl ConnectionClass {
     pub(super) const ALL: [Self; 2] = [Self::Control, Self::Bulk];
 
     /// Returns the ALPN protocol name of the class.
@@ -118,23 +118,23 @@ const BIDI_STREAMS_MAX: u32 = 768;
 const UNI_STREAMS_MAX: u32 = 128;
 const DATAGRAM_BUFFER_BYTES: usize = 1 << 20;
 /// Initial RTT estimate, which determines how soon a lost first packet is retransmitted.
-const ROUND_TRIP_GUESS: Duration = Duration::from_millis(100);
+const INITIAL_RTT: Duration = Duration::from_millis(100);
 
 /// A bound endpoint and its connection configurations.
-pub(super) struct Opened {
+pub(super) struct BoundEndpoint {
     pub(super) endpoint: Endpoint,
-    pub(super) ways: Ways,
+    pub(super) configs: ConnectionConfigs,
 }
 
-/// Client and server configuration for each purpose, in the order of [`Purpose::ALL`].
-pub(super) struct Ways(Vec<(ClientConfig, Arc<ServerConfig>)>);
+/// Client and server configuration for each purpose, in the order of [`ConnectionPurpose::ALL`].
+pub(super) struct ConnectionConfigs(Vec<(ClientConfig, Arc<ServerConfig>)>);
 
-impl Ways {
-    pub(super) fn dialling(&self, purpose: Purpose) -> ClientConfig {
+impl ConnectionConfigs {
+    pub(super) fn client_config(&self, purpose: ConnectionPurpose) -> ClientConfig {
         self.0[purpose as usize].0.clone()
     }
 
-    pub(super) fn accepting(&self, purpose: Purpose) -> Arc<ServerConfig> {
+    pub(super) fn server_config(&self, purpose: ConnectionPurpose) -> Arc<ServerConfig> {
         Arc::clone(&self.0[purpose as usize].1)
     }
 }
@@ -146,26 +146,29 @@ pub(super) fn open(
     limits: &QuicLimits,
     entropy: Arc<dyn Entropy>,
     tasks: Arc<dyn Tasks>,
-) -> Result<Opened, NetError> {
+) -> Result<BoundEndpoint, NetError> {
     let server = server_config(identity)?;
-    let way = |purpose: Purpose| {
-        let window = if purpose == Purpose::Control { CONTROL_WINDOW } else { BULK_WINDOW };
+    let configs_for = |purpose: ConnectionPurpose| {
+        let window =
+            if purpose == ConnectionPurpose::Control { CONTROL_WINDOW } else { BULK_WINDOW };
         let transport = Arc::new(transport_config(limits, purpose, window)?);
-        let mut dialling = client_config(identity, purpose.class(), transport)?;
+        let mut dial_config = client_config(identity, purpose.class(), transport)?;
         let entropy = Arc::clone(&entropy);
-        dialling.initial_dst_cid_provider(Arc::new(move || purpose.first_id(&*entropy)));
+        dial_config.initial_dst_cid_provider(Arc::new(move || purpose.initial_cid(&*entropy)));
         // A peer that does not declare a purpose may still send bulk data. The larger window is
         // only an upper limit.
-        let mut accepting = server.clone();
-        accepting.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
-        Ok((dialling, Arc::new(accepting)))
+        let mut accept_config = server.clone();
+        accept_config.transport_config(Arc::new(transport_config(limits, purpose, BULK_WINDOW)?));
+        Ok((dial_config, Arc::new(accept_config)))
     };
-    let ways = Ways(Purpose::ALL.into_iter().map(way).collect::<Result<_, NetError>>()?);
+    let configs = ConnectionConfigs(
+        ConnectionPurpose::ALL.into_iter().map(configs_for).collect::<Result<_, NetError>>()?,
+    );
     let failed = |source| NetError::Listen { address: listen, source };
     let socket = bind(listen).map_err(failed)?;
     let config = endpoint_config(identity, entropy)?;
-    let endpoint = Endpoint::new(config, Some(server), socket, Arc::new(Drivers(tasks)));
-    Ok(Opened { endpoint: endpoint.map_err(failed)?, ways })
+    let endpoint = Endpoint::new(config, Some(server), socket, Arc::new(QuinnRuntime(tasks)));
+    Ok(BoundEndpoint { endpoint: endpoint.map_err(failed)?, configs })
 }
 
 fn bind(listen: SocketAddr) -> io::Result<std::net::UdpSocket> {
@@ -187,7 +190,7 @@ fn endpoint_config(
 ) -> Result<EndpointConfig, NetError> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &identity.reset_seed);
     let mut config = EndpointConfig::new(Arc::new(key));
-    config.cid_generator(move || Box::new(PlainIds(Arc::clone(&entropy))));
+    config.cid_generator(move || Box::new(RandomCidGenerator(Arc::clone(&entropy))));
     config
         .max_udp_payload_size(MTU_MAX)
         .map_err(|source| NetError::Limit { limit: "mtu", reason: source.to_string() })?;
@@ -197,9 +200,9 @@ fn endpoint_config(
 /// Generator of random connection ids that remain valid across restarts. Because the reset key also
 /// survives restarts, a restarted node can reset its old connections, and peers do not have to wait
 /// for the idle timeout.
-struct PlainIds(Arc<dyn Entropy>);
+struct RandomCidGenerator(Arc<dyn Entropy>);
 
-impl quinn::ConnectionIdGenerator for PlainIds {
+impl quinn::ConnectionIdGenerator for RandomCidGenerator {
     fn generate_cid(&mut self) -> quinn::ConnectionId {
         quinn::ConnectionId::new(&self.0.next_u64().to_le_bytes())
     }
@@ -215,7 +218,7 @@ impl quinn::ConnectionIdGenerator for PlainIds {
 
 fn transport_config(
     limits: &QuicLimits,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     window: u32,
 ) -> Result<TransportConfig, NetError> {
     let idle = IdleTimeout::try_from(limits.idle_timeout)
@@ -226,11 +229,11 @@ fn transport_config(
     config
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(limits.keep_alive))
-        .initial_rtt(ROUND_TRIP_GUESS)
+        .initial_rtt(INITIAL_RTT)
         .mtu_discovery_config(Some(discovery))
         .stream_receive_window(VarInt::from_u32(purpose.windows().stream))
         .receive_window(VarInt::from_u32(window))
-        .send_window(purpose.windows().sent)
+        .send_window(purpose.windows().send)
         .max_concurrent_bidi_streams(VarInt::from_u32(BIDI_STREAMS_MAX))
         .max_concurrent_uni_streams(VarInt::from_u32(UNI_STREAMS_MAX))
         .datagram_receive_buffer_size(Some(DATAGRAM_BUFFER_BYTES))
@@ -250,7 +253,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(provider)
 }
 
-fn refused(source: impl ToString) -> NetError {
+fn identity_error(source: impl ToString) -> NetError {
     NetError::Identity { reason: source.to_string() }
 }
 
@@ -259,38 +262,39 @@ fn server_config(identity: &PeerIdentity) -> Result<ServerConfig, NetError> {
     let roots = Arc::clone(&identity.roots);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
         .build()
-        .map_err(refused)?;
+        .map_err(identity_error)?;
     let mut tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(refused)?
+        .map_err(identity_error)?
         .with_client_cert_verifier(Arc::new(DiallerVerifier(verifier)))
         .with_single_cert(identity.chain.clone(), identity.key.clone_key())
-        .map_err(refused)?;
-    tls.alpn_protocols = Class::ALL.iter().map(|class| class.protocol().to_vec()).collect();
+        .map_err(identity_error)?;
+    tls.alpn_protocols =
+        ConnectionClass::ALL.iter().map(|class| class.protocol().to_vec()).collect();
     // Disable session resumption, which would skip certificate verification. A full handshake takes
     // about a millisecond.
     tls.send_tls13_tickets = 0;
-    let crypto = QuicServerConfig::try_from(tls).map_err(refused)?;
+    let crypto = QuicServerConfig::try_from(tls).map_err(identity_error)?;
     Ok(ServerConfig::with_crypto(Arc::new(crypto)))
 }
 
 fn client_config(
     identity: &PeerIdentity,
-    class: Class,
+    class: ConnectionClass,
     transport: Arc<TransportConfig>,
 ) -> Result<ClientConfig, NetError> {
     let provider = provider();
     let verifier = PeerVerifier::new(Arc::clone(&identity.roots), &provider);
     let mut tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(refused)?
+        .map_err(identity_error)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())
-        .map_err(refused)?;
+        .map_err(identity_error)?;
     tls.alpn_protocols = vec![class.protocol().to_vec()];
     tls.resumption = rustls::client::Resumption::disabled();
-    let crypto = QuicClientConfig::try_from(tls).map_err(refused)?;
+    let crypto = QuicClientConfig::try_from(tls).map_err(identity_error)?;
     let mut config = ClientConfig::new(Arc::new(crypto));
     config.transport_config(transport);
     Ok(config)

@@ -23,15 +23,15 @@ const FORMAT: u8 = 1;
 
 /// Frame type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     /// A request on a shared lane. Its response may arrive on any stream.
     Request,
     /// A request on a dedicated stream. Its response arrives on the same stream.
-    Solo,
+    StreamRequest,
     /// A successful response.
-    Answer,
+    Response,
     /// The request was rejected and had no effect. The body contains the reason.
-    Refused,
+    Rejected,
     /// The request failed and may have had an effect. The body contains the reason.
     Failed,
     /// The header of a bulk transfer. The pieces follow on the same stream.
@@ -40,12 +40,12 @@ pub(super) enum Kind {
     Gossip,
 }
 
-impl Kind {
+impl FrameKind {
     const ALL: [Self; 7] = [
         Self::Request,
-        Self::Solo,
-        Self::Answer,
-        Self::Refused,
+        Self::StreamRequest,
+        Self::Response,
+        Self::Rejected,
         Self::Failed,
         Self::Bulk,
         Self::Gossip,
@@ -54,9 +54,9 @@ impl Kind {
     const fn number(self) -> u8 {
         match self {
             Self::Request => 1,
-            Self::Solo => 2,
-            Self::Answer => 3,
-            Self::Refused => 4,
+            Self::StreamRequest => 2,
+            Self::Response => 3,
+            Self::Rejected => 4,
             Self::Failed => 5,
             Self::Bulk => 6,
             Self::Gossip => 7,
@@ -88,7 +88,7 @@ pub(super) enum FrameError {
     },
     /// The frame type is unknown to this release.
     #[error("unknown frame type {found}")]
-    Kind {
+    FrameKind {
         /// The type code in the frame.
         found: u8,
     },
@@ -103,12 +103,12 @@ pub(super) enum FrameError {
 /// A decoded frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) service: ServiceId,
     /// Request id, unique within the connection. The response carries the same id.
     pub(super) id: u64,
     /// Time until the sender's deadline. It is relative because the clocks of nodes differ.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     pub(super) layout_version: u64,
     pub(super) hybrid_time: u64,
     pub(super) body_length: u32,
@@ -118,7 +118,7 @@ pub(super) struct Header {
 impl Header {
     /// Encodes the header.
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
-        let millis = u32::try_from(self.patience.as_millis()).unwrap_or(u32::MAX);
+        let millis = u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX);
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = MAGIC;
         bytes[1] = FORMAT;
@@ -141,12 +141,13 @@ impl Header {
         if bytes[1] != FORMAT {
             return Err(FrameError::Format { found: bytes[1] });
         }
-        let kind = Kind::from_number(bytes[2]).ok_or(FrameError::Kind { found: bytes[2] })?;
+        let kind =
+            FrameKind::from_number(bytes[2]).ok_or(FrameError::FrameKind { found: bytes[2] })?;
         let header = Self {
             kind,
             service: ServiceId(bytes[3]),
             id: read_u64(bytes, 4),
-            patience: Duration::from_millis(u64::from(read_u32(bytes, 12))),
+            timeout: Duration::from_millis(u64::from(read_u32(bytes, 12))),
             layout_version: read_u64(bytes, 16),
             hybrid_time: read_u64(bytes, 24),
             body_length: read_u32(bytes, 32),
@@ -167,21 +168,21 @@ impl Header {
     }
 }
 
-fn read_u32(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
+fn read_u32(bytes: &[u8; HEADER_BYTES], offset: usize) -> u32 {
     let mut number = [0; 4];
-    number.copy_from_slice(&bytes[at..at + 4]);
+    number.copy_from_slice(&bytes[offset..offset + 4]);
     u32::from_le_bytes(number)
 }
 
-fn read_u64(bytes: &[u8; HEADER_BYTES], at: usize) -> u64 {
+fn read_u64(bytes: &[u8; HEADER_BYTES], offset: usize) -> u64 {
     let mut number = [0; 8];
-    number.copy_from_slice(&bytes[at..at + 8]);
+    number.copy_from_slice(&bytes[offset..offset + 8]);
     u64::from_le_bytes(number)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{FRAME_BYTES_MAX, FrameError, HEADER_BYTES, Header, Kind};
+    use super::{FRAME_BYTES_MAX, FrameError, FrameKind, HEADER_BYTES, Header};
     use crate::net::ServiceId;
     use proptest::prelude::{Strategy, any, proptest};
     use std::time::Duration;
@@ -189,13 +190,13 @@ mod tests {
     fn headers() -> impl Strategy<Value = Header> {
         let facts = (any::<u64>(), any::<u32>(), any::<u64>(), any::<u64>());
         let lengths = (0..=FRAME_BYTES_MAX as u32, 0..=FRAME_BYTES_MAX as u32);
-        (0..Kind::ALL.len(), any::<u8>(), facts, lengths).prop_map(
+        (0..FrameKind::ALL.len(), any::<u8>(), facts, lengths).prop_map(
             |(kind, service, (id, millis, layout_version, hybrid_time), (body, attachment))| {
                 Header {
-                    kind: Kind::ALL[kind],
+                    kind: FrameKind::ALL[kind],
                     service: ServiceId(service),
                     id,
-                    patience: Duration::from_millis(u64::from(millis)),
+                    timeout: Duration::from_millis(u64::from(millis)),
                     layout_version,
                     hybrid_time,
                     body_length: body,
@@ -207,19 +208,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_header_survives_the_wire(header in headers()) {
+        fn header_round_trips(header in headers()) {
             assert_eq!(Header::decode(&header.encode()), Ok(header));
         }
 
         #[test]
-        fn hostile_bytes_are_refused_or_bounded(bytes in any::<[u8; HEADER_BYTES]>()) {
+        fn arbitrary_header_is_rejected_or_within_limit(bytes in any::<[u8; HEADER_BYTES]>()) {
             if let Ok(header) = Header::decode(&bytes) {
                 assert!(header.payload_length() <= FRAME_BYTES_MAX);
             }
         }
 
         #[test]
-        fn a_hostile_length_is_refused(
+        fn oversized_length_is_rejected(
             header in headers(), body in any::<u32>(), attachment in any::<u32>(),
         ) {
             let hostile = Header { body_length: body, attachment_length: attachment, ..header };
@@ -236,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_a_number_of_its_own() {
-        for kind in Kind::ALL {
-            assert_eq!(Kind::from_number(kind.number()), Some(kind));
+    fn frame_type_codes_are_unique() {
+        for kind in FrameKind::ALL {
+            assert_eq!(FrameKind::from_number(kind.number()), Some(kind));
         }
-        assert_eq!(Kind::from_number(0), None);
-        assert_eq!(Kind::from_number(8), None);
+        assert_eq!(FrameKind::from_number(0), None);
+        assert_eq!(FrameKind::from_number(8), None);
     }
 }

@@ -61,19 +61,21 @@ impl PeerIdentity {
         previous: Option<&ClusterSecret>,
         node: NodeId,
     ) -> Result<Self, NetError> {
-        let refused = |source: rcgen::Error| NetError::Identity { reason: source.to_string() };
+        let identity_error =
+            |source: rcgen::Error| NetError::Identity { reason: source.to_string() };
         let binding = previous.map(|previous| hex::encode(previous.derive("peer leaf binding")));
         let leaf_seed = secret.derive(&format!("peer leaf {node}{}", binding.unwrap_or_default()));
-        let leaf_key = key_pair(leaf_seed).map_err(refused)?;
+        let leaf_key = key_pair(leaf_seed).map_err(identity_error)?;
         let (mut chain, mut roots) = (Vec::new(), RootCertStore::empty());
         for signer in previous.into_iter().chain([secret]) {
-            let authority_key = key_pair(signer.derive("peer authority")).map_err(refused)?;
+            let authority_key =
+                key_pair(signer.derive("peer authority")).map_err(identity_error)?;
             let authority = authority_params();
-            let root = authority.self_signed(&authority_key).map_err(refused)?;
+            let root = authority.self_signed(&authority_key).map_err(identity_error)?;
             let issuer = Issuer::from_params(&authority, &authority_key);
             let leaf = leaf_params(node)
                 .and_then(|params| params.signed_by(&leaf_key, &issuer))
-                .map_err(refused)?;
+                .map_err(identity_error)?;
             chain.push(leaf.der().clone());
             roots
                 .add(root.der().clone())
@@ -102,13 +104,13 @@ impl fmt::Debug for PeerIdentity {
 }
 
 /// Returns the DNS name in the certificate of `node`.
-pub(super) fn name_of(node: NodeId) -> String {
+pub(super) fn certificate_name(node: NodeId) -> String {
     format!("{node}{NAME_SUFFIX}")
 }
 
 /// Extracts the node id from a certificate. Returns `None` unless it contains exactly one name, and
 /// that name is valid.
-pub(super) fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
+pub(super) fn certificate_node_id(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut names = certificate.valid_dns_names();
     let node = names.next()?.strip_suffix(NAME_SUFFIX)?.parse().ok()?;
@@ -135,7 +137,7 @@ fn authority_params() -> CertificateParams {
 }
 
 fn leaf_params(node: NodeId) -> Result<CertificateParams, rcgen::Error> {
-    let mut params = CertificateParams::new(vec![name_of(node)])?;
+    let mut params = CertificateParams::new(vec![certificate_name(node)])?;
     let base = base_params("quorate node");
     params.not_before = base.not_before;
     params.not_after = base.not_after;
@@ -158,23 +160,23 @@ fn base_params(name: &str) -> CertificateParams {
 
 #[cfg(test)]
 mod tests {
-    use super::{PeerIdentity, node_of};
+    use super::{PeerIdentity, certificate_node_id};
     use crate::net::ClusterSecret;
     use crate::types::NodeId;
 
     #[test]
-    fn a_certificate_names_its_node() {
+    fn certificate_contains_node_id() {
         let secret = ClusterSecret::parse("correct horse battery staple").unwrap();
         let node = NodeId::from_bytes([0xa7; 16]);
 
         let identity = PeerIdentity::derive(&secret, node).unwrap();
 
-        assert_eq!(node_of(&identity.chain[0]), Some(node));
-        assert_eq!(node_of(&vec![7; 90].into()), None);
+        assert_eq!(certificate_node_id(&identity.chain[0]), Some(node));
+        assert_eq!(certificate_node_id(&vec![7; 90].into()), None);
     }
 
     #[test]
-    fn all_nodes_derive_one_authority_and_another_secret_another() {
+    fn ca_depends_only_on_secret() {
         let secret = ClusterSecret::parse("correct horse battery staple").unwrap();
         let other = ClusterSecret::parse("wrong horse battery staple").unwrap();
         let derive = |secret, byte| {

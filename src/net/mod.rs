@@ -43,35 +43,37 @@ mod identity;
 mod secret;
 mod verify;
 
-mod drivers;
 mod endpoint;
-mod figures;
+mod metrics;
 mod purpose;
+mod runtime;
 
 mod bulk;
-mod hub;
-mod link;
-mod long_call;
+mod connection;
+mod connection_manager;
+mod large_call;
 mod peer;
-mod pipe;
 mod quic;
-mod serve;
+mod server;
 mod silence;
+mod tcp;
 
 #[cfg(test)]
-mod hostile_test;
+mod protocol_violation_tests;
 
 pub use bulk::PIECE_BYTES_MAX;
+pub use connection_manager::GossipPacket;
 pub use endpoint::QuicLimits;
 pub use error::NetError;
-pub use hub::GossipPacket;
 pub use identity::PeerIdentity;
-pub use long_call::{LONG_CALL_BYTES_MAX, LongCaller, LongCalls, call_at_length, short_answer};
+pub use large_call::{
+    LARGE_CALL_BYTES_MAX, LargeCallResponder, LargeCallServer, call_large, inline_response,
+};
 pub use quic::{QuicConfig, QuicTransport};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, WeakSecret};
-pub use silence::{SILENCE_ASKED_EVERY, Silence};
+pub use silence::{SILENCE_POLL_INTERVAL, SilenceDetector};
 pub use transport::{
-    BulkReceiver, BulkSender, BulkStream, Handler, HandlerError, LinkFacts, Message, PeerError,
+    BulkReceiver, BulkSender, BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError,
     RequestContext, ServiceId, Transport,
 };
 

@@ -11,29 +11,29 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::endpoint::{Class, QuicLimits};
-use super::hub::Hub;
-use super::link::Link;
-use super::silence::Silence;
+use super::connection::PeerConnection;
+use super::connection_manager::ConnectionManager;
+use super::endpoint::{ConnectionClass, QuicLimits};
+use super::silence::SilenceDetector;
 use super::stream::code;
 use crate::env::{Monotonic, is_bulk, timeout_at};
 use crate::types::NodeId;
 
-/// Initial backoff after a failed dial. It doubles, with jitter, up to `PAUSE_MAX`.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Initial backoff after a failed dial. It doubles, with jitter, up to `BACKOFF_MAX`.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of superseded connections per peer and class. When two nodes dial each other at
 /// the same time, each has one extra connection and retains both.
-const OLD_LINKS_MAX: usize = 2;
+const OLD_CONNECTIONS_MAX: usize = 2;
 /// Memory budget for concurrent large requests from one peer, in KiB.
 const REQUEST_KIB_MAX: usize = 64 << 10;
 
 /// Budget for this node's medium-sized messages and short transfers on the control connection, in
 /// bytes. They consume its flow control windows, so any excess uses the bulk connection.
-const MIDDLING_BYTES_MAX: usize = 2 << 20;
+const CONTROL_BUDGET_BYTES: usize = 2 << 20;
 
 /// A dial in progress, shared by all callers that need the connection.
-type Dialing = Shared<BoxFuture<'static, Result<Arc<Link>, String>>>;
+type SharedDial = Shared<BoxFuture<'static, Result<Arc<PeerConnection>, String>>>;
 
 /// State of one peer.
 pub(super) struct Peer {
@@ -41,7 +41,7 @@ pub(super) struct Peer {
     address: Mutex<Option<SocketAddr>>,
     /// Whether an address was ever registered for the peer. A peer that only dialled in is removed
     /// when it disconnects.
-    is_named: AtomicBool,
+    is_registered: AtomicBool,
     routes: [Arc<Route>; 2],
     /// Permits for concurrent requests from this peer.
     pub(super) calls: Arc<Semaphore>,
@@ -49,11 +49,11 @@ pub(super) struct Peer {
     pub(super) bulk: Arc<Semaphore>,
     /// Memory budget for large requests from this peer, with one permit per KiB.
     pub(super) request_kib: Arc<Semaphore>,
-    middling: Arc<Semaphore>,
+    control_budget: Arc<Semaphore>,
     /// Detector for an unresponsive peer.
-    pub(super) silence: Silence,
+    pub(super) silence: SilenceDetector,
     /// Number of times that a bulk TCP connection showed the peer to be alive.
-    heard_by_pipes: AtomicU64,
+    tcp_activity: AtomicU64,
 }
 
 impl Peer {
@@ -61,26 +61,26 @@ impl Peer {
         Self {
             node,
             address: Mutex::new(None),
-            is_named: AtomicBool::new(false),
-            routes: Class::ALL.map(|class| Arc::new(Route::new(class))),
+            is_registered: AtomicBool::new(false),
+            routes: ConnectionClass::ALL.map(|class| Arc::new(Route::new(class))),
             calls: Arc::new(Semaphore::new(limits.calls_per_peer)),
             bulk: Arc::new(Semaphore::new(limits.bulk_per_peer)),
             request_kib: Arc::new(Semaphore::new(REQUEST_KIB_MAX)),
-            middling: Arc::new(Semaphore::new(MIDDLING_BYTES_MAX)),
-            silence: Silence::default(),
-            heard_by_pipes: AtomicU64::new(0),
+            control_budget: Arc::new(Semaphore::new(CONTROL_BUDGET_BYTES)),
+            silence: SilenceDetector::default(),
+            tcp_activity: AtomicU64::new(0),
         }
     }
 
-    pub(super) fn route(&self, class: Class) -> &Arc<Route> {
+    pub(super) fn route(&self, class: ConnectionClass) -> &Arc<Route> {
         &self.routes[class.index()]
     }
 
     /// Reserves `bytes` on the control connection. Returns `None` if that size counts as bulk or
     /// the budget is exhausted.
-    pub(super) fn room_beside_small(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn reserve_control_budget(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(bytes).ok().filter(|it| !is_bulk(Some(u64::from(*it))))?;
-        Arc::clone(&self.middling).try_acquire_many_owned(bytes).ok()
+        Arc::clone(&self.control_budget).try_acquire_many_owned(bytes).ok()
     }
 
     pub(super) fn address(&self) -> Option<SocketAddr> {
@@ -88,31 +88,31 @@ impl Peer {
     }
 
     /// Records that the peer sent data over TCP, or accepted data after the sender had blocked.
-    pub(super) fn note_heard(&self) {
-        self.heard_by_pipes.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn record_tcp_activity(&self) {
+        self.tcp_activity.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn heard_by_pipes(&self) -> u64 {
-        self.heard_by_pipes.load(Ordering::Relaxed)
+    pub(super) fn tcp_activity(&self) -> u64 {
+        self.tcp_activity.load(Ordering::Relaxed)
     }
 
     /// Returns the number of packets received on open connections, plus the TCP activity count.
-    pub(super) fn packets_heard(&self) -> u64 {
+    pub(super) fn packets_received(&self) -> u64 {
         let links = self.routes.iter().filter_map(|route| route.live());
         let packets: u64 = links.map(|link| link.connection.stats().udp_rx.datagrams).sum();
-        packets + self.heard_by_pipes()
+        packets + self.tcp_activity()
     }
 
     /// Marks the peer as registered, so that its entry outlives its connections.
-    pub(super) fn name(&self) {
-        self.is_named.store(true, Ordering::Relaxed);
+    pub(super) fn mark_registered(&self) {
+        self.is_registered.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether the entry can be removed: the peer is not registered and has no open
     /// connection.
-    pub(super) fn is_stranger(&self) -> bool {
+    pub(super) fn is_removable(&self) -> bool {
         let is_gone = self.routes.iter().all(|route| route.live().is_none());
-        is_gone && !self.is_named.load(Ordering::Relaxed)
+        is_gone && !self.is_registered.load(Ordering::Relaxed)
     }
 
     /// Drops all connections.
@@ -121,45 +121,45 @@ impl Peer {
     }
 
     /// Records the peer's address. A changed address resets the dial backoff.
-    pub(super) fn learn(&self, address: SocketAddr) {
+    pub(super) fn set_address(&self, address: SocketAddr) {
         let before = self.address.lock().replace(address);
         if before != Some(address) {
-            self.routes.iter().for_each(|route| route.forget_failures());
+            self.routes.iter().for_each(|route| route.reset_backoff());
         }
     }
 }
 
 /// Connections of one class to a peer, or to an address whose node id is unknown.
 pub(super) struct Route {
-    class: Class,
+    class: ConnectionClass,
     state: Mutex<RouteState>,
 }
 
 #[derive(Default)]
 struct RouteState {
-    link: Option<Arc<Link>>,
+    link: Option<Arc<PeerConnection>>,
     /// Superseded connections. Their in-flight requests continue.
-    old: VecDeque<Arc<Link>>,
-    dialing: Option<Dialing>,
+    old: VecDeque<Arc<PeerConnection>>,
+    dialing: Option<SharedDial>,
     failures: u32,
     retry_at: Option<Monotonic>,
     reason: String,
 }
 
 /// Outcome of a request for a connection.
-enum Step {
-    Ready(Arc<Link>),
-    Wait(Dialing),
+enum ConnectStep {
+    Ready(Arc<PeerConnection>),
+    Wait(SharedDial),
     Fail(String),
 }
 
 impl Route {
-    pub(super) fn new(class: Class) -> Self {
+    pub(super) fn new(class: ConnectionClass) -> Self {
         Self { class, state: Mutex::new(RouteState::default()) }
     }
 
     /// Returns the newest connection, if it is open.
-    pub(super) fn live(&self) -> Option<Arc<Link>> {
+    pub(super) fn live(&self) -> Option<Arc<PeerConnection>> {
         self.state.lock().link.as_ref().filter(|link| link.is_alive()).cloned()
     }
 
@@ -167,14 +167,14 @@ impl Route {
     /// failed dial, it immediately returns the error of that dial.
     pub(super) async fn link(
         self: &Arc<Self>,
-        hub: &Arc<Hub>,
-        target: Target,
+        manager: &Arc<ConnectionManager>,
+        target: DialTarget,
         deadline: Monotonic,
-    ) -> Result<Arc<Link>, String> {
-        match self.step(hub, target) {
-            Step::Ready(link) => Ok(link),
-            Step::Fail(reason) => Err(reason),
-            Step::Wait(dialing) => timeout_at(&*hub.clock, deadline, dialing)
+    ) -> Result<Arc<PeerConnection>, String> {
+        match self.step(manager, target) {
+            ConnectStep::Ready(link) => Ok(link),
+            ConnectStep::Fail(reason) => Err(reason),
+            ConnectStep::Wait(dialing) => timeout_at(&*manager.clock, deadline, dialing)
                 .await
                 .unwrap_or_else(|| Err("timed out waiting for a connection".to_owned())),
         }
@@ -182,19 +182,23 @@ impl Route {
 
     /// Starts a dial without waiting for it, unless the route is connected, dialling or backing
     /// off.
-    pub(super) fn nudge(self: &Arc<Self>, hub: &Arc<Hub>, target: Target) {
-        drop(self.step(hub, target));
+    pub(super) fn start_dial(
+        self: &Arc<Self>,
+        manager: &Arc<ConnectionManager>,
+        target: DialTarget,
+    ) {
+        drop(self.step(manager, target));
     }
 
     /// Makes `link` the connection for new requests.
-    pub(super) fn install(&self, link: Arc<Link>) {
+    pub(super) fn install(&self, link: Arc<PeerConnection>) {
         let mut state = self.state.lock();
         state.failures = 0;
         state.retry_at = None;
         let before = state.link.replace(link);
         state.old.extend(before);
         state.old.retain(|old| old.is_alive());
-        while state.old.len() > OLD_LINKS_MAX {
+        while state.old.len() > OLD_CONNECTIONS_MAX {
             if let Some(oldest) = state.old.pop_front() {
                 oldest.connection.close(code::CLOSED, b"newer connections took over");
             }
@@ -202,7 +206,7 @@ impl Route {
     }
 
     /// Drops closed connections.
-    pub(super) fn sweep(&self) {
+    pub(super) fn remove_closed(&self) {
         let mut state = self.state.lock();
         state.link.take_if(|link| !link.is_alive());
         state.old.retain(|old| old.is_alive());
@@ -216,44 +220,48 @@ impl Route {
         drop(state);
     }
 
-    fn forget_failures(&self) {
+    fn reset_backoff(&self) {
         let mut state = self.state.lock();
         state.failures = 0;
         state.retry_at = None;
     }
 
-    fn step(self: &Arc<Self>, hub: &Arc<Hub>, target: Target) -> Step {
+    fn step(self: &Arc<Self>, manager: &Arc<ConnectionManager>, target: DialTarget) -> ConnectStep {
         let mut state = self.state.lock();
         if let Some(link) = state.link.as_ref().filter(|link| link.is_alive()) {
-            return Step::Ready(Arc::clone(link));
+            return ConnectStep::Ready(Arc::clone(link));
         }
         if let Some(dialing) = &state.dialing {
-            return Step::Wait(dialing.clone());
+            return ConnectStep::Wait(dialing.clone());
         }
-        if state.retry_at.is_some_and(|moment| hub.clock.monotonic() < moment) {
-            return Step::Fail(state.reason.clone());
+        if state.retry_at.is_some_and(|retry_at| manager.clock.monotonic() < retry_at) {
+            return ConnectStep::Fail(state.reason.clone());
         }
-        let dialing = self.dial(hub, target);
+        let dialing = self.dial(manager, target);
         state.dialing = Some(dialing.clone());
-        Step::Wait(dialing)
+        ConnectStep::Wait(dialing)
     }
 
     /// Starts the shared dial in a separate task, so that a caller with a short deadline cannot
     /// cancel it for other callers.
-    fn dial(self: &Arc<Self>, hub: &Arc<Hub>, target: Target) -> Dialing {
+    fn dial(self: &Arc<Self>, manager: &Arc<ConnectionManager>, target: DialTarget) -> SharedDial {
         let (sender, receiver) = oneshot::channel();
-        let (route, dialler) = (Arc::clone(self), Arc::clone(hub));
+        let (route, dialler) = (Arc::clone(self), Arc::clone(manager));
         let task = async move {
             let result = dialler.dial(target, route.class).await;
-            route.dialled(&dialler, &result);
+            route.record_dial_result(&dialler, &result);
             drop(sender.send(result));
         };
-        hub.tasks.spawn("peer dial", Box::pin(task)).detach();
+        manager.tasks.spawn("peer dial", Box::pin(task)).detach();
         let stopped = || Err("this node is shutting down".to_owned());
         receiver.map(move |result| result.unwrap_or_else(|_| stopped())).boxed().shared()
     }
 
-    fn dialled(&self, hub: &Hub, result: &Result<Arc<Link>, String>) {
+    fn record_dial_result(
+        &self,
+        manager: &ConnectionManager,
+        result: &Result<Arc<PeerConnection>, String>,
+    ) {
         let mut state = self.state.lock();
         state.dialing = None;
         match result {
@@ -263,12 +271,12 @@ impl Route {
                 state.link.get_or_insert_with(|| Arc::clone(link));
             }
             Err(reason) => {
-                let doubled = PAUSE_MIN * 2u32.pow(state.failures.min(10));
-                let pause = doubled.min(PAUSE_MAX);
-                let jitter = hub.entropy.below(50);
+                let doubled = BACKOFF_MIN * 2u32.pow(state.failures.min(10));
+                let backoff = doubled.min(BACKOFF_MAX);
+                let jitter = manager.entropy.below(50);
                 state.failures = state.failures.saturating_add(1);
                 state.retry_at =
-                    Some(hub.clock.monotonic() + pause.mul_f64(0.5 + jitter as f64 / 100.0));
+                    Some(manager.clock.monotonic() + backoff.mul_f64(0.5 + jitter as f64 / 100.0));
                 state.reason.clone_from(reason);
             }
         }
@@ -277,17 +285,17 @@ impl Route {
 
 /// Destination of a dial.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Target {
+pub(super) enum DialTarget {
     /// A specific node, whose certificate must contain this id.
     Node(NodeId, SocketAddr),
     /// Any node of the cluster that listens on this address.
-    Anyone(SocketAddr),
+    AnyNode(SocketAddr),
 }
 
-impl Target {
+impl DialTarget {
     pub(super) const fn address(self) -> SocketAddr {
         match self {
-            Self::Node(_, address) | Self::Anyone(address) => address,
+            Self::Node(_, address) | Self::AnyNode(address) => address,
         }
     }
 }

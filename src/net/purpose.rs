@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use quinn::ConnectionId;
 
-use super::endpoint::Class;
+use super::endpoint::ConnectionClass;
 use crate::env::Entropy;
 
 /// Minimum RTT of a far peer. Above it, the windows for near peers would limit a transfer to less
 /// than 8 Gbit/s.
-const FAR_FROM: Duration = Duration::from_millis(2);
+const FAR_RTT_MIN: Duration = Duration::from_millis(2);
 
 /// Returns whether a peer with this minimum RTT counts as far.
 pub(super) fn is_far(round_trip: Duration) -> bool {
-    round_trip >= FAR_FROM
+    round_trip >= FAR_RTT_MIN
 }
 
 /// The kind of traffic that a connection carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum ConnectionPurpose {
     /// Small requests and gossip.
     Control,
     /// Bulk data within a data centre.
@@ -39,40 +39,40 @@ pub(super) struct Windows {
     /// Receive window of one stream.
     pub(super) stream: u32,
     /// Send window of the connection. Sent data stays in memory until the peer acknowledges it.
-    pub(super) sent: u64,
+    pub(super) send: u64,
 }
 
-impl Purpose {
+impl ConnectionPurpose {
     pub(super) const ALL: [Self; 3] = [Self::Control, Self::NearBulk, Self::FarBulk];
 
     /// Selects the purpose from the connection class and the peer's minimum RTT, if it has been
     /// measured.
-    pub(super) fn of(class: Class, round_trip: Option<Duration>) -> Self {
+    pub(super) fn of(class: ConnectionClass, round_trip: Option<Duration>) -> Self {
         match class {
-            Class::Control => Self::Control,
-            Class::Bulk if round_trip.is_some_and(is_far) => Self::FarBulk,
-            Class::Bulk => Self::NearBulk,
+            ConnectionClass::Control => Self::Control,
+            ConnectionClass::Bulk if round_trip.is_some_and(is_far) => Self::FarBulk,
+            ConnectionClass::Bulk => Self::NearBulk,
         }
     }
 
-    pub(super) const fn class(self) -> Class {
+    pub(super) const fn class(self) -> ConnectionClass {
         match self {
-            Self::Control => Class::Control,
-            Self::NearBulk | Self::FarBulk => Class::Bulk,
+            Self::Control => ConnectionClass::Control,
+            Self::NearBulk | Self::FarBulk => ConnectionClass::Bulk,
         }
     }
 
     pub(super) const fn windows(self) -> Windows {
         match self {
             // Larger windows would only buffer more data in memory.
-            Self::Control | Self::NearBulk => Windows { stream: 2 << 20, sent: 8 << 20 },
+            Self::Control | Self::NearBulk => Windows { stream: 2 << 20, send: 8 << 20 },
             // At an RTT of 30 ms, this allows 2 Gbit/s per transfer and 10 Gbit/s in total.
-            Self::FarBulk => Windows { stream: 8 << 20, sent: 40 << 20 },
+            Self::FarBulk => Windows { stream: 8 << 20, send: 40 << 20 },
         }
     }
 
     /// Returns the prefix of the initial connection id. It is part of the wire format.
-    const fn mark(self) -> [u8; 4] {
+    const fn cid_prefix(self) -> [u8; 4] {
         match self {
             Self::Control => *b"Qctl",
             Self::NearBulk => *b"Qblk",
@@ -81,13 +81,13 @@ impl Purpose {
     }
 
     /// Generates the initial id for a new connection.
-    pub(super) fn first_id(self, entropy: &dyn Entropy) -> ConnectionId {
-        ConnectionId::new(&[&self.mark()[..], &entropy.next_id()].concat())
+    pub(super) fn initial_cid(self, entropy: &dyn Entropy) -> ConnectionId {
+        ConnectionId::new(&[&self.cid_prefix()[..], &entropy.next_id()].concat())
     }
 
     /// Decodes the purpose from an initial connection id.
-    pub(super) fn told_by(id: &ConnectionId) -> Self {
-        Self::ALL.into_iter().find(|it| id.starts_with(&it.mark())).unwrap_or(Self::Control)
+    pub(super) fn from_initial_cid(id: &ConnectionId) -> Self {
+        Self::ALL.into_iter().find(|it| id.starts_with(&it.cid_prefix())).unwrap_or(Self::Control)
     }
 }
 
@@ -97,20 +97,23 @@ mod tests {
     use crate::env::OsEntropy;
 
     #[test]
-    fn first_ids_tell_their_purpose_and_differ() {
+    fn initial_ids_encode_purpose_and_are_unique() {
         let entropy = OsEntropy::new();
-        for purpose in Purpose::ALL {
-            let id = purpose.first_id(&entropy);
+        for purpose in ConnectionPurpose::ALL {
+            let id = purpose.initial_cid(&entropy);
 
-            assert_eq!(Purpose::told_by(&id), purpose);
-            assert_ne!(purpose.first_id(&entropy), id);
+            assert_eq!(ConnectionPurpose::from_initial_cid(&id), purpose);
+            assert_ne!(purpose.initial_cid(&entropy), id);
         }
     }
 
     #[test]
-    fn an_id_that_says_nothing_is_that_of_small_requests() {
+    fn unknown_id_prefix_means_control() {
         for id in [&[][..], b"Qfa", &[7; 20]] {
-            assert_eq!(Purpose::told_by(&ConnectionId::new(id)), Purpose::Control);
+            assert_eq!(
+                ConnectionPurpose::from_initial_cid(&ConnectionId::new(id)),
+                ConnectionPurpose::Control
+            );
         }
     }
 }

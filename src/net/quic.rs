@@ -10,30 +10,34 @@ use parking_lot::{Mutex, RwLock};
 use quinn::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::bulk::opened;
-use super::drivers::making;
-use super::endpoint::{Class, QuicLimits, open};
+use super::bulk::outbound_stream;
+use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
+use super::connection_manager::{
+    ConnectionManager, GossipPacket, PeerTable, WarningLimiter, canonical,
+};
+use super::endpoint::{ConnectionClass, QuicLimits, open};
 use super::error::NetError;
-use super::figures;
-use super::frame::{FRAME_BYTES_MAX, Kind};
-use super::hub::{Complaints, Directory, GossipPacket, Hub, canonical};
+use super::frame::{FRAME_BYTES_MAX, FrameKind};
 use super::identity::PeerIdentity;
-use super::link::{LANE_BYTES_MAX, Link, frame_of};
-use super::peer::{Peer, Target};
-use super::pipe::{self, Port};
-use super::purpose::Purpose;
-use super::serve::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_whole};
-use super::stream::{Outlet, code, over_bound, pack};
-use super::transport::{BulkStream, Handler, LinkFacts, Message, PeerError, ServiceId, Transport};
+use super::metrics;
+use super::peer::{DialTarget, Peer};
+use super::purpose::ConnectionPurpose;
+use super::runtime::with_connection_class;
+use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_and_finish};
+use super::stream::{StreamWriter, code, oversized_length, pack};
+use super::tcp::{self, BulkTcpEndpoint};
+use super::transport::{
+    BulkStream, FrameMetadata, Handler, Message, PeerError, ServiceId, Transport,
+};
 use crate::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, timeout_at};
 use crate::types::{ByteCount, NodeId};
 
 /// Capacity of the incoming gossip queue, in messages. Further messages are dropped.
-const GOSSIP_QUEUE: usize = 1_024;
+const GOSSIP_QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of concurrent incoming handshakes. Further connections are refused.
 const HANDSHAKES_MAX: usize = 64;
 /// Placeholder in errors for a node whose id is not known yet.
-const NOBODY: NodeId = NodeId::from_bytes([0; 16]);
+const UNKNOWN_NODE: NodeId = NodeId::from_bytes([0; 16]);
 
 /// Configuration of the QUIC transport.
 #[derive(Clone, Debug)]
@@ -49,9 +53,9 @@ pub struct QuicConfig {
 
 /// [`Transport`] over QUIC. Dropping it closes its connections.
 pub struct QuicTransport {
-    pub(super) hub: Arc<Hub>,
+    pub(super) manager: Arc<ConnectionManager>,
     gossip: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
-    accepting: Mutex<Vec<TaskHandle>>,
+    accept_tasks: Mutex<Vec<TaskHandle>>,
 }
 
 impl QuicTransport {
@@ -66,36 +70,36 @@ impl QuicTransport {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         tasks: Arc<dyn Tasks>,
-        facts: Arc<dyn LinkFacts>,
+        facts: Arc<dyn FrameMetadata>,
     ) -> Result<Arc<Self>, NetError> {
         let ids = entropy.fork("connection ids");
         let endpoint =
             open(config.listen, &config.identity, &config.limits, ids, Arc::clone(&tasks))?;
-        let (gossip, inbox) = mpsc::channel(GOSSIP_QUEUE);
-        let hub = Arc::new(Hub {
+        let (gossip, inbox) = mpsc::channel(GOSSIP_QUEUE_CAPACITY);
+        let manager = Arc::new(ConnectionManager {
             node: config.identity.node(),
             endpoint: endpoint.endpoint,
-            ways: endpoint.ways,
-            port: Port::new(config.listen.ip(), config.limits.pipes),
+            configs: endpoint.configs,
+            tcp: BulkTcpEndpoint::new(config.listen.ip(), config.limits.pipes),
             limits: config.limits,
             clock,
             entropy,
             tasks,
-            facts,
+            metadata: facts,
             handler: RwLock::new(None),
             gossip,
-            directory: Mutex::new(Directory::default()),
-            complaints: Complaints::default(),
-            fallback_warnings: Complaints::default(),
+            peer_table: Mutex::new(PeerTable::default()),
+            handshake_warnings: WarningLimiter::default(),
+            fallback_warnings: WarningLimiter::default(),
             mismatches: Mutex::default(),
         });
-        let mut accepting =
-            vec![hub.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&hub))))];
-        accepting.extend(accept_pipes(&hub));
+        let mut accept_tasks =
+            vec![manager.tasks.spawn("peer accept", Box::pin(accept(Arc::clone(&manager))))];
+        accept_tasks.extend(start_tcp_listener(&manager));
         Ok(Arc::new(Self {
-            hub,
+            manager,
             gossip: Mutex::new(Some(inbox)),
-            accepting: Mutex::new(accepting),
+            accept_tasks: Mutex::new(accept_tasks),
         }))
     }
 
@@ -105,15 +109,15 @@ impl QuicTransport {
     /// # Errors
     /// Returns an error if the socket is closed.
     pub fn local_address(&self) -> std::io::Result<SocketAddr> {
-        self.hub.endpoint.local_addr()
+        self.manager.endpoint.local_addr()
     }
 
-    /// Closes all connections and waits up to `patience` for the peers to be notified.
-    pub async fn close(&self, patience: Duration) {
-        self.hub.endpoint.close(code::CLOSED, b"the node stops");
-        let deadline = self.hub.clock.monotonic() + patience;
-        timeout_at(&*self.hub.clock, deadline, self.hub.endpoint.wait_idle()).await;
-        self.accepting.lock().clear();
+    /// Closes all connections and waits up to `timeout` for the peers to be notified.
+    pub async fn close(&self, timeout: Duration) {
+        self.manager.endpoint.close(code::CLOSED, b"the node stops");
+        let deadline = self.manager.clock.monotonic() + timeout;
+        timeout_at(&*self.manager.clock, deadline, self.manager.endpoint.wait_idle()).await;
+        self.accept_tasks.lock().clear();
     }
 
     /// Sends a gossip message to `address` without blocking. If there is no connection, it starts a
@@ -125,9 +129,9 @@ impl QuicTransport {
         }
         // Connections are indexed by canonical address, which may differ from the configured form.
         let address = canonical(address);
-        match self.hub.live_at(address) {
-            Some(link) => gossip_on(&link, message),
-            None => self.nudge(address),
+        match self.manager.control_connection_at(address) {
+            Some(link) => send_gossip_on(&link, message),
+            None => self.start_dial(address),
         }
     }
 
@@ -136,23 +140,23 @@ impl QuicTransport {
         self.gossip.lock().take()
     }
 
-    fn nudge(&self, address: SocketAddr) {
-        if let Some(route) = self.hub.stranger(address) {
-            route.nudge(&self.hub, Target::Anyone(address));
+    fn start_dial(&self, address: SocketAddr) {
+        if let Some(route) = self.manager.unidentified_route(address) {
+            route.start_dial(&self.manager, DialTarget::AnyNode(address));
         }
     }
 
     async fn link(
         &self,
         peer: NodeId,
-        class: Class,
+        class: ConnectionClass,
         deadline: Monotonic,
-    ) -> Result<Arc<Link>, PeerError> {
+    ) -> Result<Arc<PeerConnection>, PeerError> {
         let unreachable = |reason: &str| PeerError::Unreachable { peer, reason: reason.to_owned() };
-        if peer == self.hub.node {
+        if peer == self.manager.node {
             return Err(unreachable("a node cannot call itself"));
         }
-        let Some(entry) = self.hub.known(peer) else {
+        let Some(entry) = self.manager.find_peer(peer) else {
             return Err(unreachable("its address is not known yet"));
         };
         let route = entry.route(class);
@@ -161,18 +165,22 @@ impl QuicTransport {
         }
         // Prefer the address of the open control connection to the advertised address. The peer may
         // have moved, or may be behind a firewall that admits only replies to its outgoing traffic.
-        let met = entry.route(Class::Control).live().map(|link| link.connection.remote_address());
-        let Some(address) = met.map(canonical).or_else(|| entry.address()) else {
+        let connected_address = entry
+            .route(ConnectionClass::Control)
+            .live()
+            .map(|link| link.connection.remote_address());
+        let Some(address) = connected_address.map(canonical).or_else(|| entry.address()) else {
             return Err(unreachable("its address is not known yet"));
         };
-        let target = Target::Node(peer, address);
-        if class == Class::Bulk {
+        let target = DialTarget::Node(peer, address);
+        if class == ConnectionClass::Bulk {
             // The RTT of the control connection determines the bulk windows, so that connection is
             // needed first.
-            let control = entry.route(Class::Control).link(&self.hub, target, deadline).await;
+            let control =
+                entry.route(ConnectionClass::Control).link(&self.manager, target, deadline).await;
             control.map_err(|reason| unreachable(&reason))?;
         }
-        route.link(&self.hub, target, deadline).await.map_err(|reason| unreachable(&reason))
+        route.link(&self.manager, target, deadline).await.map_err(|reason| unreachable(&reason))
     }
 
     async fn call_once(
@@ -182,30 +190,30 @@ impl QuicTransport {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        if let Some(length) = over_bound(&request) {
+        if let Some(length) = oversized_length(&request) {
             let reason =
                 format!("request of {length} bytes exceeds the limit of {FRAME_BYTES_MAX} bytes");
             return Err(PeerError::Unreachable { peer, reason });
         }
         let length = request.body.len() + request.attachment.len();
         if length <= LANE_BYTES_MAX {
-            let link = self.link(peer, Class::Control, deadline).await?;
+            let link = self.link(peer, ConnectionClass::Control, deadline).await?;
             return link.call(service, request, deadline).await;
         }
-        let room = self.room_beside_small(peer, length);
-        let link = self.link(peer, class_with(room.as_ref()), deadline).await?;
-        Box::pin(link.call_alone(service, request, deadline)).await
+        let permit = self.reserve_control_budget(peer, length);
+        let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
+        Box::pin(link.call_on_stream(service, request, deadline)).await
     }
 
-    fn room_beside_small(&self, peer: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.hub.known(peer)?.room_beside_small(bytes)
+    fn reserve_control_budget(&self, peer: NodeId, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.manager.find_peer(peer)?.reserve_control_budget(bytes)
     }
 
-    /// Opens a transfer on the control connection if `room` holds a permit, and on the bulk
+    /// Opens a transfer on the control connection if `permit` holds a permit, and on the bulk
     /// connection otherwise.
     async fn open_with(
         &self,
-        room: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
         peer: NodeId,
         service: ServiceId,
         header: Bytes,
@@ -219,21 +227,21 @@ impl QuicTransport {
             );
             return Err(PeerError::Unreachable { peer, reason });
         }
-        let link = self.link(peer, class_with(room.as_ref()), deadline).await?;
-        let (mut outlet, inlet) = link.open_stream(deadline).await?;
-        let frame = link.frame(Kind::Bulk, service, 0, deadline, message);
+        let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
+        let (mut writer, reader) = link.open_stream(deadline).await?;
+        let frame = link.frame(FrameKind::Bulk, service, 0, deadline, message);
         let written =
-            timeout_at(&*self.hub.clock, deadline, outlet.write(&mut pack([frame]))).await;
+            timeout_at(&*self.manager.clock, deadline, writer.write(&mut pack([frame]))).await;
         match written {
-            Some(Ok(())) => Ok(opened(&link, outlet, inlet, room)),
+            Some(Ok(())) => Ok(outbound_stream(&link, writer, reader, permit)),
             Some(Err(error)) => Err(link.lost(&error.to_string())),
             None => Err(PeerError::TimedOut { peer }),
         }
     }
 }
 
-const fn class_with(room: Option<&OwnedSemaphorePermit>) -> Class {
-    if room.is_some() { Class::Control } else { Class::Bulk }
+const fn class_for_permit(permit: Option<&OwnedSemaphorePermit>) -> ConnectionClass {
+    if permit.is_some() { ConnectionClass::Control } else { ConnectionClass::Bulk }
 }
 
 #[async_trait]
@@ -245,9 +253,9 @@ impl Transport for QuicTransport {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let began = self.hub.clock.monotonic();
+        let started = self.manager.clock.monotonic();
         let result = self.call_once(peer, service, request, deadline).await;
-        figures::called(service, &result, self.hub.clock.monotonic().since(began));
+        metrics::record_call(service, &result, self.manager.clock.monotonic().since(started));
         result
     }
 
@@ -269,8 +277,8 @@ impl Transport for QuicTransport {
         header: Bytes,
         deadline: Monotonic,
     ) -> Result<BulkStream, PeerError> {
-        let room = self.room_beside_small(peer, bytes.as_usize());
-        self.open_with(room, peer, service, header, deadline).await
+        let permit = self.reserve_control_budget(peer, bytes.as_usize());
+        self.open_with(permit, peer, service, header, deadline).await
     }
 
     async fn identify(
@@ -278,122 +286,129 @@ impl Transport for QuicTransport {
         address: SocketAddr,
         deadline: Monotonic,
     ) -> Result<NodeId, PeerError> {
-        if let Some(link) = self.hub.live_at(address) {
+        if let Some(link) = self.manager.control_connection_at(address) {
             return Ok(link.node());
         }
-        let dialing = self.hub.dial(Target::Anyone(address), Class::Control);
-        match timeout_at(&*self.hub.clock, deadline, dialing).await {
+        let dialing = self.manager.dial(DialTarget::AnyNode(address), ConnectionClass::Control);
+        match timeout_at(&*self.manager.clock, deadline, dialing).await {
             Some(Ok(link)) => Ok(link.node()),
-            Some(Err(reason)) => Err(PeerError::Unreachable { peer: NOBODY, reason }),
+            Some(Err(reason)) => Err(PeerError::Unreachable { peer: UNKNOWN_NODE, reason }),
             None => {
                 let reason = format!("timed out connecting to UDP address {address}");
-                Err(PeerError::Unreachable { peer: NOBODY, reason })
+                Err(PeerError::Unreachable { peer: UNKNOWN_NODE, reason })
             }
         }
     }
 
     fn learn(&self, peer: NodeId, address: SocketAddr) {
-        if peer != self.hub.node {
-            self.hub.learn(peer, address);
+        if peer != self.manager.node {
+            self.manager.set_address(peer, address);
         }
     }
 
     fn round_trip(&self, peer: NodeId) -> Option<Duration> {
-        let link = self.hub.known(peer)?.route(Class::Control).live()?;
+        let link = self.manager.find_peer(peer)?.route(ConnectionClass::Control).live()?;
         Some(link.connection.rtt())
     }
 
     fn is_silent(&self, peer: NodeId) -> bool {
-        let judge =
-            |peer: Arc<Peer>| peer.silence.judge(peer.packets_heard(), self.hub.clock.monotonic());
-        self.hub.known(peer).is_some_and(judge)
+        let is_silent = |peer: Arc<Peer>| {
+            peer.silence.judge(peer.packets_received(), self.manager.clock.monotonic())
+        };
+        self.manager.find_peer(peer).is_some_and(is_silent)
     }
 
     fn secret_mismatches(&self) -> Vec<SocketAddr> {
-        self.hub.secret_mismatches()
+        self.manager.secret_mismatches()
     }
 
     fn serve(&self, handler: Arc<dyn Handler>) {
-        *self.hub.handler.write() = Some(handler);
+        *self.manager.handler.write() = Some(handler);
     }
 }
 
 impl Drop for QuicTransport {
     fn drop(&mut self) {
-        self.hub.endpoint.close(code::CLOSED, b"the node stops");
-        self.hub.forget_all();
+        self.manager.endpoint.close(code::CLOSED, b"the node stops");
+        self.manager.clear_peers();
     }
 }
 
-fn gossip_on(link: &Arc<Link>, message: Bytes) {
-    let fits = link.connection.max_datagram_size().is_some_and(|most| message.len() <= most);
+fn send_gossip_on(link: &Arc<PeerConnection>, message: Bytes) {
+    let fits = link.connection.max_datagram_size().is_some_and(|limit| message.len() <= limit);
     if fits {
-        figures::sent(message.len());
+        metrics::record_sent(message.len());
         // The message is lost if the connection closes, but the next gossip round repeats the
         // information.
         drop(link.connection.send_datagram(message));
         return;
     }
-    let hub = &link.hub;
+    let manager = &link.manager;
     let payload = Message { body: message, attachment: Bytes::new() };
-    let frame = frame_of(hub, Kind::Gossip, ServiceId(0), 0, Duration::ZERO, payload);
+    let frame = build_frame(manager, FrameKind::Gossip, ServiceId(0), 0, Duration::ZERO, payload);
     let connection = link.connection.clone();
-    let clock = Arc::clone(&hub.clock);
-    let deadline = clock.monotonic() + hub.limits.dial_timeout;
+    let clock = Arc::clone(&manager.clock);
+    let deadline = clock.monotonic() + manager.limits.dial_timeout;
     let sending = async move {
-        let whole = async {
+        let write = async {
             if let Ok(send) = connection.open_uni().await {
-                write_whole(Outlet::new(send), frame).await;
+                write_and_finish(StreamWriter::new(send), frame).await;
             }
         };
-        timeout_at(&*clock, deadline, whole).await;
+        timeout_at(&*clock, deadline, write).await;
     };
-    hub.tasks.spawn("peer gossip", Box::pin(sending)).detach();
+    manager.tasks.spawn("peer gossip", Box::pin(sending)).detach();
 }
 
 /// Starts the bulk TCP listener if possible. Without it, the node receives all data over QUIC.
-fn accept_pipes(hub: &Arc<Hub>) -> Option<TaskHandle> {
-    let address = hub.endpoint.local_addr().ok().filter(|_| hub.limits.pipes > 0)?;
-    let listener = pipe::listen(address).inspect_err(|error| {
+fn start_tcp_listener(manager: &Arc<ConnectionManager>) -> Option<TaskHandle> {
+    let address = manager.endpoint.local_addr().ok().filter(|_| manager.limits.pipes > 0)?;
+    let listener = tcp::listen(address).inspect_err(|error| {
         tracing::warn!(%address, %error, "failed to bind the bulk TCP port; incoming bulk data will use QUIC, which needs \
              more CPU; free the port and restart the node, or set peer.tcp = false");
     });
-    Some(hub.tasks.spawn("pipe accept", Box::pin(pipe::accept(Arc::clone(hub), listener.ok()?))))
+    Some(
+        manager
+            .tasks
+            .spawn("pipe accept", Box::pin(tcp::accept(Arc::clone(manager), listener.ok()?))),
+    )
 }
 
 /// Accepts connections until the endpoint closes.
-async fn accept(hub: Arc<Hub>) {
-    let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    while let Some(incoming) = hub.endpoint.accept().await {
+async fn accept(manager: Arc<ConnectionManager>) {
+    let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    while let Some(incoming) = manager.endpoint.accept().await {
         // Under load, require address validation first, so that spoofed packets cannot use up all
         // handshake permits.
-        if room.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
+        if permits.available_permits() < HANDSHAKES_MAX / 2 && incoming.may_retry() {
             drop(incoming.retry());
             continue;
         }
-        let Ok(permit) = Arc::clone(&room).try_acquire_owned() else {
-            figures::refused("handshakes");
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+            metrics::record_rejection("handshakes");
             incoming.refuse();
             continue;
         };
-        let welcoming = Arc::clone(&hub);
+        let task_manager = Arc::clone(&manager);
         let handshake = async move {
-            welcome(welcoming, incoming).await;
+            accept_connection(task_manager, incoming).await;
             drop(permit);
         };
-        hub.tasks.spawn("peer handshake", Box::pin(handshake)).detach();
+        manager.tasks.spawn("peer handshake", Box::pin(handshake)).detach();
     }
 }
 
-async fn welcome(hub: Arc<Hub>, incoming: Incoming) {
+async fn accept_connection(manager: Arc<ConnectionManager>, incoming: Incoming) {
     let address = canonical(incoming.remote_address());
-    let deadline = hub.clock.monotonic() + hub.limits.idle_timeout;
-    let purpose = Purpose::told_by(&incoming.orig_dst_cid());
-    let accepted = making(purpose.class(), || incoming.accept_with(hub.ways.accepting(purpose)));
-    let connection = match timeout_at(&*hub.clock, deadline, async { accepted?.await }).await {
+    let deadline = manager.clock.monotonic() + manager.limits.idle_timeout;
+    let purpose = ConnectionPurpose::from_initial_cid(&incoming.orig_dst_cid());
+    let accepted = with_connection_class(purpose.class(), || {
+        incoming.accept_with(manager.configs.server_config(purpose))
+    });
+    let connection = match timeout_at(&*manager.clock, deadline, async { accepted?.await }).await {
         Some(Ok(connection)) => connection,
         Some(Err(error)) => {
-            hub.complain(address, &error);
+            manager.report_handshake_failure(address, &error);
             return;
         }
         None => return,
@@ -401,12 +416,12 @@ async fn welcome(hub: Arc<Hub>, incoming: Incoming) {
     let class = connection
         .handshake_data()
         .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok())
-        .and_then(|data| Class::from_protocol(&data.protocol?));
+        .and_then(|data| ConnectionClass::from_protocol(&data.protocol?));
     let Some(class) = class else {
         connection.close(code::VIOLATION, b"unknown protocol");
         return;
     };
-    if let Err(reason) = hub.adopt(connection, class) {
+    if let Err(reason) = manager.register_connection(connection, class) {
         tracing::warn!(%address, %reason, "peer connection rejected");
     }
 }

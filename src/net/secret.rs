@@ -78,21 +78,21 @@ mod tests {
     use super::{ClusterSecret, WeakSecret};
 
     #[test]
-    fn a_secret_never_shows_itself() {
+    fn debug_output_is_redacted() {
         let secret = ClusterSecret::parse("correct horse battery staple").unwrap();
 
         assert_eq!(format!("{secret:?}"), "ClusterSecret(redacted)");
     }
 
     #[test]
-    fn a_short_secret_is_refused() {
+    fn short_secret_is_rejected() {
         let error = ClusterSecret::parse(" hunter2\n").unwrap_err();
 
         assert_eq!(error, WeakSecret { length: 7 });
     }
 
     #[test]
-    fn keys_differ_by_label_and_by_secret_and_not_by_the_newline_of_a_file() {
+    fn keys_depend_on_label_and_secret_but_not_trailing_newline() {
         let digits = "0123456789abcdef".repeat(4);
         let first = ClusterSecret::parse(&digits).unwrap();
         let again = ClusterSecret::parse(&format!("{digits}\n")).unwrap();

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 
-use super::endpoint::Class;
+use super::connection::PeerConnection;
+use super::endpoint::ConnectionClass;
 use super::frame::{FRAME_BYTES_MAX, FrameError, HEADER_BYTES, Header};
-use super::link::Link;
-use super::pipe::{DIVERSION_BYTES, PipeError, PipeInlet, PipeOutlet, SPARE_BYTES, diverted_to};
+use super::tcp::{
+    BulkTcpError, BulkTcpReader, BulkTcpWriter, REDIRECT_MARKER_BYTES, SPARE_BYTES, decode_redirect,
+};
 use super::transport::Message;
 
 /// Application error codes for streams and connections. They are part of the wire format.
@@ -19,9 +21,9 @@ pub(super) mod code {
     /// Normal closure: the node is stopping, or a newer connection replaced this one.
     pub(in crate::net) const CLOSED: VarInt = VarInt::from_u32(0);
     /// The transfer was aborted.
-    pub(in crate::net) const BROKEN: VarInt = VarInt::from_u32(1);
+    pub(in crate::net) const ABORTED: VarInt = VarInt::from_u32(1);
     /// The request was rejected and had no effect.
-    pub(in crate::net) const REFUSED: VarInt = VarInt::from_u32(2);
+    pub(in crate::net) const REJECTED: VarInt = VarInt::from_u32(2);
     /// The peer violated the protocol.
     pub(in crate::net) const VIOLATION: VarInt = VarInt::from_u32(3);
     /// A redirected stream was read completely, and its TCP connection is idle again.
@@ -35,7 +37,7 @@ pub(super) struct Frame {
 }
 
 /// Returns the size of `message` if it exceeds the frame size limit, and `None` if it fits.
-pub(super) fn over_bound(message: &Message) -> Option<usize> {
+pub(super) fn oversized_length(message: &Message) -> Option<usize> {
     let length = message.body.len().saturating_add(message.attachment.len());
     (length > FRAME_BYTES_MAX).then_some(length)
 }
@@ -46,12 +48,12 @@ const COPY_BYTES_MAX: usize = 4 << 10;
 
 /// Buffer for one vectored write. It coalesces small parts to reduce the number of chunks.
 #[derive(Default)]
-pub(super) struct Packed {
+pub(super) struct WriteBuffer {
     chunks: Vec<Bytes>,
     small: BytesMut,
 }
 
-impl Packed {
+impl WriteBuffer {
     /// Appends a small part by copying it.
     pub(super) fn copy(&mut self, part: &[u8]) {
         self.small.extend_from_slice(part);
@@ -75,7 +77,7 @@ impl Packed {
 
 /// Encodes `frames` as chunks for one write.
 pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
-    let mut packed = Packed::default();
+    let mut packed = WriteBuffer::default();
     for Frame { header, message } in frames {
         packed.copy(&header.encode());
         packed.add(message.body);
@@ -86,49 +88,55 @@ pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
 
 /// Sending half of a stream. Dropping it before it is finished resets the stream, whereas dropping
 /// quinn's `SendStream` would report a clean end.
-pub(super) struct Outlet {
-    way: WayOut,
+pub(super) struct StreamWriter {
+    transport: WriteTransport,
     /// The connection whose TCP pool this stream may be redirected to.
-    piping: Option<Arc<Link>>,
+    redirect_via: Option<Arc<PeerConnection>>,
 }
 
-enum WayOut {
+enum WriteTransport {
     Quic(SendStream),
-    Pipe(Box<PipeOutlet>),
+    Tcp(Box<BulkTcpWriter>),
     Ended,
 }
 
-impl Outlet {
+impl StreamWriter {
     /// Creates a writer that always uses QUIC.
     pub(super) const fn new(stream: SendStream) -> Self {
-        Self { way: WayOut::Quic(stream), piping: None }
+        Self { transport: WriteTransport::Quic(stream), redirect_via: None }
     }
 
     /// Writes `chunks`, which must contain complete frames or pieces, and waits while the peer's
     /// window is full. It is not cancel-safe: after a cancelled call, the writer must be dropped.
-    pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), PipeError> {
-        if let WayOut::Quic(stream) = &mut self.way {
-            let chosen = |link| Some((link, PipeOutlet::choose(link, chunks)?));
-            let Some((link, chosen)) = self.piping.as_ref().and_then(chosen) else {
+    pub(super) async fn write(&mut self, chunks: &mut [Bytes]) -> Result<(), BulkTcpError> {
+        if let WriteTransport::Quic(stream) = &mut self.transport {
+            let chosen = |link| Some((link, BulkTcpWriter::try_reserve(link, chunks)?));
+            let Some((link, chosen)) = self.redirect_via.as_ref().and_then(chosen) else {
                 return Ok(stream.write_all_chunks(chunks).await?);
             };
-            stream.write_all(&chosen.diversion()).await?;
-            if let WayOut::Quic(stream) = replace(&mut self.way, WayOut::Ended) {
-                self.way =
-                    WayOut::Pipe(Box::new(PipeOutlet::new(Arc::clone(link), stream, chosen)));
+            stream.write_all(&chosen.redirect_marker()).await?;
+            if let WriteTransport::Quic(stream) =
+                replace(&mut self.transport, WriteTransport::Ended)
+            {
+                self.transport = WriteTransport::Tcp(Box::new(BulkTcpWriter::new(
+                    Arc::clone(link),
+                    stream,
+                    chosen,
+                )));
             }
         }
-        let WayOut::Pipe(mut pipe) = replace(&mut self.way, WayOut::Ended) else {
+        let WriteTransport::Tcp(mut tcp) = replace(&mut self.transport, WriteTransport::Ended)
+        else {
             return Err(WriteError::ClosedStream.into());
         };
-        pipe.write(chunks).await?;
-        self.way = WayOut::Pipe(pipe);
+        tcp.write(chunks).await?;
+        self.transport = WriteTransport::Tcp(tcp);
         Ok(())
     }
 
     /// Gives this stream priority over the other streams of its connection.
-    pub(super) fn prefer(&self) {
-        if let WayOut::Quic(stream) = &self.way {
+    pub(super) fn prioritize(&self) {
+        if let WriteTransport::Quic(stream) = &self.transport {
             // The call fails only if the stream is already closed.
             drop(stream.set_priority(1));
         }
@@ -136,76 +144,81 @@ impl Outlet {
 
     /// Ends the stream cleanly.
     pub(super) fn finish(mut self) {
-        match replace(&mut self.way, WayOut::Ended) {
-            WayOut::Quic(mut stream) => drop(stream.finish()),
-            WayOut::Pipe(pipe) => pipe.finish(),
-            WayOut::Ended => {}
+        match replace(&mut self.transport, WriteTransport::Ended) {
+            WriteTransport::Quic(mut stream) => drop(stream.finish()),
+            WriteTransport::Tcp(tcp) => tcp.finish(),
+            WriteTransport::Ended => {}
         }
     }
 }
 
-impl Drop for Outlet {
+impl Drop for StreamWriter {
     fn drop(&mut self) {
-        if let WayOut::Quic(stream) = &mut self.way {
-            drop(stream.reset(code::BROKEN));
+        if let WriteTransport::Quic(stream) = &mut self.transport {
+            drop(stream.reset(code::ABORTED));
         }
     }
 }
 
 /// Wraps both halves of a stream of `link`. On a bulk connection, either half may be redirected to
 /// TCP.
-pub(super) fn halves(link: &Arc<Link>, send: SendStream, receive: RecvStream) -> (Outlet, Inlet) {
-    let piping = (link.class == Class::Bulk).then(|| Arc::clone(link));
-    let outlet = Outlet { way: WayOut::Quic(send), piping: piping.clone() };
-    (outlet, Inlet { piping, ..Inlet::new(receive) })
+pub(super) fn wrap_stream(
+    link: &Arc<PeerConnection>,
+    send: SendStream,
+    receive: RecvStream,
+) -> (StreamWriter, StreamReader) {
+    let redirect_via = (link.class == ConnectionClass::Bulk).then(|| Arc::clone(link));
+    let writer =
+        StreamWriter { transport: WriteTransport::Quic(send), redirect_via: redirect_via.clone() };
+    (writer, StreamReader { redirect_via, ..StreamReader::new(receive) })
 }
 
 /// Error from reading a frame.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum InletError {
+pub(super) enum StreamReadError {
     /// The frame is invalid, and the connection must be closed.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// The stream ended in the middle of a frame.
     #[error("the stream ended in the middle of a frame")]
-    Cut,
+    Truncated,
     /// The QUIC stream or connection failed.
     #[error(transparent)]
     Stream(#[from] ReadError),
     /// The TCP connection that the stream was redirected to failed.
     #[error(transparent)]
-    Pipe(#[from] PipeError),
+    Tcp(#[from] BulkTcpError),
 }
 
 /// Receiving half of a stream.
-pub(super) struct Inlet {
-    way: WayIn,
+pub(super) struct StreamReader {
+    transport: ReadTransport,
     /// The connection whose TCP pool this stream may be redirected to.
-    piping: Option<Arc<Link>>,
+    redirect_via: Option<Arc<PeerConnection>>,
     chunk: Bytes,
     partial: BytesMut,
 }
 
-enum WayIn {
+enum ReadTransport {
     Quic(RecvStream),
-    Pipe(Box<PipeInlet>),
+    Tcp(Box<BulkTcpReader>),
     Broken,
 }
 
-impl Inlet {
+impl StreamReader {
     /// Creates a reader that always uses QUIC.
     pub(super) fn new(stream: RecvStream) -> Self {
         Self {
-            way: WayIn::Quic(stream),
-            piping: None,
+            transport: ReadTransport::Quic(stream),
+            redirect_via: None,
             chunk: Bytes::new(),
             partial: BytesMut::new(),
         }
     }
 
     /// Reads the next header. Returns `None` if the peer finished the stream.
-    pub(super) async fn header(&mut self) -> Result<Option<Header>, InletError> {
-        let Some(bytes) = self.begin(HEADER_BYTES).await? else {
+    pub(super) async fn header(&mut self) -> Result<Option<Header>, StreamReadError> {
+        let Some(bytes) = self.take_prefix(HEADER_BYTES).await? else {
             return Ok(None);
         };
         let mut fixed = [0; HEADER_BYTES];
@@ -214,24 +227,27 @@ impl Inlet {
     }
 
     /// Reads the payload that follows `header`.
-    pub(super) async fn message(&mut self, header: &Header) -> Result<Message, InletError> {
+    pub(super) async fn message(&mut self, header: &Header) -> Result<Message, StreamReadError> {
         // `decode` has already checked the length.
         let length = header.payload_length();
         if length == 0 {
             return Ok(Message::default());
         }
-        let mut body = self.take(length).await?.ok_or(InletError::Cut)?;
+        let mut body = self.take(length).await?.ok_or(StreamReadError::Truncated)?;
         let attachment = body.split_off(header.body_length as usize);
         Ok(Message { body, attachment })
     }
 
-    /// Reads the first bytes of a frame or piece. It works like [`Inlet::take`], but first follows
+    /// Reads the first bytes of a frame or piece. It works like [`StreamReader::take`], but first follows
     /// a redirect marker if one is present.
-    pub(super) async fn begin(&mut self, length: usize) -> Result<Option<Bytes>, InletError> {
-        if let (WayIn::Quic(stream), Some(link)) = (&mut self.way, &self.piping)
+    pub(super) async fn take_prefix(
+        &mut self,
+        length: usize,
+    ) -> Result<Option<Bytes>, StreamReadError> {
+        if let (ReadTransport::Quic(stream), Some(link)) = (&mut self.transport, &self.redirect_via)
             && self.partial.is_empty()
         {
-            while self.chunk.len() < DIVERSION_BYTES
+            while self.chunk.len() < REDIRECT_MARKER_BYTES
                 && let Some(more) = stream.read_chunk(usize::MAX, true).await?
             {
                 self.chunk = match self.chunk.is_empty() {
@@ -239,12 +255,13 @@ impl Inlet {
                     false => [&self.chunk[..], &more.bytes].concat().into(),
                 };
             }
-            if let Some(number) = diverted_to(&self.chunk)
-                && let WayIn::Quic(stream) = replace(&mut self.way, WayIn::Broken)
+            if let Some(number) = decode_redirect(&self.chunk)
+                && let ReadTransport::Quic(stream) =
+                    replace(&mut self.transport, ReadTransport::Broken)
             {
-                let rest = std::mem::take(&mut self.chunk).split_off(DIVERSION_BYTES);
-                let inlet = PipeInlet::new(Arc::clone(link), stream, number, rest);
-                self.way = WayIn::Pipe(Box::new(inlet));
+                let rest = std::mem::take(&mut self.chunk).split_off(REDIRECT_MARKER_BYTES);
+                let reader = BulkTcpReader::new(Arc::clone(link), stream, number, rest);
+                self.transport = ReadTransport::Tcp(Box::new(reader));
             }
         }
         self.take(length).await
@@ -252,14 +269,19 @@ impl Inlet {
 
     /// Reads exactly `length` bytes into a new buffer. Returns `None` if the stream ends before the
     /// first byte. It is cancel-safe as long as the next call uses the same length.
-    pub(super) async fn take(&mut self, length: usize) -> Result<Option<Bytes>, InletError> {
+    pub(super) async fn take(&mut self, length: usize) -> Result<Option<Bytes>, StreamReadError> {
         if self.partial.is_empty() {
-            let spare = if matches!(self.way, WayIn::Pipe(_)) { SPARE_BYTES } else { 0 };
+            let spare =
+                if matches!(self.transport, ReadTransport::Tcp(_)) { SPARE_BYTES } else { 0 };
             self.partial = BytesMut::with_capacity(length + spare);
         }
         while self.partial.len() < length {
             if self.chunk.is_empty() && !self.read_more(length - self.partial.len()).await? {
-                return if self.partial.is_empty() { Ok(None) } else { Err(InletError::Cut) };
+                return if self.partial.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(StreamReadError::Truncated)
+                };
             }
             // Copy the bytes, because a slice would retain entire datagrams for the lifetime of the
             // value.
@@ -271,28 +293,28 @@ impl Inlet {
 
     /// Reads the next chunk, or up to `wanted` bytes directly into the destination buffer. Returns
     /// false at the end of the stream.
-    async fn read_more(&mut self, wanted: usize) -> Result<bool, InletError> {
-        match &mut self.way {
-            WayIn::Quic(stream) => match stream.read_chunk(usize::MAX, true).await? {
+    async fn read_more(&mut self, wanted: usize) -> Result<bool, StreamReadError> {
+        match &mut self.transport {
+            ReadTransport::Quic(stream) => match stream.read_chunk(usize::MAX, true).await? {
                 Some(chunk) => self.chunk = chunk.bytes,
                 None => return Ok(false),
             },
-            WayIn::Pipe(pipe) => match pipe.next(&mut self.partial, wanted).await? {
-                Some(text) if text.len() <= wanted => self.partial.unsplit(text),
-                Some(text) => self.chunk = text.freeze(),
+            ReadTransport::Tcp(tcp) => match tcp.next(&mut self.partial, wanted).await? {
+                Some(plaintext) if plaintext.len() <= wanted => self.partial.unsplit(plaintext),
+                Some(plaintext) => self.chunk = plaintext.freeze(),
                 None => return Ok(false),
             },
-            WayIn::Broken => return Err(PipeError::BrokenOff.into()),
+            ReadTransport::Broken => return Err(BulkTcpError::Aborted.into()),
         }
         Ok(true)
     }
 
     /// Tells the peer to stop sending.
     pub(super) fn stop(self, code: VarInt) {
-        match self.way {
-            WayIn::Quic(mut stream) => drop(stream.stop(code)),
-            WayIn::Pipe(pipe) => pipe.stop(code),
-            WayIn::Broken => {}
+        match self.transport {
+            ReadTransport::Quic(mut stream) => drop(stream.stop(code)),
+            ReadTransport::Tcp(tcp) => tcp.stop(code),
+            ReadTransport::Broken => {}
         }
     }
 }

@@ -169,7 +169,7 @@ pub trait Handler: Send + Sync + 'static {
 
 /// Source and sink of the metadata in every frame header. It lets nodes synchronize their hybrid
 /// logical clocks (HLC) and layout versions without extra messages. A higher layer implements it.
-pub trait LinkFacts: Send + Sync + 'static {
+pub trait FrameMetadata: Send + Sync + 'static {
     /// Returns this node's layout version and HLC timestamp for an outgoing frame.
     fn outgoing(&self) -> (u64, u64);
 
@@ -224,7 +224,7 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns whether `peer` has stopped acknowledging packets, for example because it crashed,
     /// hangs or is partitioned away. Waiting callers must poll every
-    /// [`SILENCE_ASKED_EVERY`](super::SILENCE_ASKED_EVERY).
+    /// [`SILENCE_POLL_INTERVAL`](super::SILENCE_POLL_INTERVAL).
     fn is_silent(&self, peer: NodeId) -> bool;
 
     /// Returns the addresses of nodes that this node recently failed to connect to because they

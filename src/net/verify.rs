@@ -13,7 +13,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::identity::node_of;
+use super::identity::certificate_node_id;
 use crate::types::NodeId;
 
 /// Server name used when the id of the dialled node is unknown. The certificate must still be
@@ -55,7 +55,7 @@ fn verify_either_leaf<T>(
 /// Returns the node id and public key in a certificate.
 fn subject_of(certificate: &CertificateDer<'_>) -> Option<(NodeId, Vec<u8>)> {
     let key = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
-    Some((node_of(certificate)?, key.to_vec()))
+    Some((certificate_node_id(certificate)?, key.to_vec()))
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -78,7 +78,7 @@ impl ServerCertVerifier for PeerVerifier {
                 self.algorithms.all,
             )
         })?;
-        if node_of(end_entity).is_none() {
+        if certificate_node_id(end_entity).is_none() {
             return Err(CertificateError::NotValidForName.into());
         }
         if server_name.to_str() != ANY_NODE {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_leaf_does_not_vouch_for_a_different_key() {
+    fn second_leaf_with_different_key_is_rejected() {
         let (retired, rotating) = (identity("old", None), identity("new", Some("old")));
 
         let mixed = [retired.chain[0].clone(), rotating.chain[1].clone()];

@@ -21,7 +21,7 @@ use prometheus::IntGauge;
 
 use crate::admin::DiskState;
 use crate::env::metrics::gauge;
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::store::{DiskSpace, StoreError};
 
@@ -94,11 +94,16 @@ impl Node {
                 };
                 let full_nodes = node.peers().into_iter().filter(is_full).count();
                 node.blobs.segments().set_full_nodes(full_nodes);
-                Some(Next::after(LOOK_EVERY))
+                Some(NextStep::after(LOOK_EVERY))
             }
             .boxed()
         };
-        Worker::new("disk", Next::now(), (Arc::downgrade(self), None, Fullness::default()), step)
+        Worker::new(
+            "disk",
+            NextStep::now(),
+            (Arc::downgrade(self), None, Fullness::default()),
+            step,
+        )
     }
 
     /// Returns the directory that recently rejected a client write, unless space has been freed

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use prometheus::IntGaugeVec;
 
 use crate::env::metrics::gauges;
-use crate::store::{DiskCondition, DiskFacts, DiskFolders};
+use crate::store::{DiskCondition, DiskDetails, DiskDirectories};
 use crate::types::ByteCount;
 
 use super::admin::health::disks::worst;
@@ -56,16 +56,16 @@ pub(super) fn folder_name(folder: &Path) -> String {
 
 /// Returns the configured disk directories. If `node.disks` refers to the data directory by a
 /// different path, that path is used for both.
-pub(super) fn folders(configured: &Configured) -> DiskFolders {
+pub(super) fn folders(configured: &Configured) -> DiskDirectories {
     let real = |folder: &Path| std::fs::canonicalize(folder).ok();
     let named: Vec<String> = configured.disks.iter().map(|disk| folder_name(disk)).collect();
     let home = real(&configured.data_dir);
     let is_home = |name: &&String| home.is_some() && real(Path::new(name)) == home;
     let home = named.iter().find(is_home).cloned();
-    DiskFolders { home: home.unwrap_or_else(|| folder_name(&configured.data_dir)), named }
+    DiskDirectories { home: home.unwrap_or_else(|| folder_name(&configured.data_dir)), named }
 }
 
-fn show(disks: &[DiskFacts]) {
+fn show(disks: &[DiskDetails]) {
     for condition in DiskCondition::ALL {
         let count = disks.iter().filter(|disk| disk.condition == condition).count();
         set(&DISKS, &[condition.name()], count as u64);

@@ -9,7 +9,7 @@ use tikv_jemalloc_ctl::{epoch, stats};
 use crate::env::metrics::{gauge, gauges};
 use crate::membership::{Liveness, PeerState};
 use crate::ring::Layout;
-use crate::store::{DiskSpace, MetaFigures, SegmentFigures};
+use crate::store::{DiskSpace, MetaStats, SegmentStats};
 use crate::topology::OwnTransfer;
 
 use super::admin::health::reach::{Ability, Reach};
@@ -124,7 +124,7 @@ fn set(gauge: &IntGauge, value: u64) {
 }
 
 /// Updates the memory gauges.
-fn memory(meta: &MetaFigures) {
+fn memory(meta: &MetaStats) {
     // The allocator caches its statistics until its epoch advances.
     let counted =
         epoch::advance().and_then(|_| Ok((stats::allocated::read()?, stats::resident::read()?)));
@@ -138,8 +138,8 @@ fn memory(meta: &MetaFigures) {
 
 /// Updates the gauges for memory, running peers, disk space, segments and rows.
 pub(super) fn show(
-    meta: &MetaFigures,
-    segments: &SegmentFigures,
+    meta: &MetaStats,
+    segments: &SegmentStats,
     space: DiskSpace,
     peers: &[PeerState],
 ) {

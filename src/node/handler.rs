@@ -10,7 +10,8 @@ use crate::catalog::Catalog;
 use crate::directory::DIRECTORY_SERVICE;
 use crate::membership::{MEMBERSHIP_SERVICE, Membership};
 use crate::net::{
-    BulkStream, Handler, HandlerError, LongCalls, Message, RequestContext, ServiceId, short_answer,
+    BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
+    inline_response,
 };
 use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use crate::replication::{
@@ -29,7 +30,7 @@ pub(super) struct Switchboard {
     pub(super) object_monitor: Arc<ObjectMonitor>,
     /// Requests that arrived over a bulk stream because the request or its response does not fit
     /// into one frame.
-    pub(super) long_calls: LongCalls,
+    pub(super) long_calls: LargeCallServer,
 }
 
 #[async_trait]
@@ -41,14 +42,14 @@ impl Handler for Switchboard {
         request: Message,
     ) -> Result<Message, HandlerError> {
         match service {
-            MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(short_answer),
-            REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(short_answer),
+            MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
+            REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
             DIRECTORY_SERVICE => self.catalog.serve(request).await,
-            REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(short_answer),
+            REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
-            OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(short_answer),
+            OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }
     }

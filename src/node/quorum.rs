@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, Next, Step, Worker};
+use crate::env::{Monotonic, NextStep, Step, Worker};
 use crate::membership::{Liveness, PeerState, facts};
 use crate::ring::Layout;
 use crate::types::NodeId;
@@ -58,12 +58,12 @@ impl Node {
         let step: Step<(Weak<Self>, Monotonic)> = |(node, started)| {
             async move {
                 node.upgrade()?.check_quorums(*started).await;
-                Some(Next::after(CHECK_INTERVAL))
+                Some(NextStep::after(CHECK_INTERVAL))
             }
             .boxed()
         };
         let state = (Arc::downgrade(self), self.seams.clock.monotonic());
-        Worker::new("quorums", Next::now(), state, step)
+        Worker::new("quorums", NextStep::now(), state, step)
     }
 
     async fn check_quorums(&self, started: Monotonic) {

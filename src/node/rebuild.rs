@@ -12,8 +12,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
-use crate::consensus::may_miss;
-use crate::env::{Monotonic, Next, Step, Worker, deadline_in};
+use crate::consensus::tolerated_failures;
+use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in};
 use crate::membership::{Liveness, facts};
 use crate::replication::{Keepers, Outcome, Progress, ReplicaStanding, ReplicationError};
 use crate::ring::{Layout, Partition};
@@ -43,7 +43,7 @@ enum Regained {
 /// Returns how many other replicas must be consulted so that they intersect every majority, and
 /// therefore hold every write that a majority acknowledged.
 const fn enough(owners: usize) -> usize {
-    may_miss(owners) + 1
+    tolerated_failures(owners) + 1
 }
 
 /// Returns whether `node` has completed exchanges with enough other replicas for every replication
@@ -97,11 +97,11 @@ impl Node {
                 if let Err(error) = &looked {
                     tracing::warn!(%error, "failed to check the progress of the rebuild");
                 }
-                Some(Next::after(LOOK_EVERY).telling(&looked))
+                Some(NextStep::after(LOOK_EVERY).telling(&looked))
             }
             .boxed()
         };
-        Worker::new("rebuilding", Next::now(), Arc::downgrade(self), step)
+        Worker::new("rebuilding", NextStep::now(), Arc::downgrade(self), step)
     }
 
     /// Returns the worker that regains this node's vote after a rebuild. The worker creates a voter
@@ -111,16 +111,16 @@ impl Node {
         let step: Step<(Weak<Self>, u32)> = |(node, overtaken)| {
             async move { node.upgrade()?.look_after_votes(overtaken).await }.boxed()
         };
-        Worker::new("votes", Next::now(), (Arc::downgrade(self), 0), step)
+        Worker::new("votes", NextStep::now(), (Arc::downgrade(self), 0), step)
     }
 
-    async fn look_after_votes(&self, overtaken: &mut u32) -> Option<Next> {
+    async fn look_after_votes(&self, overtaken: &mut u32) -> Option<NextStep> {
         let standings = self.coordinator.replica().standings();
         if standings.electorates.has_vote() {
             return None;
         }
         if standings.rebuilt.is_under_way() {
-            return Some(Next::after(LOOK_EVERY));
+            return Some(NextStep::after(LOOK_EVERY));
         }
         let regained = self.try_to_regain_votes().await;
         match &regained {
@@ -132,7 +132,7 @@ impl Node {
                 tracing::debug!(%error, "failed to regain the vote for strong buckets; retrying")
             }
         }
-        Some(Next::after(LOOK_EVERY.saturating_mul((*overtaken).max(1))).telling(&regained))
+        Some(NextStep::after(LOOK_EVERY.saturating_mul((*overtaken).max(1))).telling(&regained))
     }
 
     async fn try_to_regain_votes(&self) -> Result<Regained, ReplicationError> {

@@ -23,8 +23,8 @@ use crate::env::{Clock, Entropy, Tasks, blocking, deadline_in};
 use crate::membership::{
     FormerMember, Identity, Past, Recollection, is_rebuild_approved, past_of, who_was,
 };
-use crate::net::{LinkFacts, QuicConfig, QuicLimits, QuicTransport, Transport};
-use crate::store::{Disk, FolderDisk};
+use crate::net::{FrameMetadata, QuicConfig, QuicLimits, QuicTransport, Transport};
+use crate::store::{Disk, OsDisk};
 use crate::types::{DiskId, NodeId};
 
 use super::addresses::addresses;
@@ -41,7 +41,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(500);
 /// Empty link state for a node that has no identity, layout or HLC time yet.
 struct NoFacts;
 
-impl LinkFacts for NoFacts {
+impl FrameMetadata for NoFacts {
     fn outgoing(&self) -> (u64, u64) {
         (0, 0)
     }
@@ -129,7 +129,7 @@ async fn has_approval(
 async fn identity_in(folder: &Path, tasks: &Arc<dyn Tasks>) -> anyhow::Result<Option<Identity>> {
     let folder = folder.to_owned();
     let found = blocking(tasks, move || {
-        let disk: Arc<dyn Disk> = Arc::new(FolderDisk::open(&folder)?);
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&folder)?);
         Identity::peek(&disk)
     });
     Ok(found.await.context("the node is stopping")??)
@@ -249,7 +249,7 @@ mod tests {
     use crate::env::{Entropy, OsClock, OsEntropy, Tasks, TokioTasks};
     use crate::membership::{FormerMember, Identity, Liveness, Recollection};
     use crate::node::{Foundation, Seams};
-    use crate::store::{Disk, FolderDisk, MetaOptions, RocksMeta};
+    use crate::store::{Disk, MetaOptions, OsDisk, RocksMeta};
     use crate::types::{ClusterId, NodeId};
 
     fn remembered(node: NodeId, boot: u32) -> Recollection {
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn a_member_that_missed_the_first_layout_has_lost_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let disk: Arc<dyn Disk> = Arc::new(FolderDisk::open(folder.path()).unwrap());
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(folder.path()).unwrap());
         let entropy = OsEntropy::new();
         let own = Identity::start(&disk, &entropy).unwrap();
         let other = NodeId::from_bytes(entropy.next_id());
@@ -287,7 +287,7 @@ mod tests {
     async fn a_refilled_folder_is_no_outdated_one_though_the_lost_one_had_a_clock_that_was_ahead() {
         let folder = tempfile::tempdir().unwrap();
         let disk = |name: &str| -> Arc<dyn Disk> {
-            Arc::new(FolderDisk::open(&folder.path().join(name)).unwrap())
+            Arc::new(OsDisk::open(&folder.path().join(name)).unwrap())
         };
         let meta = RocksMeta::open(&folder.path().join("meta"), MetaOptions::default()).unwrap();
         let seams = Seams {
@@ -296,7 +296,7 @@ mod tests {
             tasks: Arc::new(TokioTasks::current()),
             disk: disk("identity"),
             segments: disk("segments"),
-            mounts: Arc::new(crate::store::FolderMounts),
+            mounts: Arc::new(crate::store::OsMounts),
             meta: Arc::new(meta),
         };
         let a_day_ahead = seams.clock.wall().0 + 86_400_000;

@@ -28,8 +28,8 @@ use crate::replication::{HintLimits, Patience, RepairSettings};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
 use crate::store::{
-    Batch, Disk, Durability, Family, FolderDisk, FolderMounts, MetaOptions, MetaStore, RocksMeta,
-    connections_within, pipes_within, raise_descriptor_limit,
+    Batch, Disk, Durability, Family, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
+    max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 use crate::types::{ByteCount, Zone};
 
@@ -230,7 +230,7 @@ impl Stop {
 /// descriptors for the node's own files.
 fn connections(config: &Config) -> anyhow::Result<usize> {
     let (files, tcp_with_peers) = (raise_descriptor_limit(), pipes(config));
-    let connections = connections_within(files).saturating_sub(tcp_with_peers);
+    let connections = max_connections_for_limit(files).saturating_sub(tcp_with_peers);
     tracing::info!(files, connections, tcp_with_peers, "computed the file and connection limits");
     ensure!(
         connections >= CONNECTIONS_MIN,
@@ -242,7 +242,7 @@ fn connections(config: &Config) -> anyhow::Result<usize> {
 
 /// Returns the maximum number of bulk TCP connections with peers.
 fn pipes(config: &Config) -> usize {
-    if config.has_pipes() { pipes_within(raise_descriptor_limit()) } else { 0 }
+    if config.has_pipes() { max_peer_connections(raise_descriptor_limit()) } else { 0 }
 }
 
 async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> {
@@ -255,8 +255,8 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
     let opened = blocking(&tasks, move || -> anyhow::Result<_> {
         super::reserve::see_to(&folder)
             .with_context(|| format!("cannot use the data directory '{}'", folder.display()))?;
-        let disk = FolderDisk::open(&folder)?;
-        let segments = FolderDisk::open(&folder.join("segments"))?;
+        let disk = OsDisk::open(&folder)?;
+        let segments = OsDisk::open(&folder.join("segments"))?;
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let options = MetaOptions { write_buffers, ..options };
         let meta = RocksMeta::open(&folder.join("meta"), options)?;
@@ -269,7 +269,7 @@ async fn open_seams(config: &Config, outside: Outside) -> anyhow::Result<Seams> 
         tasks,
         disk: Arc::new(disk) as Arc<dyn Disk>,
         segments: Arc::new(segments) as Arc<dyn Disk>,
-        mounts: Arc::new(FolderMounts),
+        mounts: Arc::new(OsMounts),
         meta: Arc::new(meta) as Arc<dyn MetaStore>,
     })
 }
@@ -294,7 +294,7 @@ async fn join(
         Arc::clone(&seams.clock),
         Arc::clone(&seams.entropy),
         Arc::clone(&seams.tasks),
-        Arc::clone(&foundation.site) as Arc<dyn crate::net::LinkFacts>,
+        Arc::clone(&foundation.site) as Arc<dyn crate::net::FrameMetadata>,
     )?;
     let before = told_before(&*seams.meta);
     let (advertise, found) = addresses(config, before).await?;

@@ -18,7 +18,7 @@ use crate::http::Tls;
 use crate::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipSeams, Memory, own_facts,
 };
-use crate::net::{LongCalls, Transport};
+use crate::net::{LargeCallServer, Transport};
 use crate::object_health::ObjectMonitor;
 use crate::replication::{
     Companion, Coordinator, CoordinatorParts, CopiesInUse, Guard, HYBRID_TIME_KEY, HintLedger,
@@ -27,7 +27,8 @@ use crate::replication::{
 };
 use crate::ring::Capacity;
 use crate::store::{
-    CommitLimits, Disk, DiskFolders, Disks, DisksParts, Family, MetaStore, Mounts, Rows, StoreError,
+    CommitLimits, Disk, DiskDirectories, Disks, DisksDependencies, Family, MetaStore, Mounts, Rows,
+    StoreError,
 };
 use crate::topology::{LayoutRow, Topology};
 use crate::types::{ByteCount, Zone};
@@ -51,7 +52,7 @@ pub struct NodeSettings {
     /// Whether the node rejects new data once it reaches its capacity.
     pub capacity_is_limit: bool,
     /// The directories that store object data.
-    pub disks: DiskFolders,
+    pub disks: DiskDirectories,
     /// Key material from which the keys that encrypt stored secrets are derived.
     pub secret: [u8; 32],
     /// Size and concurrency limits of the catalog.
@@ -294,7 +295,7 @@ impl Node {
             repair: Arc::clone(&self.repair),
             topology: self.topology.clone(),
             object_monitor: Arc::clone(&self.object_monitor),
-            long_calls: LongCalls::default(),
+            long_calls: LargeCallServer::default(),
         }
     }
 
@@ -442,7 +443,7 @@ async fn open_segments(
     identity: &Identity,
 ) -> Result<Disks, StartError> {
     let configured = settings.segment_size;
-    let parts = DisksParts {
+    let parts = DisksDependencies {
         folders: settings.disks.clone(),
         home: Arc::clone(&seams.segments),
         home_id: identity.disk,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker, blocking};
+use crate::env::{NextStep, Step, Worker, blocking};
 
 use super::figures;
 use super::start::Node;
@@ -43,22 +43,22 @@ impl Node {
                 if let Err(error) = &done {
                     tracing::error!(%error, "failed to checkpoint the segments");
                 }
-                Some(Next::after(CHECKPOINT_EVERY).telling(&done))
+                Some(NextStep::after(CHECKPOINT_EVERY).telling(&done))
             }
             .boxed()
         };
-        Worker::new("checkpoint", Next::after(CHECKPOINT_EVERY), Arc::downgrade(self), step)
+        Worker::new("checkpoint", NextStep::after(CHECKPOINT_EVERY), Arc::downgrade(self), step)
     }
 
     fn teller(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> = |node| {
             async move {
                 node.upgrade()?.publish_facts().await;
-                Some(Next::after(FACTS_EVERY))
+                Some(NextStep::after(FACTS_EVERY))
             }
             .boxed()
         };
-        Worker::new("facts", Next::now(), Arc::downgrade(self), step)
+        Worker::new("facts", NextStep::now(), Arc::downgrade(self), step)
     }
 
     async fn publish_facts(&self) {

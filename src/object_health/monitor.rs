@@ -14,7 +14,7 @@ use crate::codec::{decode_message, encode_message};
 use crate::directory::LossRecords;
 use crate::env::{Clock, Monotonic, deadline_in, timeout_at};
 use crate::membership::{Gossip, Liveness};
-use crate::net::{HandlerError, Message, ServiceId, call_at_length};
+use crate::net::{HandlerError, Message, ServiceId, call_large};
 use crate::replication::ReplicationError;
 use crate::ring::Layout;
 use crate::types::NodeId;
@@ -171,7 +171,7 @@ impl ObjectMonitor {
         let transport = &**self.catalog.coordinator().transport();
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
-        let response = call_at_length(transport, self.clock(), service, message, deadline).await;
+        let response = call_large(transport, self.clock(), service, message, deadline).await;
         let response = response
             .inspect_err(|error| tracing::debug!(%peer, %error, "object health request failed"));
         decode_message(&response.ok()?.body).ok()

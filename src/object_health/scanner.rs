@@ -10,7 +10,7 @@ use prometheus::{IntGauge, IntGaugeVec};
 
 use crate::catalog::{InspectError, ShardCursor};
 use crate::directory::{BucketRecord, LossRecords, ShardId};
-use crate::env::{Monotonic, Next, Step, Worker, metrics};
+use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
 use crate::replication::{Keepers, ReplicationError};
 use crate::ring::{Layout, LayoutVersion};
@@ -167,15 +167,15 @@ struct Scanner {
 }
 
 impl Scanner {
-    async fn step(&mut self) -> Next {
-        let next = Next::called(&self.monitor.wake).within(TICK);
+    async fn step(&mut self) -> NextStep {
+        let next = NextStep::called(&self.monitor.wake).within(TICK);
         let request = self.monitor.state.lock().requests;
         let Ok(layout) = self.monitor.catalog.coordinator().layout() else { return next };
         self.publish_unfetchable();
         let least_pause =
             if request > *self.monitor.served.borrow() { Duration::ZERO } else { TICK };
         if !self.monitor.scan_if_due(&layout, least_pause).await {
-            return Next::now();
+            return NextStep::now();
         }
         self.monitor.served.send_replace(request);
         next.telling(&self.forward_losses(&layout).await)
@@ -221,7 +221,7 @@ impl ObjectMonitor {
         let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
         let scanner =
             Scanner { monitor: Arc::clone(self), has_unfetchable: false, forwarded: None };
-        Worker::new("object health", Next::called(&self.wake).within(TICK), scanner, step)
+        Worker::new("object health", NextStep::called(&self.wake).within(TICK), scanner, step)
     }
 
     fn conditions(&self, layout: &Layout) -> Conditions {

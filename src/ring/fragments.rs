@@ -8,7 +8,7 @@ use crate::types::{Code, Zone};
 
 /// The replication factor used as the baseline. A code must survive a zone loss wherever this many
 /// replicas would.
-const REPLICAS: usize = 3;
+const BASELINE_REPLICATION_FACTOR: usize = 3;
 
 /// A summary of how a layout spreads erasure-coded fragments over zones.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Layout {
         let list = self.preference_list(partition);
         let members = list.all().iter().filter_map(|node| self.member(*node));
         let zones: Vec<&Zone> = members.map(|member| &member.zone).collect();
-        if zones.iter().take(REPLICAS).all(|zone| Some(zone) == zones.first()) {
+        if zones.iter().take(BASELINE_REPLICATION_FACTOR).all(|zone| Some(zone) == zones.first()) {
             return vec![0; zones.len()];
         }
         let (mut counts, mut highest) = (BTreeMap::<&Zone, usize>::new(), 0);

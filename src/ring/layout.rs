@@ -4,11 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::course::{Circle, Course, Epoch, Shift, Successor};
 use super::error::LayoutError;
 use super::member::Member;
-use super::placement::{self, Table, VACANT};
+use super::placement::{self, PlacementTable, VACANT};
 use super::preference::{LIST_LENGTH_MAX, PreferenceList};
+use super::rebalance::{Epoch, LayoutDraft, Reassignment, Rebalance, VoterSet};
 use super::roster::Roster;
 use super::token::{Partition, PartitionCount, Token};
 use crate::codec::encode_message;
@@ -31,7 +31,7 @@ impl fmt::Display for LayoutVersion {
 }
 
 /// The maximum number of metadata voters. More voters would only slow down decisions.
-pub const DECIDERS_MAX: usize = 7;
+pub const METADATA_VOTERS_MAX: usize = 7;
 
 /// One version of the assignment of partitions to nodes. A layout is immutable, so share it in an
 /// `Arc`.
@@ -48,7 +48,7 @@ pub struct Layout {
     // lists are padded with `VACANT`.
     lists: Vec<u16>,
     list_length: usize,
-    course: Course,
+    course: Rebalance,
     digest: [u8; 16],
 }
 
@@ -63,10 +63,10 @@ impl Layout {
         partitions: PartitionCount,
         members: Vec<Member>,
     ) -> Result<Self, LayoutError> {
-        let members = in_id_order(members)?;
+        let members = sort_and_validate_members(members)?;
         let roster = Roster::of(&members);
         let table = placement::place(&roster, partitions, None);
-        Self::of_table(cluster, LayoutVersion(1), partitions, members, &roster, table)
+        Self::from_table(cluster, LayoutVersion(1), partitions, members, &roster, table)
     }
 
     /// Computes the next layout for a new set of members. Placement keeps existing assignments
@@ -78,56 +78,56 @@ impl Layout {
     pub fn next(&self, members: Vec<Member>) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
-        let members = in_id_order(members)?;
+        let members = sort_and_validate_members(members)?;
         let roster = Roster::of(&members);
         let table = placement::place(&roster, self.partitions, Some(self.table_for(&roster)));
         let version = LayoutVersion(version);
-        Self::of_table(self.cluster, version, self.partitions, members, &roster, table)
+        Self::from_table(self.cluster, version, self.partitions, members, &roster, table)
     }
 
     /// Builds the next layout version from the given contents, without running placement.
     ///
     /// # Errors
     /// Returns [`LayoutError`] if the contents do not form a valid layout.
-    pub fn succeeded(&self, next: Successor) -> Result<Self, LayoutError> {
+    pub fn succeeded(&self, next: LayoutDraft) -> Result<Self, LayoutError> {
         let version = self.version.0.checked_add(1);
         let version = version.ok_or(LayoutError::NoNextVersion(self.version.0))?;
-        let Successor { members, lists, course } = next;
-        let members = in_id_order(members)?;
-        if course.deciders.as_ref().is_some_and(|circle| circle.nodes.is_empty()) {
+        let LayoutDraft { members, lists, course } = next;
+        let members = sort_and_validate_members(members)?;
+        if course.deciders.as_ref().is_some_and(|voters| voters.nodes.is_empty()) {
             return Err(LayoutError::Unsound("it has no metadata voters"));
         }
         let width = lists.iter().map(Vec::len).max().unwrap_or(0).min(LIST_LENGTH_MAX);
-        let place = |node: &NodeId| {
+        let member_index = |node: &NodeId| {
             let index = members.binary_search_by_key(node, |member| member.node).ok();
             index.and_then(|index| u16::try_from(index).ok())
         };
         let mut cells = Vec::with_capacity(width * lists.len());
         for list in &lists {
             let row = list.iter().take(width).map(|node| {
-                place(node).ok_or(LayoutError::Unsound(
+                member_index(node).ok_or(LayoutError::Unsound(
                     "a preference list contains a node that is not a member",
                 ))
             });
-            let filled = cells.len() + width;
+            let row_end = cells.len() + width;
             for cell in row {
                 cells.push(cell?);
             }
-            cells.resize(filled, VACANT);
+            cells.resize(row_end, VACANT);
         }
         let version = LayoutVersion(version);
-        Self::checked(self.cluster, version, self.partitions, members, Lists { cells, course })
+        Self::from_parts(self.cluster, version, self.partitions, members, Lists { cells, course })
     }
 
     /// Returns the rebalance state.
     #[must_use]
-    pub const fn course(&self) -> &Course {
+    pub const fn course(&self) -> &Rebalance {
         &self.course
     }
 
     /// Returns the reassignment state of a partition, or `None` if it has never been reassigned.
     #[must_use]
-    pub fn shift(&self, partition: Partition) -> Option<&Shift> {
+    pub fn shift(&self, partition: Partition) -> Option<&Reassignment> {
         self.course.shifts.get(&partition)
     }
 
@@ -139,10 +139,15 @@ impl Layout {
 
     /// Returns the metadata voters.
     #[must_use]
-    pub fn deciders(&self) -> Circle {
-        self.course.deciders.clone().unwrap_or_else(|| Circle {
-            nodes: self.members.iter().map(|member| member.node).take(DECIDERS_MAX).collect(),
-            shift: Shift::default(),
+    pub fn deciders(&self) -> VoterSet {
+        self.course.deciders.clone().unwrap_or_else(|| VoterSet {
+            nodes: self
+                .members
+                .iter()
+                .map(|member| member.node)
+                .take(METADATA_VOTERS_MAX)
+                .collect(),
+            shift: Reassignment::default(),
         })
     }
 
@@ -220,14 +225,14 @@ impl Layout {
 
     /// Returns a draft of the next version with unchanged contents, for the caller to modify.
     #[must_use]
-    pub fn successor(&self) -> Successor {
+    pub fn successor(&self) -> LayoutDraft {
         let list = |partition| self.preference_list(partition).all().to_vec();
-        Successor {
+        LayoutDraft {
             members: self.members().to_vec(),
             lists: self.partitions().iter().map(list).collect(),
             // Record the voters explicitly. Otherwise, a new member could become a voter by
             // default.
-            course: Course { deciders: Some(self.deciders()), ..self.course().clone() },
+            course: Rebalance { deciders: Some(self.deciders()), ..self.course().clone() },
         }
     }
 
@@ -239,12 +244,12 @@ impl Layout {
     /// Returns one preference list, as indexes into the members.
     pub(super) fn row(&self, partition: Partition) -> &[u16] {
         let start = partition.0 as usize * self.list_length;
-        filled(self.lists.get(start..start + self.list_length).unwrap_or(&[]))
+        trim_vacant(self.lists.get(start..start + self.list_length).unwrap_or(&[]))
     }
 
     /// Iterates over the preference lists of all partitions, as indexes into the members.
     pub(super) fn rows(&self) -> impl Iterator<Item = &[u16]> {
-        self.lists.chunks_exact(self.list_length).map(filled)
+        self.lists.chunks_exact(self.list_length).map(trim_vacant)
     }
 
     /// Returns the number of partitions that each member stores at replication factor `n`, in
@@ -261,24 +266,24 @@ impl Layout {
 
     /// Assembles and validates a layout. Both computed and decoded layouts pass through this
     /// function.
-    pub(super) fn checked(
+    pub(super) fn from_parts(
         cluster: ClusterId,
         version: LayoutVersion,
         partitions: PartitionCount,
         members: Vec<Member>,
         Lists { cells: lists, course }: Lists,
     ) -> Result<Self, LayoutError> {
-        let members = in_id_order(members)?;
+        let members = sort_and_validate_members(members)?;
         let storage = members.iter().filter(|member| member.capacity.owns()).count();
-        let list_length = match course == Course::default() {
+        let list_length = match course == Rebalance::default() {
             true => storage.min(LIST_LENGTH_MAX),
             false => lists.len() / partitions.get() as usize,
         };
         if version.0 == 0 {
             return Err(LayoutError::Unsound("layout versions start at 1"));
         }
-        let is_whole = lists.len() == list_length * partitions.get() as usize;
-        if !is_whole || !(1..=LIST_LENGTH_MAX).contains(&list_length) {
+        let has_expected_length = lists.len() == list_length * partitions.get() as usize;
+        if !has_expected_length || !(1..=LIST_LENGTH_MAX).contains(&list_length) {
             return Err(LayoutError::Unsound("its preference lists have the wrong length"));
         }
         let mut layout = Self {
@@ -292,7 +297,7 @@ impl Layout {
             digest: [0; 16],
         };
         layout.check_rows()?;
-        layout.digest = layout.computed_digest();
+        layout.digest = layout.compute_digest();
         Ok(layout)
     }
 
@@ -318,13 +323,13 @@ impl Layout {
         Ok(())
     }
 
-    fn of_table(
+    fn from_table(
         cluster: ClusterId,
         version: LayoutVersion,
         partitions: PartitionCount,
         members: Vec<Member>,
         roster: &Roster,
-        table: Table,
+        table: PlacementTable,
     ) -> Result<Self, LayoutError> {
         let mut cells = table.into_cells();
         for cell in &mut cells {
@@ -333,19 +338,19 @@ impl Layout {
             }
             *cell = roster.member_index(*cell);
         }
-        let course = Course::default();
-        Self::checked(cluster, version, partitions, members, Lists { cells, course })
+        let course = Rebalance::default();
+        Self::from_parts(cluster, version, partitions, members, Lists { cells, course })
     }
 
     /// Translates this layout's lists into the ranks of `roster`. Slots of nodes that are not in
     /// `roster` become vacant.
-    fn table_for(&self, roster: &Roster) -> Table {
+    fn table_for(&self, roster: &Roster) -> PlacementTable {
         let ranks: Vec<_> = self
             .members
             .iter()
             .map(|member| roster.rank_of(member.node).unwrap_or(VACANT))
             .collect();
-        let mut table = Table::vacant(self.partitions.get(), self.list_length);
+        let mut table = PlacementTable::vacant(self.partitions.get(), self.list_length);
         for partition in self.partitions.iter() {
             for (slot, index) in self.row(partition).iter().enumerate() {
                 *table.slot_mut(partition.0, slot) = ranks[usize::from(*index)];
@@ -356,7 +361,7 @@ impl Layout {
 
     /// Computes a truncated SHA-256 of the layout's fields. Hashing the fields instead of the
     /// stored encoding keeps the digest stable across format changes.
-    fn computed_digest(&self) -> [u8; 16] {
+    fn compute_digest(&self) -> [u8; 16] {
         let mut bytes = Vec::with_capacity(self.lists.len() * 2 + self.members.len() * 64);
         let text = |bytes: &mut Vec<u8>, text: &str| {
             bytes.extend_from_slice(&(text.len() as u32).to_le_bytes());
@@ -375,7 +380,7 @@ impl Layout {
             member.tags.iter().for_each(|tag| text(&mut bytes, tag));
         }
         self.lists.iter().for_each(|index| bytes.extend_from_slice(&index.to_le_bytes()));
-        if self.course != Course::default() {
+        if self.course != Rebalance::default() {
             // Encoding cannot fail, because the value contains only numbers, IDs and strings.
             bytes.extend_from_slice(&encode_message(&self.course).unwrap_or_default());
         }
@@ -402,17 +407,17 @@ impl fmt::Debug for Layout {
 /// The concatenated preference lists of a layout, together with its rebalance state.
 pub(super) struct Lists {
     pub(super) cells: Vec<u16>,
-    pub(super) course: Course,
+    pub(super) course: Rebalance,
 }
 
 /// Returns a preference list without its trailing vacant slots.
-fn filled(row: &[u16]) -> &[u16] {
+fn trim_vacant(row: &[u16]) -> &[u16] {
     let length = row.iter().position(|cell| *cell == VACANT).unwrap_or(row.len());
     &row[..length]
 }
 
 /// Sorts members by node ID and validates them.
-fn in_id_order(mut members: Vec<Member>) -> Result<Vec<Member>, LayoutError> {
+fn sort_and_validate_members(mut members: Vec<Member>) -> Result<Vec<Member>, LayoutError> {
     if members.len() > MEMBERS_MAX {
         return Err(LayoutError::TooManyMembers { count: members.len(), limit: MEMBERS_MAX });
     }
@@ -432,7 +437,7 @@ fn in_id_order(mut members: Vec<Member>) -> Result<Vec<Member>, LayoutError> {
 #[cfg(test)]
 mod tests {
     use super::{Layout, LayoutVersion};
-    use crate::ring::properties::{cluster_id, member, members};
+    use crate::ring::property_tests::{cluster_id, member, members};
     use crate::ring::{Capacity, LayoutError, Partition, PartitionCount};
 
     fn small() -> Layout {
@@ -440,12 +445,12 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_of_a_layout_never_changes() {
+    fn layout_digest_is_stable() {
         assert_eq!(hex::encode(small().digest()), "53eb766b8fc822c5767c76ea02a183d0");
     }
 
     #[test]
-    fn one_node_is_an_ordinary_cluster() {
+    fn single_node_layout_has_one_replica_and_no_fallbacks() {
         let layout = Layout::first(cluster_id(), PartitionCount::DEFAULT, members(1, 1)).unwrap();
 
         let list = layout.preference_list(layout.partition_of(b"key"));
@@ -455,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn growing_from_one_node_to_three_keeps_the_first_copy() {
+    fn growing_from_one_node_to_three_keeps_the_first_replica() {
         let one = Layout::first(cluster_id(), PartitionCount::DEFAULT, members(1, 3)).unwrap();
 
         let three = one.next(members(3, 3)).unwrap();
@@ -466,13 +471,13 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_does_not_exist_has_nobody() {
+    fn unknown_partition_has_an_empty_preference_list() {
         assert!(small().preference_list(Partition(16)).all().is_empty());
         assert!(small().preference_list(Partition(u32::MAX)).all().is_empty());
     }
 
     #[test]
-    fn owned_partitions_are_those_whose_lists_name_the_node_in_front() {
+    fn owned_by_matches_the_preference_lists() {
         let layout = small();
         let node = layout.members()[1].node;
 
@@ -486,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn members_that_make_no_layout_are_refused() {
+    fn invalid_member_lists_are_rejected() {
         let gateway = || {
             let mut gateway = member(1, 1);
             gateway.capacity = Capacity::GATEWAY;

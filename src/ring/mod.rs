@@ -8,7 +8,7 @@
 //!
 //! # Invariants
 //! 1. The nodes of a preference list are distinct and have nonzero capacity, so gateways store no
-//!    partitions (tested in `ring::properties`).
+//!    partitions (tested in `ring::property_tests`).
 //! 2. Zone spread takes priority over capacity. The first `n` nodes of a list include at most `L`
 //!    nodes of each zone, and at least `min(nodes of the zone, L - 1)`, where `L` is the smallest
 //!    number with `sum over zones of min(nodes of the zone, L) >= n`. At replication factor 3, the
@@ -20,35 +20,38 @@
 //!    digests.
 //! 5. Decoding rejects bytes that are not a valid layout, and never panics.
 
-mod course;
+mod encoding;
 mod error;
 mod fragments;
 mod layout;
 mod member;
+mod move_chains;
 mod movement;
-mod owners;
 mod placement;
 mod preference;
-mod repair;
+mod rebalance;
+mod replica_placement;
 mod report;
 mod roster;
 mod share;
-mod stored;
 mod tail;
 mod token;
 mod vnodes;
 
 #[cfg(test)]
-mod properties;
+mod property_tests;
 
-pub use course::{Circle, Commit, Course, Epoch, MemberChange, Shift, Successor, Tenure};
 pub use error::LayoutError;
 pub use fragments::FragmentPlacement;
-pub use layout::{DECIDERS_MAX, Layout, LayoutVersion, MEMBERS_MAX};
+pub use layout::{Layout, LayoutVersion, MEMBERS_MAX, METADATA_VOTERS_MAX};
 pub use member::{Capacity, Member};
 pub use movement::Movement;
 pub use preference::{LIST_LENGTH_MAX, PreferenceList};
-pub use report::{CopiesReport, LayoutReport, NodeReport};
+pub use rebalance::{
+    CommittedPlan, Epoch, LayoutAssignment, LayoutDraft, MemberChange, Reassignment, Rebalance,
+    VoterSet,
+};
+pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
 pub use token::{Partition, PartitionCount, Token};
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::layout::Layout;
 use super::roster::Roster;
-use super::share::Shares;
+use super::share::FairShares;
 
 /// The number of partition replicas that a layout change moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -26,8 +26,8 @@ impl Layout {
     #[must_use]
     pub fn movement(&self, to: &Self, n: usize) -> Movement {
         if self.partitions() != to.partitions() {
-            let copies = to.loads(n).iter().sum();
-            return Movement { moved: copies, minimum: copies };
+            let replicas = to.loads(n).iter().sum();
+            return Movement { moved: replicas, minimum: replicas };
         }
         let mut moved = 0;
         for partition in to.partitions().iter() {
@@ -41,30 +41,30 @@ impl Layout {
     /// the replicas that remain after each node keeps as many as its upper bound allows.
     fn movement_minimum(&self, to: &Self, n: usize) -> usize {
         let roster = Roster::of(to.members());
-        let shares = Shares::new(&roster, to.partitions().get(), n);
+        let shares = FairShares::new(&roster, to.partitions().get(), n);
         let (before, after) = (self.loads(n), to.loads(n));
-        let wanted: usize = after.iter().sum();
+        let total: usize = after.iter().sum();
         let load_before = |node| {
             let index = self.members().binary_search_by_key(&node, |member| member.node);
             index.map_or(0, |index| before[index])
         };
-        let (mut gains, mut kept) = (0, 0);
+        let (mut gains, mut retained) = (0, 0);
         for (member, after) in to.members().iter().zip(&after) {
             let before = load_before(member.node);
-            let band = roster.rank_of(member.node);
-            let least = band.map_or(0, |rank| shares.least(rank)).min(*after);
-            let most = band.map_or(0, |rank| shares.most(rank)).max(*after);
-            gains += least.saturating_sub(before);
-            kept += before.min(most);
+            let rank_in_target = roster.rank_of(member.node);
+            let lower_bound = rank_in_target.map_or(0, |rank| shares.lower_bound(rank)).min(*after);
+            let upper_bound = rank_in_target.map_or(0, |rank| shares.upper_bound(rank)).max(*after);
+            gains += lower_bound.saturating_sub(before);
+            retained += before.min(upper_bound);
         }
-        gains.max(wanted.saturating_sub(kept))
+        gains.max(total.saturating_sub(retained))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::Movement;
-    use crate::ring::properties::{cluster_id, members};
+    use crate::ring::property_tests::{cluster_id, members};
     use crate::ring::{Layout, PartitionCount};
 
     #[test]

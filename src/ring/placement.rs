@@ -4,8 +4,8 @@
 //! `repair`). The remaining slots are filled on a best-effort basis (`tail`). Assignments from the
 //! previous layout keep their slots where possible, so a change moves little data.
 
-use super::owners::{self, OWNERS_PLACED};
 use super::preference::LIST_LENGTH_MAX;
+use super::replica_placement::{self, BALANCED_SLOTS};
 use super::roster::{Rank, Roster};
 use super::tail;
 use super::token::PartitionCount;
@@ -18,12 +18,12 @@ const WALK_LENGTH: usize = 32;
 
 /// A table of node ranks with one fixed-width row per partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Table {
+pub(super) struct PlacementTable {
     width: usize,
     cells: Vec<Rank>,
 }
 
-impl Table {
+impl PlacementTable {
     /// Creates a table in which all slots are vacant.
     pub(super) fn vacant(partitions: u32, width: usize) -> Self {
         Self { width, cells: vec![VACANT; partitions as usize * width] }
@@ -56,31 +56,35 @@ impl Table {
 }
 
 /// The input of the placement algorithm.
-pub(super) struct Ground<'a> {
+pub(super) struct PlacementInput<'a> {
     /// The storage nodes.
     pub(super) roster: &'a Roster,
     /// For each partition, the nodes found by walking the ring from its first token.
     pub(super) walks: Vec<Vec<Rank>>,
     /// The previous preference lists, as ranks of `roster`. Slots of removed nodes are vacant.
-    pub(super) previous: Table,
+    pub(super) previous: PlacementTable,
 }
 
 /// Places all partitions on the nodes of `roster`, changing `previous` as little as possible.
 ///
 /// `previous` has one row per partition, may have any width, and contains ranks of `roster`.
-pub(super) fn place(roster: &Roster, partitions: PartitionCount, previous: Option<Table>) -> Table {
+pub(super) fn place(
+    roster: &Roster,
+    partitions: PartitionCount,
+    previous: Option<PlacementTable>,
+) -> PlacementTable {
     let ring = roster.vnode_ring();
     let walk = |partition| ring.walk(partitions.start_of(partition), WALK_LENGTH);
-    let ground = Ground {
+    let input = PlacementInput {
         roster,
         walks: partitions.iter().map(walk).collect(),
-        previous: previous.unwrap_or_else(|| Table::vacant(partitions.get(), 1)),
+        previous: previous.unwrap_or_else(|| PlacementTable::vacant(partitions.get(), 1)),
     };
     let width = roster.len().min(LIST_LENGTH_MAX);
-    let mut table = Table::vacant(partitions.get(), width);
-    owners::place(&ground, &mut table);
-    for slot in OWNERS_PLACED.min(width)..width {
-        tail::place(&ground, &mut table, slot);
+    let mut table = PlacementTable::vacant(partitions.get(), width);
+    replica_placement::place(&input, &mut table);
+    for slot in BALANCED_SLOTS.min(width)..width {
+        tail::place(&input, &mut table, slot);
     }
     table
 }

@@ -66,7 +66,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn owners_and_fallbacks_together_are_the_list() {
+    fn list_splits_into_replicas_and_fallbacks() {
         let ids: Vec<NodeId> = (1..=4).map(|byte| NodeId::from_bytes([byte; 16])).collect();
 
         let list = PreferenceList::new(ids.iter().copied());

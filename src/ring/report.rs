@@ -7,11 +7,11 @@ use serde::Serialize;
 use super::layout::{Layout, LayoutVersion};
 use super::member::Capacity;
 use super::roster::Roster;
-use super::share::Shares;
+use super::share::FairShares;
 use crate::types::{NodeId, Zone};
 
 /// The replication factor used for per-node statistics, which is the default for new buckets.
-const COPIES_DEFAULT: usize = 3;
+const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
 /// Balance and zone spread statistics of a layout.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -24,7 +24,7 @@ pub struct LayoutReport {
     pub nodes: Vec<NodeReport>,
     /// Cluster-wide statistics for replication factors 1 to 3, limited by the number of storage
     /// nodes.
-    pub copies: Vec<CopiesReport>,
+    pub copies: Vec<ReplicationFactorReport>,
 }
 
 /// Statistics for one member at replication factor 3, or lower if there are fewer storage nodes.
@@ -48,7 +48,7 @@ pub struct NodeReport {
 
 /// Cluster-wide statistics at one replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct CopiesReport {
+pub struct ReplicationFactorReport {
     /// The replication factor, capped at the number of storage nodes.
     pub n: usize,
     /// The highest ratio of any node's partitions to its fair share, where 1.0 is perfect balance.
@@ -67,9 +67,9 @@ impl Layout {
     /// Computes the balance and zone spread statistics of this layout.
     #[must_use]
     pub fn report(&self) -> LayoutReport {
-        let n = COPIES_DEFAULT;
+        let n = DEFAULT_REPLICATION_FACTOR;
         let (roster, loads, scatter) = (Roster::of(self.members()), self.loads(n), self.scatter(n));
-        let shares = Shares::new(&roster, self.partitions().get(), n);
+        let shares = FairShares::new(&roster, self.partitions().get(), n);
         let node = |(index, member): (usize, &super::Member)| NodeReport {
             node: member.node,
             zone: member.zone.clone(),
@@ -89,21 +89,21 @@ impl Layout {
     /// Computes cluster-wide statistics for `n` replicas or fragments. `n` is clamped to between 1
     /// and the list length.
     #[must_use]
-    pub fn copies_report(&self, n: usize) -> CopiesReport {
+    pub fn copies_report(&self, n: usize) -> ReplicationFactorReport {
         let n = n.clamp(1, self.list_length());
         let roster = Roster::of(self.members());
-        let shares = Shares::new(&roster, self.partitions().get(), n);
+        let shares = FairShares::new(&roster, self.partitions().get(), n);
         let (loads, scatter) = (self.loads(n), self.scatter(n));
-        let held = |rank| loads[usize::from(roster.member_index(rank))];
-        let fullness = |rank| held(rank) as f64 / shares.fair(rank).max(1.0);
+        let load = |rank| loads[usize::from(roster.member_index(rank))];
+        let utilization = |rank| load(rank) as f64 / shares.fair(rank).max(1.0);
         let fits = |rank| {
-            let held = held(rank).max(1) as f64;
-            f64::from(roster.capacity(rank)) * f64::from(self.partitions().get()) / held
+            let load = load(rank).max(1) as f64;
+            f64::from(roster.capacity(rank)) * f64::from(self.partitions().get()) / load
         };
         let width = |rank| scatter[usize::from(roster.member_index(rank))];
-        CopiesReport {
+        ReplicationFactorReport {
             n,
-            balance: roster.ranks().map(fullness).fold(0.0, f64::max),
+            balance: roster.ranks().map(utilization).fold(0.0, f64::max),
             zone_spread: self.zone_spread(n),
             scatter_width: roster.ranks().map(width).min().unwrap_or(0),
             usable_capacity: roster.ranks().map(fits).fold(f64::INFINITY, f64::min),
@@ -121,9 +121,10 @@ impl Layout {
     fn scatter(&self, n: usize) -> Vec<usize> {
         let mut partners = vec![BTreeSet::<u16>::new(); self.members().len()];
         for row in self.rows() {
-            let owners = &row[..n.min(row.len())];
-            for owner in owners {
-                partners[usize::from(*owner)].extend(owners.iter().filter(|other| *other != owner));
+            let replicas = &row[..n.min(row.len())];
+            for replica in replicas {
+                partners[usize::from(*replica)]
+                    .extend(replicas.iter().filter(|other| *other != replica));
             }
         }
         partners.iter().map(BTreeSet::len).collect()
@@ -132,11 +133,11 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
-    use crate::ring::properties::{cluster_id, member, members};
+    use crate::ring::property_tests::{cluster_id, member, members};
     use crate::ring::{Capacity, Layout, PartitionCount};
 
     #[test]
-    fn three_equal_nodes_in_three_zones_hold_everything() {
+    fn three_equal_nodes_each_store_every_partition() {
         let layout = Layout::first(cluster_id(), PartitionCount::DEFAULT, members(3, 3)).unwrap();
 
         let report = layout.report();
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_is_listed_and_owns_nothing() {
+    fn gateway_is_listed_with_no_partitions() {
         let mut gateway = member(9, 1);
         gateway.capacity = Capacity::GATEWAY;
         let id = gateway.node;
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_capacity_of_a_small_zone_bounds_what_fits() {
+    fn smallest_zone_limits_usable_capacity() {
         let mut members = members(3, 3);
         members[0].capacity = Capacity(10);
         let layout = Layout::first(cluster_id(), PartitionCount::DEFAULT, members).unwrap();

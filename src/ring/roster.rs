@@ -35,9 +35,9 @@ impl Roster {
             if !member.capacity.owns() {
                 continue;
             }
-            let fresh = zone_numbers.len() as u16;
-            let zone = *zone_numbers.entry(&member.zone).or_insert(fresh);
-            if zone == fresh {
+            let next_zone = zone_numbers.len() as u16;
+            let zone = *zone_numbers.entry(&member.zone).or_insert(next_zone);
+            if zone == next_zone {
                 roster.zone_sizes.push(0);
             }
             roster.zone_sizes[usize::from(zone)] += 1;
@@ -88,12 +88,12 @@ impl Roster {
         self.nodes.binary_search(&node).ok().map(|rank| rank as Rank)
     }
 
-    /// Returns the maximum number of nodes per zone in a replica set of size `copies`. This is the
+    /// Returns the maximum number of nodes per zone in a replica set of size `replicas`. This is the
     /// smallest limit at which the zones together can hold all replicas.
-    pub(super) fn zone_limit(&self, copies: usize) -> usize {
-        let room =
+    pub(super) fn zone_limit(&self, replicas: usize) -> usize {
+        let total_slots =
             |limit: usize| self.zone_sizes.iter().map(|size| limit.min(*size)).sum::<usize>();
-        (1..copies).find(|limit| room(*limit) >= copies).unwrap_or(copies.max(1))
+        (1..replicas).find(|limit| total_slots(*limit) >= replicas).unwrap_or(replicas.max(1))
     }
 
     /// Builds the consistent-hashing ring of these nodes.
@@ -103,7 +103,11 @@ impl Roster {
 
     /// Returns a node-specific permutation of the partitions, so that different nodes try to take
     /// over different partitions. `partitions` must be a power of two.
-    pub(super) fn orbit(&self, rank: Rank, partitions: u32) -> impl Iterator<Item = u32> + use<> {
+    pub(super) fn partition_order(
+        &self,
+        rank: Rank,
+        partitions: u32,
+    ) -> impl Iterator<Item = u32> + use<> {
         let seed = super::token::Token::of(self.nodes[usize::from(rank)].as_bytes()).0;
         // An odd stride visits every residue modulo a power of two.
         let (start, stride) = (seed as u32, (seed >> 32) as u32 | 1);

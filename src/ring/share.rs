@@ -4,44 +4,46 @@
 use super::roster::{Rank, Roster};
 
 /// The upper bound on a node's load, as a multiple of its fair share.
-const MOST_FACTOR: f64 = 1.05;
+const UPPER_BOUND_FACTOR: f64 = 1.05;
 /// The lower bound on a node's load, as a multiple of its fair share.
-const LEAST_FACTOR: f64 = 0.95;
+const LOWER_BOUND_FACTOR: f64 = 0.95;
 /// The tolerance for floating-point error when a share is rounded to an integer.
-const ROUNDING: f64 = 1e-6;
+const ROUNDING_TOLERANCE: f64 = 1e-6;
 
 /// The fair share and the load bounds of each node in partitions, indexed by rank.
 #[derive(Debug, Clone)]
-pub(super) struct Shares {
+pub(super) struct FairShares {
     fair: Vec<f64>,
-    least: Vec<usize>,
-    most: Vec<usize>,
+    lower_bound: Vec<usize>,
+    upper_bound: Vec<usize>,
 }
 
-impl Shares {
-    /// Computes the shares of all nodes for `partitions` partitions at replication factor `copies`.
+impl FairShares {
+    /// Computes the shares of all nodes for `partitions` partitions at replication factor `replicas`.
     ///
     /// This is a water-filling algorithm: shares grow in proportion to capacity until all replicas
     /// are placed. A node is capped at one replica of every partition, and a zone stays within the
     /// bounds of invariant 2 of the `ring` module.
-    pub(super) fn new(roster: &Roster, partitions: u32, copies: usize) -> Self {
-        let zones = zones_of(roster, partitions, copies);
-        let target = f64::from(partitions) * copies.min(roster.len()) as f64;
+    pub(super) fn new(roster: &Roster, partitions: u32, replicas: usize) -> Self {
+        let zones = zones_of(roster, partitions, replicas);
+        let target = f64::from(partitions) * replicas.min(roster.len()) as f64;
         let level = level_at(target, |level| zones.iter().map(|zone| zone.bounded(level)).sum());
         let mut fair = vec![0.0; roster.len()];
         for zone in &zones {
             let share = zone.bounded(level);
-            let own_level = level_at(share, |level| zone.free(level));
+            let own_level = level_at(share, |level| zone.unbounded(level));
             for (rank, capacity) in &zone.nodes {
                 fair[usize::from(*rank)] = (own_level * capacity).min(zone.per_node);
             }
         }
-        let everything = partitions as usize;
-        let most = |fair: &f64| ((fair * MOST_FACTOR - ROUNDING).ceil() as usize).max(1);
-        let least = |fair: &f64| (fair * LEAST_FACTOR + ROUNDING).floor() as usize;
+        let all_partitions = partitions as usize;
+        let upper_bound =
+            |fair: &f64| ((fair * UPPER_BOUND_FACTOR - ROUNDING_TOLERANCE).ceil() as usize).max(1);
+        let lower_bound =
+            |fair: &f64| (fair * LOWER_BOUND_FACTOR + ROUNDING_TOLERANCE).floor() as usize;
         Self {
-            most: fair.iter().map(|fair| most(fair).min(everything)).collect(),
-            least: fair.iter().map(least).collect(),
+            upper_bound: fair.iter().map(|fair| upper_bound(fair).min(all_partitions)).collect(),
+            lower_bound: fair.iter().map(lower_bound).collect(),
             fair,
         }
     }
@@ -52,13 +54,13 @@ impl Shares {
     }
 
     /// Returns the minimum number of partitions that a node should store.
-    pub(super) fn least(&self, rank: Rank) -> usize {
-        self.least[usize::from(rank)]
+    pub(super) fn lower_bound(&self, rank: Rank) -> usize {
+        self.lower_bound[usize::from(rank)]
     }
 
     /// Returns the maximum number of partitions that a node should store.
-    pub(super) fn most(&self, rank: Rank) -> usize {
-        self.most[usize::from(rank)]
+    pub(super) fn upper_bound(&self, rank: Rank) -> usize {
+        self.upper_bound[usize::from(rank)]
     }
 }
 
@@ -73,19 +75,19 @@ struct ZoneShare {
 impl ZoneShare {
     /// Returns the total share of the zone's nodes at `level`, with each node capped at one replica
     /// of every partition.
-    fn free(&self, level: f64) -> f64 {
+    fn unbounded(&self, level: f64) -> f64 {
         self.nodes.iter().map(|(_, capacity)| (level * capacity).min(self.per_node)).sum()
     }
 
     /// Returns the total share at `level`, clamped to the zone's bounds.
     fn bounded(&self, level: f64) -> f64 {
-        self.free(level).clamp(self.at_least, self.at_most)
+        self.unbounded(level).clamp(self.at_least, self.at_most)
     }
 }
 
-fn zones_of(roster: &Roster, partitions: u32, copies: usize) -> Vec<ZoneShare> {
+fn zones_of(roster: &Roster, partitions: u32, replicas: usize) -> Vec<ZoneShare> {
     let per_node = f64::from(partitions);
-    let limit = roster.zone_limit(copies.min(roster.len()));
+    let limit = roster.zone_limit(replicas.min(roster.len()));
     let mut zones: Vec<ZoneShare> = (0..roster.zone_count())
         .map(|zone| ZoneShare {
             nodes: Vec::new(),
@@ -126,7 +128,7 @@ fn level_at(target: f64, filled: impl Fn(f64) -> f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::Shares;
+    use super::FairShares;
     use crate::ring::member::{Capacity, Member};
     use crate::ring::roster::Roster;
     use crate::types::{NodeId, Zone};
@@ -144,9 +146,9 @@ mod tests {
         Roster::of(&members)
     }
 
-    fn check(nodes: &[(&str, u32)], copies: usize, expected: &[f64]) {
+    fn check(nodes: &[(&str, u32)], replicas: usize, expected: &[f64]) {
         let roster = roster(nodes);
-        let shares = Shares::new(&roster, 1024, copies);
+        let shares = FairShares::new(&roster, 1024, replicas);
         for (rank, expected) in roster.ranks().zip(expected) {
             let fair = shares.fair(rank) / 1024.0;
             assert!((fair - expected).abs() < 1e-6, "{nodes:?}: rank {rank} has share {fair}");
@@ -160,25 +162,25 @@ mod tests {
     }
 
     #[test]
-    fn a_node_holds_at_most_one_copy_of_everything() {
+    fn share_is_capped_at_one_replica_per_partition() {
         check(&[("a", 1), ("a", 1), ("a", 9)], 2, &[0.5, 0.5, 1.0]);
         check(&[("a", 1), ("a", 100), ("a", 9)], 3, &[1.0; 3]);
         check(&[("a", 1), ("a", 100)], 3, &[1.0; 2]);
     }
 
     #[test]
-    fn zones_come_before_capacity() {
+    fn zone_spread_takes_priority_over_capacity() {
         check(&[("a", 1), ("b", 100), ("b", 300), ("c", 100)], 3, &[1.0, 0.25, 0.75, 1.0]);
         check(&[("a", 1), ("a", 1), ("b", 1), ("b", 1), ("b", 98)], 3, &[0.5, 0.5, 0.5, 0.5, 1.0]);
     }
 
     #[test]
-    fn tiny_and_huge_capacities_stay_in_one_scale() {
+    fn extreme_capacity_ratios_give_valid_bounds() {
         let roster = roster(&[("a", 1), ("a", u32::MAX), ("a", u32::MAX), ("a", u32::MAX)]);
-        let shares = Shares::new(&roster, 65_536, 3);
+        let shares = FairShares::new(&roster, 65_536, 3);
 
-        assert_eq!(shares.least(0), 0);
-        assert!(shares.most(0) >= 1);
-        assert_eq!(shares.most(1), 65_536);
+        assert_eq!(shares.lower_bound(0), 0);
+        assert!(shares.upper_bound(0) >= 1);
+        assert_eq!(shares.upper_bound(1), 65_536);
     }
 }

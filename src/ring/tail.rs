@@ -1,47 +1,47 @@
 //! Best-effort placement of the slots after the first three. These slots hold fallback nodes and
 //! the additional fragments of wide erasure codes.
 
-use super::placement::{Ground, Table, VACANT};
+use super::placement::{PlacementInput, PlacementTable, VACANT};
 use super::roster::{Rank, Roster};
-use super::share::Shares;
+use super::share::FairShares;
 
 /// The number of rows that an underloaded node examines per missing partition.
-const PULL_STEPS: usize = 32;
+const ROWS_PER_MISSING_PARTITION: usize = 32;
 
 /// Fills `slot` in every row. All earlier slots must already be filled.
-pub(super) fn place(ground: &Ground<'_>, table: &mut Table, slot: usize) {
-    let mut column = Column::new(ground.roster, table, slot);
-    column.keep(&ground.previous);
-    for (partition, walk) in (0..).zip(&ground.walks) {
+pub(super) fn place(input: &PlacementInput<'_>, table: &mut PlacementTable, slot: usize) {
+    let mut column = Column::new(input.roster, table, slot);
+    column.keep_previous(&input.previous);
+    for (partition, walk) in (0..).zip(&input.walks) {
         if column.holder(partition) == VACANT {
-            let choice = column.choose(partition, walk, &ground.previous);
+            let choice = column.choose(partition, walk, &input.previous);
             column.assign(partition, choice);
         }
     }
-    for rank in ground.roster.ranks() {
-        column.pull(rank);
+    for rank in input.roster.ranks() {
+        column.fill_to_lower_bound(rank);
     }
 }
 
 /// The placement state of one slot across all rows. `loads` also counts the earlier slots.
 struct Column<'a> {
     roster: &'a Roster,
-    table: &'a mut Table,
+    table: &'a mut PlacementTable,
     slot: usize,
-    shares: Shares,
+    shares: FairShares,
     loads: Vec<usize>,
     zone_limit: usize,
 }
 
 impl<'a> Column<'a> {
-    fn new(roster: &'a Roster, table: &'a mut Table, slot: usize) -> Self {
+    fn new(roster: &'a Roster, table: &'a mut PlacementTable, slot: usize) -> Self {
         let mut loads = vec![0; roster.len()];
         for partition in 0..table.partitions() {
             for rank in &table.row(partition)[..slot] {
                 loads[usize::from(*rank)] += 1;
             }
         }
-        let shares = Shares::new(roster, table.partitions(), slot + 1);
+        let shares = FairShares::new(roster, table.partitions(), slot + 1);
         Self { roster, slot, shares, loads, zone_limit: roster.zone_limit(slot + 1), table }
     }
 
@@ -53,7 +53,7 @@ impl<'a> Column<'a> {
         self.loads[usize::from(rank)]
     }
 
-    fn fullness(&self, rank: Rank) -> f64 {
+    fn utilization(&self, rank: Rank) -> f64 {
         self.load(rank) as f64 / self.shares.fair(rank).max(f64::MIN_POSITIVE)
     }
 
@@ -79,14 +79,14 @@ impl<'a> Column<'a> {
 
     /// Keeps the previous node of this slot where it still fits, because erasure-coded fragments
     /// are assigned by slot.
-    fn keep(&mut self, previous: &Table) {
+    fn keep_previous(&mut self, previous: &PlacementTable) {
         if previous.width() <= self.slot {
             return;
         }
         for partition in 0..self.table.partitions() {
             let rank = previous.row(partition)[self.slot];
             let fits = rank != VACANT
-                && self.load(rank) < self.shares.most(rank)
+                && self.load(rank) < self.shares.upper_bound(rank)
                 && self.admits(partition, rank);
             if fits {
                 self.assign(partition, rank);
@@ -96,26 +96,30 @@ impl<'a> Column<'a> {
 
     /// Chooses the node for a vacant slot. Prefers a node displaced from an earlier slot, and then
     /// follows the ring walk.
-    fn choose(&self, partition: u32, walk: &[Rank], previous: &Table) -> Rank {
+    fn choose(&self, partition: u32, walk: &[Rank], previous: &PlacementTable) -> Rank {
         let row = previous.row(partition);
         let (before, after) = row.split_at((self.slot + 1).min(row.len()));
         // Skip nodes that had a later slot, because moving one would shift all following slots.
-        let free =
+        let is_eligible =
             |rank: &Rank| *rank != VACANT && !after.contains(rank) && self.admits(partition, *rank);
-        let short = |rank: &Rank| self.load(*rank) < self.shares.least(*rank);
-        let room = |rank: &Rank| self.load(*rank) < self.shares.most(*rank);
+        let is_underloaded = |rank: &Rank| self.load(*rank) < self.shares.lower_bound(*rank);
+        let has_capacity = |rank: &Rank| self.load(*rank) < self.shares.upper_bound(*rank);
         let candidates = || before.iter().chain(walk).copied();
-        let met = |fits: &dyn Fn(&Rank) -> bool| candidates().find(|rank| free(rank) && fits(rank));
-        met(&short).or_else(|| met(&room)).unwrap_or_else(|| self.least_bad(partition, after))
+        let first_candidate = |fits: &dyn Fn(&Rank) -> bool| {
+            candidates().find(|rank| is_eligible(rank) && fits(rank))
+        };
+        first_candidate(&is_underloaded)
+            .or_else(|| first_candidate(&has_capacity))
+            .unwrap_or_else(|| self.best_remaining(partition, after))
     }
 
-    fn least_bad(&self, partition: u32, after: &[Rank]) -> Rank {
-        let badness = |rank: &Rank| (after.contains(rank), self.fullness(*rank));
+    fn best_remaining(&self, partition: u32, after: &[Rank]) -> Rank {
+        let cost = |rank: &Rank| (after.contains(rank), self.utilization(*rank));
         self.roster
             .ranks()
             .filter(|rank| self.admits(partition, *rank))
             .min_by(|a, b| {
-                let ((a_later, a_full), (b_later, b_full)) = (badness(a), badness(b));
+                let ((a_later, a_full), (b_later, b_full)) = (cost(a), cost(b));
                 a_later.cmp(&b_later).then(a_full.total_cmp(&b_full))
             })
             // A row is never longer than the roster, so an eligible node always exists.
@@ -123,11 +127,11 @@ impl<'a> Column<'a> {
     }
 
     /// Moves slots to a node below its lower bound from nodes above their fair share.
-    fn pull(&mut self, rank: Rank) {
-        let lacking = self.shares.least(rank).saturating_sub(self.load(rank));
-        let steps = lacking * PULL_STEPS;
-        for partition in self.roster.orbit(rank, self.table.partitions()).take(steps) {
-            if self.load(rank) >= self.shares.least(rank) {
+    fn fill_to_lower_bound(&mut self, rank: Rank) {
+        let missing = self.shares.lower_bound(rank).saturating_sub(self.load(rank));
+        let steps = missing * ROWS_PER_MISSING_PARTITION;
+        for partition in self.roster.partition_order(rank, self.table.partitions()).take(steps) {
+            if self.load(rank) >= self.shares.lower_bound(rank) {
                 return;
             }
             let holder = self.holder(partition);

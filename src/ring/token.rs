@@ -134,7 +134,7 @@ mod tests {
     use super::{Partition, PartitionCount, Token};
 
     #[test]
-    fn the_token_of_a_key_never_changes() {
+    fn token_hash_is_stable() {
         // h1 = cbd8a7b341bd9b02, h2 = 5b1e906a48ae1d19 in the reference implementation.
         assert_eq!(Token::of(b"hello"), Token(0x5b1e_906a_48ae_1d19_cbd8_a7b3_41bd_9b02));
         assert_eq!(Token::of(b""), Token(0));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_sort_alike_as_numbers_and_as_key_prefixes() {
+    fn key_prefix_order_matches_numeric_order() {
         let (low, high) = (Partition(255), Partition(256));
 
         assert!(low < high);

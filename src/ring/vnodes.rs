@@ -67,10 +67,10 @@ impl VnodeRing {
     /// Builds the ring. `nodes` must be sorted by ID, and all capacities must be above zero.
     pub(super) fn new(nodes: &[NodeId], capacities: &[u32]) -> Self {
         let total: u64 = capacities.iter().map(|capacity| u64::from(*capacity)).sum();
-        let wanted = VNODES_MEAN * nodes.len() as u64;
+        let vnode_count = VNODES_MEAN * nodes.len() as u64;
         let mut vnodes = Vec::new();
         for ((rank, node), capacity) in (0..).zip(nodes).zip(capacities) {
-            let count = (u64::from(*capacity) * wanted + total / 2) / total.max(1);
+            let count = (u64::from(*capacity) * vnode_count + total / 2) / total.max(1);
             let node = *node;
             vnodes.extend((0..count.max(1) as u32).map(|index| Vnode { node, index, rank }));
         }
@@ -78,9 +78,9 @@ impl VnodeRing {
         ring.batch_add(vnodes);
         // The lookup of `hashring` returns duplicate nodes and copies the ring on every call.
         // Extract the entire ring once instead, and implement the walk here.
-        let everything = ring.get_with_replicas(&[0_u8; 20], usize::MAX).unwrap_or_default();
+        let all_vnodes = ring.get_with_replicas(&[0_u8; 20], usize::MAX).unwrap_or_default();
         let position = |vnode: Vnode| (Murmur.hash_one(vnode), vnode.rank);
-        let mut positions: Vec<_> = everything.into_iter().map(position).collect();
+        let mut positions: Vec<_> = all_vnodes.into_iter().map(position).collect();
         positions.sort_unstable();
         Self { positions }
     }
@@ -90,16 +90,16 @@ impl VnodeRing {
         let position = (token.0 >> 64) as u64;
         let start = self.positions.partition_point(|(at, _)| *at < position);
         let (before, after) = self.positions.split_at(start);
-        let mut met = Vec::with_capacity(limit);
+        let mut found = Vec::with_capacity(limit);
         for (_, rank) in after.iter().chain(before).take(WALK_STEPS_MAX) {
-            if met.len() == limit {
+            if found.len() == limit {
                 break;
             }
-            if !met.contains(rank) {
-                met.push(*rank);
+            if !found.contains(rank) {
+                found.push(*rank);
             }
         }
-        met
+        found
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn a_node_has_as_many_virtual_nodes_as_its_capacity_says() {
+    fn virtual_node_count_is_proportional_to_capacity() {
         let nodes = [NodeId::from_bytes([1; 16]), NodeId::from_bytes([2; 16])];
 
         let ring = VnodeRing::new(&nodes, &[10, 30]);
@@ -120,13 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_meets_each_node_once_and_wraps_around() {
+    fn walk_visits_each_node_once_and_wraps_around() {
         let nodes: Vec<NodeId> = (1..=5).map(|byte| NodeId::from_bytes([byte; 16])).collect();
         let ring = VnodeRing::new(&nodes, &[1; 5]);
 
-        let mut met = ring.walk(Token(u128::MAX), 5);
+        let mut found = ring.walk(Token(u128::MAX), 5);
 
-        met.sort_unstable();
-        assert_eq!(met, [0, 1, 2, 3, 4]);
+        found.sort_unstable();
+        assert_eq!(found, [0, 1, 2, 3, 4]);
     }
 }

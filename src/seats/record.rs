@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::{Electorate, ElectorateNumber, majority};
+use crate::consensus::{VoterConfig, VoterConfigNumber, majority};
 use crate::ring::Epoch;
 use crate::types::{DiskId, NodeId};
 
@@ -98,14 +98,14 @@ impl Seats {
 
     /// Returns the voter configuration of this epoch.
     #[must_use]
-    pub fn electorate(&self) -> Electorate {
-        Electorate::new(self.number(), nodes(&self.owners))
+    pub fn electorate(&self) -> VoterConfig {
+        VoterConfig::new(self.number(), nodes(&self.owners))
     }
 
     /// Returns the number of this epoch's voter configuration.
     #[must_use]
-    pub const fn number(&self) -> ElectorateNumber {
-        ElectorateNumber(self.epoch.version().0)
+    pub const fn number(&self) -> VoterConfigNumber {
+        VoterConfigNumber(self.epoch.version().0)
     }
 
     /// Returns the assignment of `node`, if it is a replica.
@@ -162,7 +162,7 @@ impl Seats {
     /// these nodes together hold every value decided before this epoch.
     #[must_use]
     pub fn is_enough(&self, merged: &BTreeSet<NodeId>) -> bool {
-        let before = Electorate::new(self.number(), nodes(&self.before));
+        let before = VoterConfig::new(self.number(), nodes(&self.before));
         !self.before.is_empty() && !before.can_do_without(merged)
     }
 

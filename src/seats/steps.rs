@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::consensus::majority;
 use crate::ring::{
-    Circle, Epoch, LIST_LENGTH_MAX, Layout, LayoutVersion, Member, Partition, Shift, Successor,
-    Tenure,
+    Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member,
+    Partition, Reassignment, VoterSet,
 };
 use crate::types::{DiskId, NodeId};
 
@@ -71,11 +71,11 @@ impl Seats {
 
     /// Returns the assignments of the metadata voters.
     #[must_use]
-    pub fn of_deciders(circle: &Circle) -> Self {
+    pub fn of_deciders(circle: &VoterSet) -> Self {
         Self::among(&circle.nodes, Some(&circle.shift), circle.nodes.len().max(LIST_LENGTH_MAX))
     }
 
-    fn among(owners: &[NodeId], shift: Option<&Shift>, n: usize) -> Self {
+    fn among(owners: &[NodeId], shift: Option<&Reassignment>, n: usize) -> Self {
         let Some(shift) = shift else { return Self::first(owners) };
         let seat = |node: NodeId, since| Seat { node, disk: None, since };
         let before = shift.before.iter().take(n);
@@ -91,7 +91,7 @@ impl Seats {
 /// Computes the next layout on the way to the target of `layout`, or returns `None` if no step is
 /// possible now.
 #[must_use]
-pub fn advance(layout: &Layout, around: &Around<'_>) -> Option<Successor> {
+pub fn advance(layout: &Layout, around: &Around<'_>) -> Option<LayoutDraft> {
     advance_keeping(layout, around, 0)
 }
 
@@ -101,7 +101,7 @@ pub fn advance_keeping(
     layout: &Layout,
     around: &Around<'_>,
     length_min: usize,
-) -> Option<Successor> {
+) -> Option<LayoutDraft> {
     let mut way = Way { length_min, ..Way::from(layout, around) };
     for partition in layout.partitions().iter() {
         way.pass(partition);
@@ -157,7 +157,7 @@ struct Way<'a> {
     length_min: usize,
     /// Abandoned members that are still down.
     lost: BTreeSet<NodeId>,
-    next: Successor,
+    next: LayoutDraft,
     has_changed: bool,
     given: usize,
 }
@@ -206,7 +206,7 @@ impl<'a> Way<'a> {
 
     /// Advances one partition by at most one step.
     fn pass(&mut self, partition: Partition) {
-        let is_calm = self.layout.shift(partition).is_none_or(Shift::is_over);
+        let is_calm = self.layout.shift(partition).is_none_or(Reassignment::is_over);
         if !is_calm {
             self.end_change(partition);
         }
@@ -310,9 +310,10 @@ impl<'a> Way<'a> {
         let former = self.next.course.shifts.get(&partition).cloned().unwrap_or_default();
         let since =
             |node: NodeId| if newcomer == Some(node) { self.epoch } else { former.since(node) };
-        let tenure = |node: &NodeId| Tenure { node: *node, since: since(*node) };
+        let tenure = |node: &NodeId| LayoutAssignment { node: *node, since: since(*node) };
         let before = list.iter().take(most);
-        let before = before.map(|node| Tenure { node: *node, since: former.since(*node) });
+        let before =
+            before.map(|node| LayoutAssignment { node: *node, since: former.since(*node) });
         let has_lost = |node: &NodeId| {
             self.around.copies.iter().any(|&n| {
                 let owns = |list: &[NodeId]| list.iter().take(n).any(|owner| owner == node);
@@ -323,7 +324,7 @@ impl<'a> Way<'a> {
         let mut leaving = former.leaving.clone();
         leaving.extend(list.iter().copied().filter(|node| has_lost(node) && !lost.contains(node)));
         leaving.retain(|node| Some(*node) != newcomer);
-        let shift = Shift {
+        let shift = Reassignment {
             epoch: self.epoch,
             tenures: next
                 .iter()
@@ -364,10 +365,10 @@ impl<'a> Way<'a> {
             };
             let places: Vec<Place> = nodes.iter().map(place).collect();
             if let Ok(changed) = seats.next(&places, &progress, self.epoch) {
-                let tenure = |seat: &Seat| Tenure { node: seat.node, since: seat.since };
-                let later = |tenure: &Tenure| tenure.since != Epoch::FIRST;
+                let tenure = |seat: &Seat| LayoutAssignment { node: seat.node, since: seat.since };
+                let later = |tenure: &LayoutAssignment| tenure.since != Epoch::FIRST;
                 next.nodes = nodes;
-                next.shift = Shift {
+                next.shift = Reassignment {
                     epoch: self.epoch,
                     tenures: changed.owners.iter().map(tenure).filter(later).collect(),
                     before: changed.before.iter().map(tenure).collect(),
@@ -436,7 +437,7 @@ impl<'a> Way<'a> {
         let is_there = |partition| {
             let list = self.layout.preference_list(partition);
             list.all() == goal.preference_list(partition).all()
-                && self.layout.shift(partition).is_none_or(Shift::is_over)
+                && self.layout.shift(partition).is_none_or(Reassignment::is_over)
         };
         let stays = |member: &Member| goal.member(member.node).is_some();
         let deciders = self.layout.deciders();

@@ -15,16 +15,16 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::driver::Burst;
+use super::driver::QueuedWriter;
 use super::error::StoreError;
-use super::figures::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
 use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operation};
-use super::notes::{Note, NoteKeeper, Notes, ScanNumber};
+use super::metrics::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
+use super::scan_cache::{ScanCache, ScanNumber, ScanSummaries, ScanSummary};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 
 /// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
-const STRIPES: usize = 256;
+const LOCK_STRIPES: usize = 256;
 
 /// Limits of the group commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,51 +48,51 @@ impl Default for CommitLimits {
 type Reply = oneshot::Sender<Result<(), StoreError>>;
 
 /// The commit that an update must wait for before it returns.
-pub(super) enum Wait {
+pub(super) enum CommitWait {
     /// Every value that the update read is already durable.
     Nothing,
     /// A commit is in progress.
     Commit(oneshot::Receiver<Result<(), StoreError>>),
 }
 
-impl Wait {
+impl CommitWait {
     pub(super) async fn done(self) -> Result<(), StoreError> {
         match self {
             Self::Nothing => Ok(()),
-            Self::Commit(answer) => answer.await.unwrap_or(Err(StoreError::Stopping)),
+            Self::Commit(receiver) => receiver.await.unwrap_or(Err(StoreError::Stopping)),
         }
     }
 }
 
 /// The newest value of a row, with the number of its batch if the value is still pending.
-pub(super) struct Seen {
+pub(super) struct ObservedRow {
     pub(super) value: Option<Bytes>,
     family: Family,
     pending: Option<u64>,
     failures: u64,
 }
 
-struct Pending {
+struct PendingRow {
     number: u64,
     value: Option<Bytes>,
 }
 
-struct Waiting {
+struct QueuedBatch {
     number: u64,
     batch: Batch,
     reply: Reply,
     /// The queue permit, released when the batch is durable or has failed.
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Default)]
 struct State {
-    queue: VecDeque<Waiting>,
-    overlay: BTreeMap<Family, BTreeMap<Bytes, Pending>>,
+    queue: VecDeque<QueuedBatch>,
+    overlay: BTreeMap<Family, BTreeMap<Bytes, PendingRow>>,
     /// For each column family, the number of the last batch that wrote to it or depended on one of
     /// its rows.
     touched: BTreeMap<Family, u64>,
-    notes: Notes,
+    scan_cache: ScanSummaries,
     watchers: Vec<(u64, Reply)>,
     enqueued: u64,
     durable: u64,
@@ -108,14 +108,14 @@ impl State {
     }
 
     /// Returns an error if `seen` is a pending value and a commit has failed since it was read.
-    fn check_relied_on(&self, seen: &Seen) -> Result<(), StoreError> {
+    fn check_dependency(&self, seen: &ObservedRow) -> Result<(), StoreError> {
         if seen.pending.is_some() && seen.failures != self.failures {
             return Err(self.failure.clone().unwrap_or(StoreError::Stopping));
         }
         Ok(())
     }
 
-    fn show(&mut self, number: u64, batch: &Batch) {
+    fn add_to_overlay(&mut self, number: u64, batch: &Batch) {
         for operation in batch.operations() {
             let (family, key, value) = match operation {
                 Operation::Put { family, key, value } => (family, key, Some(value.clone())),
@@ -124,15 +124,15 @@ impl State {
                 Operation::Add { .. } => continue,
             };
             let rows = self.overlay.entry(*family).or_default();
-            rows.insert(key.clone(), Pending { number, value });
+            rows.insert(key.clone(), PendingRow { number, value });
             self.touched.insert(*family, number);
-            self.notes.hear_of(*family, key);
+            self.scan_cache.record_write(*family, key);
         }
     }
 
     /// Removes the rows of a durable batch from the overlay, unless a newer batch has overwritten
     /// them.
-    fn hide(&mut self, through: u64, batch: &Batch) {
+    fn remove_from_overlay(&mut self, through: u64, batch: &Batch) {
         for operation in batch.operations() {
             let (Operation::Put { family, key, .. } | Operation::Delete { family, key }) =
                 operation
@@ -162,7 +162,7 @@ impl Committer {
         Self {
             meta,
             limits,
-            stripes: (0..STRIPES).map(|_| Mutex::new(())).collect(),
+            stripes: (0..LOCK_STRIPES).map(|_| Mutex::new(())).collect(),
             state: Mutex::new(State::default()),
             room: Arc::new(Semaphore::new(limits.queue_count_max.max(1))),
             wake: Arc::default(),
@@ -176,7 +176,7 @@ impl Committer {
     /// Waits for a permit to queue one more batch.
     pub(super) async fn room(&self) -> Result<OwnedSemaphorePermit, StoreError> {
         match Arc::clone(&self.room).acquire_owned().await {
-            Ok(room) => Ok(room),
+            Ok(permit) => Ok(permit),
             Err(_closed) => Err(self.state.lock().stopped.clone().unwrap_or(StoreError::Stopping)),
         }
     }
@@ -193,39 +193,43 @@ impl Committer {
 
     /// Returns the number of the last batch that touched `family`, or `None` if that batch is not
     /// yet durable.
-    pub(super) fn last_touch(&self, family: Family) -> Option<u64> {
+    pub(super) fn last_durable_batch(&self, family: Family) -> Option<u64> {
         let state = self.state.lock();
         let touched = state.touched.get(&family).copied().unwrap_or_default();
         (touched <= state.durable).then_some(touched)
     }
 
     /// Returns the scan cache for a scan of `range`. The scan must start after this call.
-    pub(super) fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
-        let State { overlay, notes, .. } = &mut *self.state.lock();
+    pub(super) fn scan_cache_for(
+        &self,
+        family: Family,
+        range: &KeyRange,
+    ) -> impl ScanCache + use<'_> {
+        let State { overlay, scan_cache, .. } = &mut *self.state.lock();
         let from = (Bound::Included(&range.start[..]), Bound::Unbounded);
         let pending = overlay.get(&family).into_iter().flat_map(|rows| rows.range::<[u8], _>(from));
-        let number = notes.begin(family, range.clone(), pending.map(|(key, _)| key));
-        ScanNotes { state: &self.state, number }
+        let number = scan_cache.begin(family, range.clone(), pending.map(|(key, _)| key));
+        ScanCacheHandle { state: &self.state, number }
     }
 
     /// Blocks other updates of `key` and of the other keys on its stripe.
     pub(super) fn lock_key(&self, key: &[u8]) -> MutexGuard<'_, ()> {
-        let stripe = usize::try_from(Crc32c::of(key).0).unwrap_or_default() % STRIPES;
+        let stripe = usize::try_from(Crc32c::of(key).0).unwrap_or_default() % LOCK_STRIPES;
         self.stripes[stripe].lock()
     }
 
     /// Waits until every update that currently holds a key lock has queued its batch.
-    pub(super) fn pass_deciders(&self) {
+    pub(super) fn wait_for_key_locks(&self) {
         for stripe in &self.stripes {
             drop(stripe.lock());
         }
     }
 
     /// Returns the pending value of a row if there is one, and otherwise its durable value.
-    pub(super) fn newest(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
+    pub(super) fn newest(&self, family: Family, key: &[u8]) -> Result<ObservedRow, StoreError> {
         match self.pending(family, key)? {
-            seen @ Seen { pending: Some(_), .. } => Ok(seen),
-            seen => Ok(Seen { value: self.meta.get(family, key)?, ..seen }),
+            seen @ ObservedRow { pending: Some(_), .. } => Ok(seen),
+            seen => Ok(ObservedRow { value: self.meta.get(family, key)?, ..seen }),
         }
     }
 
@@ -234,64 +238,64 @@ impl Committer {
         &self,
         family: Family,
         key: &[u8],
-    ) -> Result<Option<Seen>, StoreError> {
+    ) -> Result<Option<ObservedRow>, StoreError> {
         let seen = self.pending(family, key)?;
         if seen.pending.is_some() {
             return Ok(Some(seen));
         }
         Ok(match self.meta.get_cached(family, key)? {
-            Cached::Known(value) => Some(Seen { value, ..seen }),
+            Cached::Known(value) => Some(ObservedRow { value, ..seen }),
             Cached::Unknown => None,
         })
     }
 
     /// Looks a row up in the overlay. A row leaves the overlay only after the metadata store has
     /// it, so it is safe to check the overlay first and the store second.
-    fn pending(&self, family: Family, key: &[u8]) -> Result<Seen, StoreError> {
+    fn pending(&self, family: Family, key: &[u8]) -> Result<ObservedRow, StoreError> {
         let state = self.state.lock();
         state.check_running()?;
         let row = state.overlay.get(&family).and_then(|rows| rows.get(key));
         let (value, pending) = (row.and_then(|row| row.value.clone()), row.map(|row| row.number));
-        Ok(Seen { value, family, pending, failures: state.failures })
+        Ok(ObservedRow { value, family, pending, failures: state.failures })
     }
 
     /// Queues a batch that was computed from the value `seen`.
     pub(super) fn enqueue(
         &self,
         batch: Batch,
-        seen: Option<&Seen>,
-        room: OwnedSemaphorePermit,
-    ) -> Result<Wait, StoreError> {
-        let (reply, answer) = oneshot::channel();
+        seen: Option<&ObservedRow>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<CommitWait, StoreError> {
+        let (reply, receiver) = oneshot::channel();
         let mut state = self.state.lock();
         state.check_running()?;
         if let Some(seen) = seen {
-            state.check_relied_on(seen)?;
+            state.check_dependency(seen)?;
         }
         state.enqueued += 1;
         let number = state.enqueued;
-        state.show(number, &batch);
+        state.add_to_overlay(number, &batch);
         state.touched.extend(seen.map(|seen| (seen.family, number)));
-        state.queue.push_back(Waiting { number, batch, reply, _room: room });
+        state.queue.push_back(QueuedBatch { number, batch, reply, _permit: permit });
         COMMIT_QUEUE.inc();
         if !std::mem::replace(&mut state.running, true) {
             self.wake.notify_one();
         }
-        Ok(Wait::Commit(answer))
+        Ok(CommitWait::Commit(receiver))
     }
 
     /// Returns the commit that a read-only update must wait for, which is the commit of the pending
     /// value that it read.
-    pub(super) fn watch(&self, seen: &Seen) -> Result<Wait, StoreError> {
-        let Some(number) = seen.pending else { return Ok(Wait::Nothing) };
+    pub(super) fn watch(&self, seen: &ObservedRow) -> Result<CommitWait, StoreError> {
+        let Some(number) = seen.pending else { return Ok(CommitWait::Nothing) };
         let mut state = self.state.lock();
-        state.check_relied_on(seen)?;
+        state.check_dependency(seen)?;
         if number <= state.durable {
-            return Ok(Wait::Nothing);
+            return Ok(CommitWait::Nothing);
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         state.watchers.push((number, reply));
-        Ok(Wait::Commit(answer))
+        Ok(CommitWait::Commit(receiver))
     }
 
     fn next_group(&self) -> Option<Group> {
@@ -307,7 +311,7 @@ impl Committer {
             let Some(next) = state.queue.pop_front() else { break };
             group.through = next.number;
             group.batches.push(next.batch);
-            group.waiting.push((next.reply, next._room));
+            group.waiting.push((next.reply, next._permit));
         }
         if group.batches.is_empty() {
             state.running = false;
@@ -321,7 +325,7 @@ impl Committer {
             let mut state = self.state.lock();
             state.durable = group.through;
             for batch in &group.batches {
-                state.hide(group.through, batch);
+                state.remove_from_overlay(group.through, batch);
             }
             let (ready, later) = std::mem::take(&mut state.watchers)
                 .into_iter()
@@ -329,8 +333,8 @@ impl Committer {
             state.watchers = later;
             ready
         };
-        count(&group);
-        answer(group.waiting, ready, &Ok(()));
+        record_group_metrics(&group);
+        send_results(group.waiting, ready, &Ok(()));
     }
 
     /// Returns the number of groups that have failed.
@@ -344,7 +348,7 @@ impl Committer {
         let mut waiting = group.waiting;
         let watchers = {
             let mut state = self.state.lock();
-            waiting.extend(state.queue.drain(..).map(|next| (next.reply, next._room)));
+            waiting.extend(state.queue.drain(..).map(|next| (next.reply, next._permit)));
             state.overlay.clear();
             state.failures += 1;
             state.failure = Some(error.clone());
@@ -355,33 +359,33 @@ impl Committer {
             std::mem::take(&mut state.watchers)
         };
         COMMIT_QUEUE.sub(i64::try_from(waiting.len()).unwrap_or(i64::MAX));
-        answer(waiting, watchers, &Err(error));
+        send_results(waiting, watchers, &Err(error));
     }
 }
 
 /// The scan cache handle of a scan in progress.
-struct ScanNotes<'a> {
+struct ScanCacheHandle<'a> {
     state: &'a Mutex<State>,
     number: ScanNumber,
 }
 
-impl NoteKeeper for ScanNotes<'_> {
-    fn find(&self, first: &[u8]) -> Option<Note> {
-        self.state.lock().notes.find(self.number, first)
+impl ScanCache for ScanCacheHandle<'_> {
+    fn find(&self, first: &[u8]) -> Option<ScanSummary> {
+        self.state.lock().scan_cache.find(self.number, first)
     }
 
-    fn leave(&self, first: Bytes, note: Note) {
-        self.state.lock().notes.leave(self.number, first, note);
+    fn leave(&self, first: Bytes, note: ScanSummary) {
+        self.state.lock().scan_cache.leave(self.number, first, note);
     }
 }
 
-impl Drop for ScanNotes<'_> {
+impl Drop for ScanCacheHandle<'_> {
     fn drop(&mut self) {
-        self.state.lock().notes.end(self.number);
+        self.state.lock().scan_cache.end(self.number);
     }
 }
 
-impl Burst for Committer {
+impl QueuedWriter for Committer {
     fn wake(&self) -> Arc<Notify> {
         Arc::clone(&self.wake)
     }
@@ -405,7 +409,7 @@ impl Burst for Committer {
         }
     }
 
-    fn refuse(&self) {
+    fn reject_all(&self) {
         self.fail(Group::default(), StoreError::Stopping);
     }
 }
@@ -417,19 +421,19 @@ struct Group {
     waiting: Vec<(Reply, OwnedSemaphorePermit)>,
 }
 
-fn count(group: &Group) {
+fn record_group_metrics(group: &Group) {
     let batches = group.batches.len();
     COMMITS.inc_by(u64::try_from(batches).unwrap_or(u64::MAX));
     COMMIT_GROUPS.inc();
     COMMIT_QUEUE.sub(i64::try_from(batches).unwrap_or(i64::MAX));
 }
 
-fn answer(
+fn send_results(
     waiting: Vec<(Reply, OwnedSemaphorePermit)>,
     watchers: Vec<(u64, Reply)>,
     result: &Result<(), StoreError>,
 ) {
-    let replies = waiting.into_iter().map(|(reply, _room)| reply);
+    let replies = waiting.into_iter().map(|(reply, _permit)| reply);
     for reply in replies.chain(watchers.into_iter().map(|(_, reply)| reply)) {
         // The send fails if the caller was cancelled. That does not affect the caller's batch.
         drop(reply.send(result.clone()));

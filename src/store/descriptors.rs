@@ -13,15 +13,15 @@ use tokio::sync::Semaphore;
 
 /// Each open-file cache gets the descriptor limit divided by this value, clamped to the bounds
 /// below.
-const PART_OF_LIMIT: u64 = 8;
+const FILE_CACHE_DIVISOR: u64 = 8;
 const FILES_MIN: u64 = 32;
 const FILES_MAX: u64 = 512;
 
 /// The usual soft limit. Bulk TCP connections to peers get a capped fraction of the descriptors
 /// above it.
 const USUAL_LIMIT: u64 = 1_024;
-const PIPES_PART: u64 = 16;
-const PIPES_MAX: u64 = 1_024;
+const PEER_CONNECTIONS_DIVISOR: u64 = 16;
+const PEER_CONNECTIONS_MAX: u64 = 1_024;
 
 /// Raises the soft limit on open files to the hard limit and returns the resulting limit
 /// (`u64::MAX` means unlimited). The limit is unchanged if the system call fails.
@@ -33,19 +33,21 @@ pub fn raise_descriptor_limit() -> u64 {
             tracing::warn!(%error, "failed to raise the open file limit");
         }
     }
-    limit_now()
+    current_limit()
 }
 
 /// Returns the number of files that the metadata store and the segment logs may each keep open.
-pub(super) fn files_each() -> usize {
-    narrowed(files_within(limit_now()))
+pub(super) fn file_cache_size() -> usize {
+    saturating_usize(file_cache_size_for_limit(current_limit()))
 }
 
-/// Returns how many of the [allowed connections](connections_within) may be bulk TCP connections to
+/// Returns how many of the [allowed connections](max_connections_for_limit) may be bulk TCP connections to
 /// peers. The result is 0 under the usual limit of 1,024.
 #[must_use]
-pub fn pipes_within(limit: u64) -> usize {
-    narrowed((limit.saturating_sub(USUAL_LIMIT) / PIPES_PART).min(PIPES_MAX))
+pub fn max_peer_connections(limit: u64) -> usize {
+    saturating_usize(
+        (limit.saturating_sub(USUAL_LIMIT) / PEER_CONNECTIONS_DIVISOR).min(PEER_CONNECTIONS_MAX),
+    )
 }
 
 /// Returns the total number of connections that all listeners may have under a descriptor limit of
@@ -55,38 +57,41 @@ pub fn pipes_within(limit: u64) -> usize {
 /// written, files that are still being read after eviction from a cache, listening sockets and
 /// logs.
 #[must_use]
-pub fn connections_within(limit: u64) -> usize {
-    let connections = limit.saturating_sub(files_within(limit).saturating_mul(4));
-    narrowed(connections).min(Semaphore::MAX_PERMITS)
+pub fn max_connections_for_limit(limit: u64) -> usize {
+    let connections = limit.saturating_sub(file_cache_size_for_limit(limit).saturating_mul(4));
+    saturating_usize(connections).min(Semaphore::MAX_PERMITS)
 }
 
-fn limit_now() -> u64 {
+fn current_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-fn files_within(limit: u64) -> u64 {
-    (limit / PART_OF_LIMIT).clamp(FILES_MIN, FILES_MAX)
+fn file_cache_size_for_limit(limit: u64) -> u64 {
+    (limit / FILE_CACHE_DIVISOR).clamp(FILES_MIN, FILES_MAX)
 }
 
-fn narrowed(count: u64) -> usize {
+fn saturating_usize(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{connections_within, files_within, pipes_within, raise_descriptor_limit};
+    use super::{
+        file_cache_size_for_limit, max_connections_for_limit, max_peer_connections,
+        raise_descriptor_limit,
+    };
     use rustix::process::{Resource, getrlimit};
     use tokio::sync::Semaphore;
 
     #[test]
-    fn the_soft_limit_of_open_files_becomes_the_hard_one() {
+    fn soft_open_file_limit_is_raised_to_the_hard_limit() {
         let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
 
         assert_eq!(raise_descriptor_limit(), hard);
     }
 
     #[test]
-    fn connections_leave_twice_what_the_caches_of_open_files_hold() {
+    fn connection_limit_reserves_twice_the_file_caches() {
         let cases = [
             (0, 32, 0, 0),
             (256, 32, 0, 128),
@@ -94,10 +99,13 @@ mod tests {
             (4_096, 512, 192, 2_048),
             (65_536, 512, 1_024, 63_488),
         ];
-        for (limit, files, pipes, connections) in cases {
-            assert_eq!(pipes_within(limit), pipes);
-            assert_eq!((files_within(limit), connections_within(limit)), (files, connections));
+        for (limit, files, peer_connections, connections) in cases {
+            assert_eq!(max_peer_connections(limit), peer_connections);
+            assert_eq!(
+                (file_cache_size_for_limit(limit), max_connections_for_limit(limit)),
+                (files, connections)
+            );
         }
-        assert_eq!(connections_within(u64::MAX), Semaphore::MAX_PERMITS);
+        assert_eq!(max_connections_for_limit(u64::MAX), Semaphore::MAX_PERMITS);
     }
 }

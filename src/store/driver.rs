@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use crate::env::{TaskHandle, Tasks, blocking};
 
 /// A writer that drains its own queue.
-pub(super) trait Burst: Send + Sync + 'static {
+pub(super) trait QueuedWriter: Send + Sync + 'static {
     /// Returns the signal that is notified when the queue becomes non-empty.
     fn wake(&self) -> Arc<Notify>;
 
@@ -17,12 +17,12 @@ pub(super) trait Burst: Send + Sync + 'static {
 
     /// Rejects all queued and future requests. Called when the node is stopping or a run has
     /// panicked.
-    fn refuse(&self);
+    fn reject_all(&self);
 }
 
 /// Starts the task, which ends when the returned handle is dropped. The task holds a strong
 /// reference to the writer, and therefore its directory locks, only during a run.
-pub(super) fn start<B: Burst>(
+pub(super) fn start<B: QueuedWriter>(
     name: &'static str,
     writer: &Arc<B>,
     tasks: Arc<dyn Tasks>,
@@ -35,12 +35,12 @@ pub(super) fn start<B: Burst>(
         Box::pin(async move {
             loop {
                 wake.notified().await;
-                let Some(burst) = writer.upgrade() else { return };
-                if blocking(&runner, move || burst.run()).await.is_some() {
+                let Some(active_writer) = writer.upgrade() else { return };
+                if blocking(&runner, move || active_writer.run()).await.is_some() {
                     continue;
                 }
                 if let Some(writer) = writer.upgrade() {
-                    writer.refuse();
+                    writer.reject_all();
                 }
                 return;
             }

@@ -90,7 +90,7 @@ mod tests {
     use rustix::io::Errno;
 
     #[test]
-    fn a_want_of_descriptors_is_no_fault_of_the_file() {
+    fn descriptor_exhaustion_is_not_reported_as_a_file_error() {
         for errno in [Errno::MFILE, Errno::NFILE] {
             let error = StoreError::io("open", "a segment", &errno.into());
             assert!(matches!(error, StoreError::TooManyFiles { .. }), "{error}");

@@ -157,33 +157,33 @@ pub fn decode_sum(bytes: &[u8]) -> u128 {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     operations: Vec<Operation>,
-    holds: Vec<Hold>,
+    guards: Vec<BatchGuard>,
 }
 
 /// A guard that stays alive until its batch is written or dropped.
 #[derive(Clone)]
-struct Hold(Arc<dyn Any + Send + Sync>);
+struct BatchGuard(Arc<dyn Any + Send + Sync>);
 
-impl fmt::Debug for Hold {
+impl fmt::Debug for BatchGuard {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Hold({})", Arc::strong_count(&self.0))
     }
 }
 
 /// Guards are ignored when batches are compared, so batches with the same operations are equal.
-impl PartialEq for Hold {
+impl PartialEq for BatchGuard {
     fn eq(&self, _other: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Hold {}
+impl Eq for BatchGuard {}
 
 impl Batch {
     /// Creates an empty batch.
     #[must_use]
     pub const fn new() -> Self {
-        Self { operations: Vec::new(), holds: Vec::new() }
+        Self { operations: Vec::new(), guards: Vec::new() }
     }
 
     /// Sets a row.
@@ -196,9 +196,9 @@ impl Batch {
         self.operations.push(Operation::Delete { family, key: key.into() });
     }
 
-    /// Keeps `hold` alive until this batch and all its clones have been written or dropped.
-    pub(super) fn hold(&mut self, hold: Arc<dyn Any + Send + Sync>) {
-        self.holds.push(Hold(hold));
+    /// Keeps `guard` alive until this batch and all its clones have been written or dropped.
+    pub(super) fn attach_guard(&mut self, guard: Arc<dyn Any + Send + Sync>) {
+        self.guards.push(BatchGuard(guard));
     }
 
     /// Adds to a row of [`Family::Leaves`].
@@ -290,7 +290,7 @@ pub type FamilyVisitor<'a> = dyn FnMut(Family, &[u8], &[u8]) -> Visit + 'a;
 
 /// Size statistics of the metadata store, for `/metrics`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MetaFigures {
+pub struct MetaStats {
     /// Bytes in memtables.
     pub memtable_bytes: u64,
     /// Bytes in the block cache.
@@ -359,7 +359,7 @@ pub trait MetaStore: Send + Sync + 'static {
     }
 
     /// Returns size statistics for `/metrics`.
-    fn figures(&self) -> MetaFigures;
+    fn figures(&self) -> MetaStats;
 }
 
 /// The result of a row lookup that uses only memory.
@@ -376,7 +376,7 @@ mod tests {
     use super::next_prefix;
 
     #[test]
-    fn the_end_of_a_prefix_carries_over_full_bytes() {
+    fn next_prefix_carries_over_0xff_bytes() {
         assert_eq!(next_prefix(b"ab"), Some(b"ac".to_vec()));
         assert_eq!(next_prefix(&[1, 0xff, 0xff]), Some(vec![2]));
         assert_eq!(next_prefix(&[0xff]), None);

@@ -21,40 +21,41 @@ mod meta;
 mod scratch;
 
 mod descriptors;
-mod direct;
-mod folder;
-mod log_tail;
+mod direct_io;
+mod os_disk;
 mod page_cache;
 mod rocks;
+mod wal_markers;
 
 mod committer;
 mod driver;
-mod figures;
-mod notes;
+mod metrics;
 mod rows;
+mod scan_cache;
 mod segment;
 
 pub use committer::CommitLimits;
-pub use descriptors::{connections_within, pipes_within, raise_descriptor_limit};
+pub use descriptors::{max_connections_for_limit, max_peer_connections, raise_descriptor_limit};
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
-pub use folder::{FolderDisk, FolderMounts};
 pub use meta::{
-    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, Operation,
+    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     Visit, decode_sum, encode_sum, next_prefix,
 };
-pub use notes::{Note, NoteKeeper};
+pub use os_disk::{OsDisk, OsMounts};
 pub use rocks::{MetaOptions, RocksMeta};
-pub use rows::{Decided, Edition, Rows};
+pub use rows::{FamilyVersion, RowUpdate, Rows};
+pub use scan_cache::{ScanCache, ScanSummary};
 pub use scratch::Scratch;
 pub use segment::{
-    CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep, DamagedSpan,
-    DiskCondition, DiskFacts, DiskFolders, DiskRefusal, DiskToEmpty, Disks, DisksParts,
-    FreshExtent, HeldExtent, InMemory, RecoveryReport, SealedExtent, SegmentFigures, SegmentLog,
-    SegmentOptions, TornTail, VerifiedExtent, lacks_unflagged,
+    CachedExtent, CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep,
+    CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
+    DisksDependencies, DrainingDisk, RecoveryReport, SealedExtent, SegmentLog, SegmentOptions,
+    SegmentStats, StoredExtent, TornTail, UnregisteredExtent, VerifiedExtent,
+    has_unflagged_missing_extents,
 };
 
 #[cfg(test)]
-mod read_only;
+mod test_support;
 #[cfg(test)]
-pub(crate) use read_only::ReadOnlyMeta;
+pub(crate) use test_support::ReadOnlyMeta;

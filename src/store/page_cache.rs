@@ -193,19 +193,19 @@ mod tests {
     use std::sync::Arc;
 
     use super::{Clock, DiskActivity, Pages, STALLED_AFTER};
-    use crate::store::{Create, Disk, DiskFile, FolderDisk};
+    use crate::store::{Create, Disk, DiskFile, OsDisk};
 
     const CHUNK: usize = 256 << 10;
     const CHUNKS: u64 = 64;
 
     /// Creates a file that is on disk but not in the page cache, and a second handle for inspecting
     /// it. Returns `None` on an in-memory file system.
-    fn evicted_file(folder: &tempfile::TempDir) -> Option<(Arc<dyn DiskFile>, File)> {
-        let file = FolderDisk::open(folder.path()).unwrap().open("a", Create::IfMissing).unwrap();
+    fn evicted_file(directory: &tempfile::TempDir) -> Option<(Arc<dyn DiskFile>, File)> {
+        let file = OsDisk::open(directory.path()).unwrap().open("a", Create::IfMissing).unwrap();
         file.write_at(0, &[&vec![7; CHUNK * CHUNKS as usize]]).unwrap();
         file.sync().unwrap();
         file.uncache(0..CHUNK as u64 * CHUNKS);
-        let observer = File::open(folder.path().join("a")).unwrap();
+        let observer = File::open(directory.path().join("a")).unwrap();
         cached_chunks(&observer).is_empty().then_some((file, observer))
     }
 
@@ -220,8 +220,8 @@ mod tests {
 
     #[test]
     fn a_cached_read_that_misses_starts_no_disk_io() {
-        let folder = tempfile::tempdir().unwrap();
-        let Some((file, observer)) = evicted_file(&folder) else { return };
+        let directory = tempfile::tempdir().unwrap();
+        let Some((file, observer)) = evicted_file(&directory) else { return };
 
         assert_eq!(file.read_cached(0, CHUNK), None);
 
@@ -230,8 +230,8 @@ mod tests {
 
     #[test]
     fn reads_start_no_readahead_and_do_not_update_the_access_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let Some((file, observer)) = evicted_file(&folder) else { return };
+        let directory = tempfile::tempdir().unwrap();
+        let Some((file, observer)) = evicted_file(&directory) else { return };
         let accessed = || observer.metadata().map(|it| (it.atime(), it.atime_nsec())).unwrap();
         let before = accessed();
 

@@ -22,15 +22,15 @@ use rocksdb::{
     ReadOptions, ReadTier, WriteBatch, WriteBufferManager, WriteOptions, properties,
 };
 
-use super::descriptors::files_each;
+use super::descriptors::file_cache_size;
 use super::error::StoreError;
-use super::figures::DAMAGED_ROWS;
-use super::folder::with_patience;
-use super::log_tail::LogMarks;
 use super::meta::{
-    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaFigures, MetaStore, Operation,
+    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     Visit, decode_sum, encode_sum,
 };
+use super::metrics::CORRUPT_ROWS;
+use super::os_disk::retry_while_locked;
+use super::wal_markers::WalMarkers;
 use crate::types::ByteCount;
 
 /// Background threads for flushes and compactions.
@@ -40,14 +40,14 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// Size in bytes of one partition of an index or filter.
 const METADATA_BLOCK: usize = 4 << 10;
 /// Window size in rows. A file is compacted if half of the rows in any such window are deletions.
-const CROWD_ROWS: usize = 2_048;
+const DELETION_WINDOW_ROWS: usize = 2_048;
 /// The prefix of RocksDB's error messages for a bad checksum or format.
-const CORRUPTION: &str = "Corruption: ";
+const CORRUPTION_PREFIX: &str = "Corruption: ";
 /// The remedy that is appended to corruption errors.
-const REBUILD: &str = "To rebuild this node from its peers, empty its data directory and start it once with \
+const REBUILD_ADVICE: &str = "To rebuild this node from its peers, empty its data directory and start it once with \
      --rebuild";
 /// Number of RocksDB info log files to retain.
-const INFO_LOGS_KEPT: usize = 3;
+const INFO_LOG_FILES_MAX: usize = 3;
 const INFO_LOG_BYTES_MAX: usize = 4 << 20;
 
 /// Memory limits of the metadata store, shared by all column families.
@@ -73,7 +73,7 @@ pub struct RocksMeta {
     buffers: WriteBufferManager,
     /// Disk space in bytes for a flush of all memtables plus a WAL of the same size.
     working_room: u64,
-    marks: LogMarks,
+    markers: WalMarkers,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
@@ -99,16 +99,16 @@ impl RocksMeta {
         let cache = Cache::new_lru_cache(options.block_cache.as_usize());
         let buffers =
             WriteBufferManager::new_write_buffer_manager(options.write_buffers.as_usize(), false);
-        let opening = Opening { path, cache: &cache, buffers: &buffers, options };
-        let database = with_patience(|| opening.database())?;
-        let marks = marks_of(&database).map_err(|error| open_error(path, &error))?;
+        let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options };
+        let database = retry_while_locked(|| opener.database())?;
+        let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
         Ok(Self {
             database,
             path: path.to_owned(),
             cache,
             buffers,
             working_room: options.write_buffers.0.saturating_mul(2),
-            marks,
+            markers,
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
         })
@@ -126,7 +126,7 @@ impl RocksMeta {
         let reason = error.to_string();
         match error.kind() {
             ErrorKind::Corruption => {
-                DAMAGED_ROWS.inc();
+                CORRUPT_ROWS.inc();
                 tracing::error!(path = %path.display(), reason, "failed to read a corrupt row");
                 StoreError::Damaged { path, reason }
             }
@@ -138,15 +138,15 @@ impl RocksMeta {
         let path = self.path.clone();
         // RocksDB recovers from a full disk automatically, but it treats an exceeded quota as a
         // disk failure.
-        if reason.contains("No space left") && !is_failed_log(&reason) {
+        if reason.contains("No space left") && !is_wal_failure(&reason) {
             return StoreError::Full { path };
         }
-        let reason = match reason.starts_with(CORRUPTION) {
+        let reason = match reason.starts_with(CORRUPTION_PREFIX) {
             // A compaction found the corruption, and the first compaction after every restart will
             // find it again.
             true => format!(
                 "{reason}. The metadata store is corrupt and will stop this node after every \
-                 restart. {REBUILD}, but first wait until the log reports that the node's hints \
+                 restart. {REBUILD_ADVICE}, but first wait until the log reports that the node's hints \
                  (see quorate hints) have been handed off"
             ),
             false => reason,
@@ -164,7 +164,7 @@ impl RocksMeta {
         }
     }
 
-    fn show(
+    fn visit_rows(
         &self,
         mut rows: DBRawIterator<'_>,
         range: &KeyRange,
@@ -182,10 +182,10 @@ impl RocksMeta {
     }
 
     fn rows_estimated(&self, family: Family) -> u64 {
-        self.number(family, properties::ESTIMATE_NUM_KEYS)
+        self.int_property(family, properties::ESTIMATE_NUM_KEYS)
     }
 
-    fn number(&self, family: Family, property: &properties::PropName) -> u64 {
+    fn int_property(&self, family: Family, property: &properties::PropName) -> u64 {
         let Ok(handle) = self.family(family) else { return 0 };
         self.database.property_int_value_cf(handle, property).ok().flatten().unwrap_or(0)
     }
@@ -215,12 +215,12 @@ impl MetaStore for RocksMeta {
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
-        let mut options = within(range);
+        let mut options = bounded_read_options(range);
         // The garbage collection queue is scanned repeatedly and would evict blocks that clients
         // read.
         options.fill_cache(family != Family::Unrefs);
         let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
-        self.show(rows, range, visit)
+        self.visit_rows(rows, range, visit)
     }
 
     fn scan_together(
@@ -230,8 +230,8 @@ impl MetaStore for RocksMeta {
     ) -> Result<(), StoreError> {
         let view = self.database.snapshot();
         for (family, range) in ranges {
-            let rows = view.raw_iterator_cf_opt(self.family(*family)?, within(range));
-            self.show(rows, range, &mut |key, value| visit(*family, key, value))?;
+            let rows = view.raw_iterator_cf_opt(self.family(*family)?, bounded_read_options(range));
+            self.visit_rows(rows, range, &mut |key, value| visit(*family, key, value))?;
         }
         Ok(())
     }
@@ -240,7 +240,7 @@ impl MetaStore for RocksMeta {
         self.check_running()?;
         let mut all = WriteBatch::default();
         if durability == Durability::Synced {
-            all.put_log_data(self.marks.mark(self.synced.load(Ordering::Acquire)));
+            all.put_log_data(self.markers.encode(self.synced.load(Ordering::Acquire)));
         }
         for operation in batches.iter().flat_map(Batch::operations) {
             match operation {
@@ -281,9 +281,10 @@ impl MetaStore for RocksMeta {
         self.working_room
     }
 
-    fn figures(&self) -> MetaFigures {
-        let sum = |property| Family::ALL.map(|family| self.number(family, property)).iter().sum();
-        MetaFigures {
+    fn figures(&self) -> MetaStats {
+        let sum =
+            |property| Family::ALL.map(|family| self.int_property(family, property)).iter().sum();
+        MetaStats {
             memtable_bytes: u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX),
             cache_bytes: u64::try_from(self.cache.get_usage()).unwrap_or(u64::MAX),
             disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE),
@@ -295,21 +296,21 @@ impl MetaStore for RocksMeta {
 }
 
 /// The parameters for opening the database.
-struct Opening<'a> {
+struct DatabaseOpener<'a> {
     path: &'a Path,
     cache: &'a Cache,
     buffers: &'a WriteBufferManager,
     options: MetaOptions,
 }
 
-impl Opening<'_> {
+impl DatabaseOpener<'_> {
     /// Opens the database, and drops the tail of the WAL if a power failure tore it.
     ///
     /// No single RocksDB recovery mode does this. One mode rejects a torn tail that contains zeros,
     /// and the other drops everything after the first corrupt record, including acknowledged
     /// writes.
     fn database(&self) -> Result<DB, StoreError> {
-        let refusal = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
+        let open_failure = match self.recover(DBRecoveryMode::AbsoluteConsistency) {
             Err(error) if error.kind() == ErrorKind::Corruption => error,
             other => return other.map_err(|error| open_error(self.path, &error)),
         };
@@ -317,7 +318,7 @@ impl Opening<'_> {
             match self.has_all_synced(mode) {
                 Ok(true) => {
                     let path = self.path.display();
-                    tracing::warn!(%path, %refusal, "dropped torn, unsynced writes at the end of the write-ahead log");
+                    tracing::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
                     return self.recover(mode).map_err(|error| open_error(self.path, &error));
                 }
                 // The first mode rejects a torn WAL if some column families are ahead of it, which
@@ -326,10 +327,10 @@ impl Opening<'_> {
                 Err(error) => return Err(error),
             }
         }
-        let what = format!(
-            "cannot read acknowledged writes from the metadata store's write-ahead log ({refusal})"
+        let cause = format!(
+            "cannot read acknowledged writes from the metadata store's write-ahead log ({open_failure})"
         );
-        Err(damaged(self.path, &what))
+        Err(corruption_error(self.path, &cause))
     }
 
     fn recover(&self, mode: DBRecoveryMode) -> Result<DB, rocksdb::Error> {
@@ -341,19 +342,19 @@ impl Opening<'_> {
     /// either in SST files or before the first corrupt WAL record. No marker covers the last synced
     /// write yet. This check changes no rows on disk.
     fn has_all_synced(&self, mode: DBRecoveryMode) -> Result<bool, StoreError> {
-        let refused = |error: rocksdb::Error| open_error(self.path, &error);
+        let to_store_error = |error: rocksdb::Error| open_error(self.path, &error);
         let options = database_options(self.buffers, mode);
         // A read-only open accepts only existing column families, and a newer release may define
         // more.
-        let there = DB::list_cf(&options, self.path).map_err(refused)?;
+        let existing = DB::list_cf(&options, self.path).map_err(to_store_error)?;
         let families = Family::ALL
             .into_iter()
-            .filter(|family| there.iter().any(|name| name == family.name()))
+            .filter(|family| existing.iter().any(|name| name == family.name()))
             .map(|family| self.family(family));
         let view = DB::open_cf_descriptors_read_only(&options, self.path, families, false)
-            .map_err(refused)?;
-        let marks = marks_of(&view).map_err(refused)?;
-        Ok(synced_through(self.path, marks)? <= view.latest_sequence_number())
+            .map_err(to_store_error)?;
+        let markers = markers_of(&view).map_err(to_store_error)?;
+        Ok(synced_through(self.path, markers)? <= view.latest_sequence_number())
     }
 
     fn family(&self, family: Family) -> ColumnFamilyDescriptor {
@@ -362,20 +363,20 @@ impl Opening<'_> {
     }
 }
 
-fn marks_of(database: &DB) -> Result<LogMarks, rocksdb::Error> {
-    database.get_db_identity().map(|identity| LogMarks::new(&identity))
+fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {
+    database.get_db_identity().map(|identity| WalMarkers::new(&identity))
 }
 
-/// Returns the highest synced sequence number that the WAL files in `folder` record.
-fn synced_through(folder: &Path, marks: LogMarks) -> Result<u64, StoreError> {
+/// Returns the highest synced sequence number that the WAL files in `directory` record.
+fn synced_through(directory: &Path, markers: WalMarkers) -> Result<u64, StoreError> {
     let unreadable =
-        |error: std::io::Error| StoreError::io("read the write-ahead log in", folder, &error);
+        |error: std::io::Error| StoreError::io("read the write-ahead log in", directory, &error);
     let mut through = 0;
-    for entry in std::fs::read_dir(folder).map_err(unreadable)? {
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         if path.extension().is_some_and(|extension| extension == "log") {
             let log = std::fs::File::open(&path).map_err(unreadable)?;
-            through = through.max(marks.greatest(log).map_err(unreadable)?);
+            through = through.max(markers.max_synced_sequence(log).map_err(unreadable)?);
         }
     }
     Ok(through)
@@ -388,14 +389,14 @@ fn synced_through(folder: &Path, marks: LogMarks) -> Result<u64, StoreError> {
 /// the write was not cleanly rejected. Some disks report a lack of space only at that point. If
 /// RocksDB could not create a new WAL file, it rejects all writes until it is reopened, even after
 /// space is freed.
-fn is_failed_log(reason: &str) -> bool {
+fn is_wal_failure(reason: &str) -> bool {
     let calls = ["While fdatasync: ", "While fsync: ", "While open a file for appending: "];
     let target = calls.into_iter().find_map(|call| reason.split_once(call));
     target.is_some_and(|(_, file)| file.contains(".log: ") || file.starts_with("a directory"))
 }
 
 /// Returns read options that stop an iterator at the end of `range`.
-fn within(range: &KeyRange) -> ReadOptions {
+fn bounded_read_options(range: &KeyRange) -> ReadOptions {
     let mut options = ReadOptions::default();
     if let Some(end) = &range.end {
         options.set_iterate_upper_bound(end.clone());
@@ -424,21 +425,21 @@ fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMode) -> Optio
     options.set_write_buffer_manager(buffers);
     options.set_max_background_jobs(BACKGROUND_JOBS);
     // This limits open SST files. Their indexes are in the block cache.
-    options.set_max_open_files(i32::try_from(files_each()).unwrap_or(i32::MAX));
-    options.set_keep_log_file_num(INFO_LOGS_KEPT);
+    options.set_max_open_files(i32::try_from(file_cache_size()).unwrap_or(i32::MAX));
+    options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_max_manifest_file_size(16 << 20);
     options
 }
 
 /// Adds the merge operands to a row's sum.
-fn add_up(_key: &[u8], before: Option<&[u8]>, amounts: &MergeOperands) -> Option<Vec<u8>> {
+fn merge_sums(_key: &[u8], before: Option<&[u8]>, amounts: &MergeOperands) -> Option<Vec<u8>> {
     let before = before.map_or(0, decode_sum);
     let sum = amounts.iter().fold(before, |sum, amount| sum.wrapping_add(decode_sum(amount)));
     Some(encode_sum(sum).to_vec())
 }
 
-fn family_options(of: Family, cache: &Cache, options: MetaOptions) -> Options {
+fn family_options(kind: Family, cache: &Cache, options: MetaOptions) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
@@ -465,9 +466,13 @@ fn family_options(of: Family, cache: &Cache, options: MetaOptions) -> Options {
     family.set_arena_block_size((options.write_buffers.as_usize() / 32).min(1 << 20));
     // Scans must skip deleted rows until a compaction drops them, so files with many deletions are
     // compacted first.
-    family.add_compact_on_deletion_collector_factory(CROWD_ROWS, CROWD_ROWS / 2, 0.0);
-    if of == Family::Leaves {
-        family.set_merge_operator_associative("sum of 128 bits", add_up);
+    family.add_compact_on_deletion_collector_factory(
+        DELETION_WINDOW_ROWS,
+        DELETION_WINDOW_ROWS / 2,
+        0.0,
+    );
+    if kind == Family::Leaves {
+        family.set_merge_operator_associative("sum of 128 bits", merge_sums);
     }
     family
 }
@@ -483,14 +488,14 @@ fn open_error(path: &Path, error: &rocksdb::Error) -> StoreError {
         return StoreError::Io { action: "lock", path, reason };
     }
     match error.kind() {
-        ErrorKind::Corruption => damaged(&path, &reason),
+        ErrorKind::Corruption => corruption_error(&path, &reason),
         _ => StoreError::Io { action: "open the metadata store in", path, reason },
     }
 }
 
 /// Builds the error for a database that cannot be opened without losing data.
-fn damaged(path: &Path, what: &str) -> StoreError {
-    let reason = format!("{what}. No data was discarded. {REBUILD}");
+fn corruption_error(path: &Path, cause: &str) -> StoreError {
+    let reason = format!("{cause}. No data was discarded. {REBUILD_ADVICE}");
     StoreError::Damaged { path: path.to_owned(), reason }
 }
 
@@ -509,14 +514,14 @@ mod tests {
     /// blocks.
     const REPEATS: usize = 8000;
 
-    fn open(folder: &Path) -> Result<RocksMeta, StoreError> {
-        RocksMeta::open(folder, MetaOptions::default())
+    fn open(directory: &Path) -> Result<RocksMeta, StoreError> {
+        RocksMeta::open(directory, MetaOptions::default())
     }
 
     /// Opens a store and writes all rows. If `second` is `Derived`, a separate sync makes the
     /// second row durable.
-    fn filled(folder: &Path, second: Durability) -> RocksMeta {
-        let meta = open(folder).unwrap();
+    fn filled(directory: &Path, second: Durability) -> RocksMeta {
+        let meta = open(directory).unwrap();
         let durabilities = [Durability::Synced, second, Durability::Synced];
         for (row, durability) in ROWS.into_iter().zip(durabilities) {
             let mut batch = Batch::new();
@@ -535,17 +540,17 @@ mod tests {
 
     /// Copies the directory of a store that is still open.
     fn copy(meta: &RocksMeta) -> TempDir {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for entry in std::fs::read_dir(&meta.path).unwrap() {
             let entry = entry.unwrap();
-            std::fs::copy(entry.path(), folder.path().join(entry.file_name())).unwrap();
+            std::fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
         }
-        folder
+        directory
     }
 
     /// Applies `change` to every file with the extension `kind`, and returns the number of files.
-    fn change_files(folder: &Path, kind: &str, change: fn(&mut Vec<u8>)) -> usize {
-        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    fn change_files(directory: &Path, kind: &str, change: fn(&mut Vec<u8>)) -> usize {
+        let paths = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
         let of_kind = paths.filter(|path| path.extension().is_some_and(|found| found == kind));
         let of_kind: Vec<PathBuf> = of_kind.collect();
         for path in &of_kind {
@@ -556,8 +561,8 @@ mod tests {
         of_kind.len()
     }
 
-    fn change_log(folder: &Path, change: fn(&mut Vec<u8>)) {
-        change_files(folder, "log", change);
+    fn change_log(directory: &Path, change: fn(&mut Vec<u8>)) {
+        change_files(directory, "log", change);
     }
 
     fn zero_last(log: &mut [u8], count: usize) {
@@ -566,53 +571,53 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_a_power_cut_tore_keeps_no_synced_row_from_being_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let meta = filled(folder.path(), Durability::Synced);
+    fn torn_write_does_not_hide_synced_rows() {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = filled(directory.path(), Durability::Synced);
         let tears: [fn(&mut Vec<u8>); 3] = [
             |log| log.truncate(log.len() - 100),
             |log| zero_last(log, 100),
             |log| zero_last(log, 50_000),
         ];
 
-        for (number, tear) in tears.into_iter().enumerate() {
-            let left = copy(&meta);
-            change_log(left.path(), tear);
+        for (index, tear) in tears.into_iter().enumerate() {
+            let crashed = copy(&meta);
+            change_log(crashed.path(), tear);
 
-            let found = open(left.path()).unwrap();
-            assert_eq!(rows_in(&found), [true, true, false], "tear {number}");
+            let found = open(crashed.path()).unwrap();
+            assert_eq!(rows_in(&found), [true, true, false], "tear {index}");
         }
     }
 
     #[test]
-    fn damage_to_a_synced_row_is_refused_and_nothing_dropped() {
+    fn corrupt_synced_row_fails_open_without_dropping_data() {
         for second in [Durability::Synced, Durability::Derived] {
-            let folder = tempfile::tempdir().unwrap();
-            let left = copy(&filled(folder.path(), second));
+            let directory = tempfile::tempdir().unwrap();
+            let crashed = copy(&filled(directory.path(), second));
             // Applying this function twice restores the log.
             let damage: fn(&mut Vec<u8>) = |log| {
                 let at = memmem::find(log, b"econd row").unwrap();
                 log[at - 1] ^= 1;
             };
 
-            change_log(left.path(), damage);
-            let refusal = open(left.path()).map(drop);
-            let says_what_to_do = matches!(
-                &refusal,
+            change_log(crashed.path(), damage);
+            let open_failure = open(crashed.path()).map(drop);
+            let has_remedy = matches!(
+                &open_failure,
                 Err(StoreError::Damaged { reason, .. }) if reason.contains("--rebuild")
             );
-            assert!(says_what_to_do, "{second:?}: {refusal:?}");
+            assert!(has_remedy, "{second:?}: {open_failure:?}");
 
-            change_log(left.path(), damage);
-            assert_eq!(rows_in(&open(left.path()).unwrap()), [true; 3], "{second:?}");
+            change_log(crashed.path(), damage);
+            assert_eq!(rows_in(&open(crashed.path()).unwrap()), [true; 3], "{second:?}");
         }
     }
 
     #[test]
-    fn a_start_relies_on_nothing_that_only_the_log_of_the_last_one_holds() {
-        let folder = tempfile::tempdir().unwrap();
-        let left = copy(&filled(folder.path(), Durability::Synced));
-        let started = open(left.path()).unwrap();
+    fn open_flushes_the_previous_wal_to_sst_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let crashed = copy(&filled(directory.path(), Durability::Synced));
+        let started = open(crashed.path()).unwrap();
 
         let without_log = copy(&started);
         change_log(without_log.path(), Vec::clear);
@@ -621,43 +626,43 @@ mod tests {
     }
 
     #[test]
-    fn a_rotten_block_stops_the_tables_after_each_start_and_they_say_what_to_do() {
-        let folder = tempfile::tempdir().unwrap();
+    fn corrupt_block_stops_the_store_after_each_start_with_a_remedy() {
+        let directory = tempfile::tempdir().unwrap();
         // Each start flushes the previous WAL to an SST file. All files have the same keys, so a
         // compaction must read them.
         for _ in 0..2 {
-            drop(filled(folder.path(), Durability::Synced));
+            drop(filled(directory.path(), Durability::Synced));
         }
-        drop(open(folder.path()).unwrap());
+        drop(open(directory.path()).unwrap());
         // An SST file begins with row data.
-        let rotten = change_files(folder.path(), "sst", |table| table[10] ^= 1);
-        assert_eq!(rotten, 2);
+        let corrupted = change_files(directory.path(), "sst", |table| table[10] ^= 1);
+        assert_eq!(corrupted, 2);
 
         for start in 1..=2 {
-            let meta = open(folder.path()).unwrap();
+            let meta = open(directory.path()).unwrap();
             let everything = None::<&[u8]>;
             let family = meta.family(Family::Local).unwrap();
             meta.database.compact_range_cf(family, everything, everything);
 
             let mut batch = Batch::new();
             batch.put(Family::Local, "a row", "anew");
-            let refusal = meta.write(&[batch], Durability::Synced);
+            let open_failure = meta.write(&[batch], Durability::Synced);
 
-            let says_what_to_do = matches!(
-                &refusal,
+            let has_remedy = matches!(
+                &open_failure,
                 Err(StoreError::Stopped { reason, .. }) if reason.contains("--rebuild")
             );
-            assert!(says_what_to_do, "start {start}: {refusal:?}");
+            assert!(has_remedy, "start {start}: {open_failure:?}");
         }
     }
 
     #[test]
-    fn want_of_room_stops_the_tables_only_if_their_log_failed() {
-        let folder = tempfile::tempdir().unwrap();
-        let meta = open(folder.path()).unwrap();
+    fn full_disk_stops_the_store_only_if_the_wal_failed() {
+        let directory = tempfile::tempdir().unwrap();
+        let meta = open(directory.path()).unwrap();
         let error = |call: &str, file: &str| {
-            let no_room = "No space left on device";
-            meta.write_error(format!("IO error: {no_room}: While {call}: {file}: {no_room}"))
+            let no_space = "No space left on device";
+            meta.write_error(format!("IO error: {no_space}: While {call}: {file}: {no_space}"))
         };
 
         let begin = "open a file for appending";

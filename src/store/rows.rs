@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::committer::{CommitLimits, Committer, Seen, Wait};
+use super::committer::{CommitLimits, CommitWait, Committer, ObservedRow};
 use super::driver;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
-use super::notes::NoteKeeper;
+use super::scan_cache::ScanCache;
 use crate::env::{TaskHandle, Tasks, blocking};
 
 /// One node's rows. Clones share one committer, which stops when the last clone is dropped.
@@ -31,11 +31,11 @@ const BARRIER_KEY: &[u8] = b"barrier";
 /// A change counter for one column family. It covers writes to the family and updates that depended
 /// on its rows, and is valid until the node restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Edition(u64);
+pub struct FamilyVersion(u64);
 
 /// The result of an update's decision function.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decided<T> {
+pub struct RowUpdate<T> {
     /// The rows to write. The batch is empty if the newest value needs no change.
     pub batch: Batch,
     /// The value that the update returns once the batch is durable.
@@ -120,8 +120,8 @@ impl Rows {
     /// Returns the scan cache for a scan of `range`. The scan must start after this call. Use it
     /// only for column families that are written exclusively through [`Rows`].
     #[must_use]
-    pub fn notes_for(&self, family: Family, range: &KeyRange) -> impl NoteKeeper + use<'_> {
-        self.inner.committer.notes_for(family, range)
+    pub fn notes_for(&self, family: Family, range: &KeyRange) -> impl ScanCache + use<'_> {
+        self.inner.committer.scan_cache_for(family, range)
     }
 
     /// Performs an atomic read-modify-write. It passes the newest value of a row (pending or
@@ -140,12 +140,12 @@ impl Rows {
         &self,
         family: Family,
         key: Bytes,
-        decide: impl FnOnce(Option<&[u8]>) -> Result<Decided<T>, E>,
+        decide: impl FnOnce(Option<&[u8]>) -> Result<RowUpdate<T>, E>,
     ) -> Result<Result<T, E>, StoreError> {
         let committer = &self.inner.committer;
         let mut is_fetched = false;
-        let (outcome, wait): (Result<T, E>, Wait) = loop {
-            let room = committer.room().await?;
+        let (outcome, wait): (Result<T, E>, CommitWait) = loop {
+            let permit = committer.room().await?;
             {
                 let _key = committer.lock_key(&key);
                 let seen = match is_fetched {
@@ -153,11 +153,11 @@ impl Rows {
                     false => committer.newest_in_memory(family, &key)?,
                 };
                 if let Some(seen) = seen {
-                    break self.queue(decide(seen.value.as_deref()), &seen, room)?;
+                    break self.queue(decide(seen.value.as_deref()), &seen, permit)?;
                 }
             }
             // Load the row into the cache without holding the key lock or a queue permit.
-            drop(room);
+            drop(permit);
             self.read_from_disk(family, &key).await?;
             is_fetched = true;
         };
@@ -169,14 +169,14 @@ impl Rows {
     /// caller holds the key lock.
     fn queue<T, E>(
         &self,
-        decided: Result<Decided<T>, E>,
-        seen: &Seen,
-        room: OwnedSemaphorePermit,
-    ) -> Result<(Result<T, E>, Wait), StoreError> {
+        decided: Result<RowUpdate<T>, E>,
+        seen: &ObservedRow,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<(Result<T, E>, CommitWait), StoreError> {
         let committer = &self.inner.committer;
         match decided {
-            Ok(Decided { batch, outcome }) if !batch.is_empty() => {
-                Ok((Ok(outcome), committer.enqueue(batch, Some(seen), room)?))
+            Ok(RowUpdate { batch, outcome }) if !batch.is_empty() => {
+                Ok((Ok(outcome), committer.enqueue(batch, Some(seen), permit)?))
             }
             decided => Ok((decided.map(|decided| decided.outcome), committer.watch(seen)?)),
         }
@@ -185,8 +185,8 @@ impl Rows {
     /// Returns the change counter of `family`, or `None` while a change to it is pending. Rows read
     /// after this call remain valid for as long as the counter is unchanged.
     #[must_use]
-    pub fn edition(&self, family: Family) -> Option<Edition> {
-        self.inner.committer.last_touch(family).map(Edition)
+    pub fn edition(&self, family: Family) -> Option<FamilyVersion> {
+        self.inner.committer.last_durable_batch(family).map(FamilyVersion)
     }
 
     /// Returns the number of failed group commits. A failure also discards every update that
@@ -204,8 +204,8 @@ impl Rows {
         if batch.is_empty() {
             return Ok(());
         }
-        let room = self.inner.committer.room().await?;
-        self.inner.committer.enqueue(batch, None, room)?.done().await
+        let permit = self.inner.committer.room().await?;
+        self.inner.committer.enqueue(batch, None, permit)?.done().await
     }
 
     /// Waits until every update decided before this call is durable, and is therefore visible to
@@ -214,7 +214,7 @@ impl Rows {
     /// # Errors
     /// Returns the outer errors of [`Rows::update`].
     pub async fn barrier(&self) -> Result<(), StoreError> {
-        self.inner.committer.pass_deciders();
+        self.inner.committer.wait_for_key_locks();
         let mut batch = Batch::new();
         batch.put(Family::Local, BARRIER_KEY, Bytes::new());
         self.commit(batch).await

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 /// The buffer lengths that are pooled: one full chunk, with or without its record header.
-const KEPT_LENGTHS: RangeInclusive<usize> = 256 << 10..=257 << 10;
+const POOLED_LENGTHS: RangeInclusive<usize> = 256 << 10..=257 << 10;
 /// Maximum number of pooled buffers in the process.
-const KEPT_MAX: usize = 16;
+const POOL_SIZE_MAX: usize = 16;
 
-static KEPT: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+static POOL: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
 /// A buffer with unspecified contents. It may hold another client's data, so **overwrite every
 /// byte** before exposing it.
@@ -24,8 +24,8 @@ impl Scratch {
     /// Returns a buffer of `length` bytes.
     #[must_use]
     pub fn new(length: usize) -> Self {
-        let mut bytes = match KEPT_LENGTHS.contains(&length) {
-            true => KEPT.lock().pop().unwrap_or_else(|| Vec::with_capacity(*KEPT_LENGTHS.end())),
+        let mut bytes = match POOLED_LENGTHS.contains(&length) {
+            true => POOL.lock().pop().unwrap_or_else(|| Vec::with_capacity(*POOLED_LENGTHS.end())),
             // `black_box` stops the compiler from turning this into a zeroed allocation, which the
             // kernel would supply page by page.
             false => std::hint::black_box(Vec::with_capacity(length)),
@@ -37,10 +37,10 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if KEPT_LENGTHS.contains(&self.0.len()) {
-            let mut kept = KEPT.lock();
-            if kept.len() < KEPT_MAX {
-                kept.push(std::mem::take(&mut self.0));
+        if POOLED_LENGTHS.contains(&self.0.len()) {
+            let mut pool = POOL.lock();
+            if pool.len() < POOL_SIZE_MAX {
+                pool.push(std::mem::take(&mut self.0));
             }
         }
     }
@@ -68,11 +68,11 @@ impl From<Scratch> for Bytes {
 mod tests {
     use bytes::Bytes;
 
-    use super::{KEPT, KEPT_LENGTHS, KEPT_MAX, Scratch};
+    use super::{POOL, POOL_SIZE_MAX, POOLED_LENGTHS, Scratch};
 
     #[test]
-    fn memory_is_not_used_again_while_a_part_of_it_is_held_and_little_is_kept() {
-        let (chunk, record) = (*KEPT_LENGTHS.start(), KEPT_LENGTHS.start() + 48);
+    fn referenced_buffer_is_not_reused_and_pool_is_bounded() {
+        let (chunk, record) = (*POOLED_LENGTHS.start(), POOLED_LENGTHS.start() + 48);
         let filled = |length, byte| {
             let mut scratch = Scratch::new(length);
             scratch.as_mut().fill(byte);
@@ -81,11 +81,11 @@ mod tests {
         let held = filled(record, 1).slice(48..);
 
         for length in [record, chunk, record, 7, 0, 3 * chunk] {
-            let many: Vec<Bytes> = (0..2 * KEPT_MAX).map(|_| filled(length, 2)).collect();
+            let many: Vec<Bytes> = (0..2 * POOL_SIZE_MAX).map(|_| filled(length, 2)).collect();
             assert!(many.iter().all(|bytes| bytes.len() == length));
         }
 
         assert!(held == vec![1; chunk]);
-        assert!(KEPT.lock().len() <= KEPT_MAX);
+        assert!(POOL.lock().len() <= POOL_SIZE_MAX);
     }
 }

@@ -11,7 +11,7 @@ use crate::membership::BootstrapError;
 use crate::replication::{
     Changed, HeldRow, NewRow, Outcome, ReplicationError, RowKey, RowToChange, TableId, Want,
 };
-use crate::ring::{Layout, LayoutError, LayoutVersion, Partition, Successor};
+use crate::ring::{Layout, LayoutDraft, LayoutError, LayoutVersion, Partition};
 
 use super::record::LayoutRow;
 use super::service::Topology;
@@ -78,7 +78,7 @@ impl Topology {
     /// Applies `change` to the active layout, and retries if a concurrent change wins.
     pub(super) async fn change(
         &self,
-        change: impl Fn(&Layout) -> Result<Successor, TopologyError> + Send + Sync,
+        change: impl Fn(&Layout) -> Result<LayoutDraft, TopologyError> + Send + Sync,
     ) -> Result<Arc<Layout>, TopologyError> {
         for _ in 0..TRIES_MAX {
             let layout = self.coordinator.layout()?;
@@ -99,7 +99,7 @@ impl Topology {
     pub(super) async fn succeed(
         &self,
         layout: &Layout,
-        next: Successor,
+        next: LayoutDraft,
     ) -> Result<Arc<Layout>, TopologyError> {
         let next = Arc::new(layout.succeeded(next)?);
         let encoded =

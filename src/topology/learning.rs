@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::replication::{Keepers, ReplicationError};
 use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
@@ -43,11 +43,11 @@ enum Learned {
 impl Topology {
     pub(super) fn learner(&self) -> Worker {
         let step: Step<Self> = |topology| topology.learn().map(Some).boxed();
-        Worker::new("copies to come", Next::now(), self.clone(), step)
+        Worker::new("copies to come", NextStep::now(), self.clone(), step)
     }
 
-    async fn learn(&self) -> Next {
-        let next = Next::called(&self.news[1]);
+    async fn learn(&self) -> NextStep {
+        let next = NextStep::called(&self.news[1]);
         let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let wanted: BTreeMap<Partition, Option<NodeId>> = self.to_learn(&layout).collect();
@@ -75,7 +75,7 @@ impl Topology {
             }
             if self.coordinator.layout().is_ok_and(|now| !Arc::ptr_eq(&now, &layout)) {
                 // The layout changed, so some of these partitions may now be assigned.
-                return Next::now();
+                return NextStep::now();
             }
         }
         next.within(AGAIN)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, Next, Step, Worker};
+use crate::env::{Monotonic, NextStep, Step, Worker};
 use crate::replication::{Keepers, ReplicationError};
 use crate::ring::{Epoch, Layout, LayoutVersion, Partition};
 
@@ -54,11 +54,11 @@ fn last_plan(layout: &Layout) -> LayoutVersion {
 impl Topology {
     pub(super) fn leaver(&self) -> Worker {
         let step: Step<(Self, Seen)> = |(topology, seen)| topology.leave(seen).map(Some).boxed();
-        Worker::new("copies to go", Next::now(), (self.clone(), None), step)
+        Worker::new("copies to go", NextStep::now(), (self.clone(), None), step)
     }
 
-    async fn leave(&self, seen: &mut Seen) -> Next {
-        let next = Next::called(&self.news[2]);
+    async fn leave(&self, seen: &mut Seen) -> NextStep {
+        let next = NextStep::called(&self.news[2]);
         let Ok(layout) = self.coordinator.layout() else { return next.within(SWEEP_EVERY) };
         let now = self.coordinator.site().clock.monotonic();
         let since = match *seen {

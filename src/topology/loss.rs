@@ -185,7 +185,7 @@ mod tests {
 
     use super::{Casualties, Scheme, Severity};
     use crate::replication::{Keepers, Level};
-    use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Shift};
+    use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Reassignment};
     use crate::types::{ClusterId, NodeId, Zone};
 
     fn node(number: u8) -> NodeId {
@@ -253,7 +253,7 @@ mod tests {
         let (first, partition) = (layout(4), Partition(0));
         let former = Keepers::of(&first, partition).all()[3];
         let mut next = first.successor();
-        let shift = Shift { leaving: BTreeSet::from([former]), ..Shift::default() };
+        let shift = Reassignment { leaving: BTreeSet::from([former]), ..Reassignment::default() };
         next.course.shifts.insert(partition, shift);
         next.course.word = 1;
         let moving = first.succeeded(next).unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::ring::Layout;
 use crate::seats::{Around, Told, advance_keeping};
 use crate::types::NodeId;
@@ -26,11 +26,11 @@ const IDLE: Duration = Duration::from_secs(10);
 impl Topology {
     pub(super) fn mover(&self) -> Worker {
         let step: Step<Self> = |topology| topology.step_on().map(Some).boxed();
-        Worker::new("moves", Next::now(), self.clone(), step)
+        Worker::new("moves", NextStep::now(), self.clone(), step)
     }
 
-    async fn step_on(&self) -> Next {
-        let next = Next::called(&self.news[3]);
+    async fn step_on(&self) -> NextStep {
+        let next = NextStep::called(&self.news[3]);
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         self.note_step(&layout);
         if !is_under_way(&layout) {
@@ -42,11 +42,11 @@ impl Topology {
         }
         let stepped = self.step(&layout).await;
         match &stepped {
-            Ok(true) | Err(TopologyError::Overtaken) => Next::after(AGAIN / 4),
-            Ok(false) => Next::after(AGAIN),
+            Ok(true) | Err(TopologyError::Overtaken) => NextStep::after(AGAIN / 4),
+            Ok(false) => NextStep::after(AGAIN),
             Err(error) => {
                 tracing::debug!(%error, "failed to decide the next layout; will retry");
-                Next::after(WATCHING).telling(&stepped)
+                NextStep::after(WATCHING).telling(&stepped)
             }
         }
     }

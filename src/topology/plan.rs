@@ -10,7 +10,7 @@ use crate::env::deadline_in;
 use crate::membership::{Liveness, PeerState, facts, member_of};
 use crate::replication::Outcome;
 use crate::ring::{
-    Capacity, Commit, Course, Layout, LayoutVersion, Member, MemberChange, Successor,
+    Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, Rebalance,
 };
 use crate::types::{ByteCount, NodeId, Zone};
 
@@ -231,7 +231,11 @@ impl Topology {
     }
 
     /// Returns the next layout with the requested changes added to the staged ones.
-    fn staging(&self, layout: &Layout, request: &StageRequest) -> Result<Successor, TopologyError> {
+    fn staging(
+        &self,
+        layout: &Layout,
+        request: &StageRequest,
+    ) -> Result<LayoutDraft, TopologyError> {
         let peers = self.membership.gossip().peers().into_iter();
         let mut members = peers.filter(|peer| layout.member(peer.node).is_some());
         members.try_for_each(|peer| self.check_release(&peer))?;
@@ -453,7 +457,7 @@ impl Topology {
         layout: &Layout,
         plan: Plan,
         what: Vec<String>,
-    ) -> Result<Successor, TopologyError> {
+    ) -> Result<LayoutDraft, TopologyError> {
         self.check_releases(layout, &plan)?;
         let mut members: BTreeMap<NodeId, Member> =
             layout.members().iter().map(|member| (member.node, member.clone())).collect();
@@ -477,7 +481,7 @@ impl Topology {
             course.goal = Some(Box::new(plan.goal));
             course.lost.extend(plan.lost);
             course.staged.clear();
-            course.history.push(Commit { version, at, what });
+            course.history.push(CommittedPlan { version, at, what });
             let surplus = course.history.len().saturating_sub(HISTORY_MAX);
             course.history.drain(..surplus);
         });
@@ -528,7 +532,7 @@ impl Topology {
 
 /// Returns the next layout with the same members and preference lists, and a modified rebalance
 /// state.
-fn with_course(layout: &Layout, change: impl FnOnce(&mut Course)) -> Successor {
+fn with_course(layout: &Layout, change: impl FnOnce(&mut Rebalance)) -> LayoutDraft {
     let mut next = layout.successor();
     change(&mut next.course);
     // A zero nonce marks a first layout, so no later layout may use it.

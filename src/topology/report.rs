@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::membership::{Liveness, PeerState, facts};
 use crate::replication::Keepers;
-use crate::ring::{Layout, MemberChange, Partition, Shift};
+use crate::ring::{Layout, MemberChange, Partition, Reassignment};
 use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 
 use super::seating::is_under_way;
@@ -276,7 +276,7 @@ impl Topology {
         let course = layout.course();
         let commit = course.history.last().filter(|_| is_under_way(layout))?;
         let left = self.left(layout);
-        let is_of_plan = |shift: &Shift| shift.epoch.version() >= commit.version;
+        let is_of_plan = |shift: &Reassignment| shift.epoch.version() >= commit.version;
         let changed = course.shifts.iter().filter(|(_, shift)| is_of_plan(shift));
         let done = changed.filter(|(partition, _)| !left.contains(partition)).count() as u64;
         let now = self.coordinator.site().clock.wall().0;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::env::{Next, Step, Worker, probe};
+use crate::env::{NextStep, Step, Worker, probe};
 use crate::replication::{EVERYBODY, ReplicationError};
-use crate::ring::{Epoch, Layout, Partition, Shift};
+use crate::ring::{Epoch, Layout, Partition, Reassignment};
 use crate::seats::{Seats, has_merged_enough};
 
 use super::service::Topology;
@@ -27,11 +27,11 @@ const AT_ONCE: usize = 8;
 impl Topology {
     pub(super) fn seater(&self) -> Worker {
         let step: Step<Self> = |topology| topology.take_seats().map(Some).boxed();
-        Worker::new("seats", Next::now(), self.clone(), step)
+        Worker::new("seats", NextStep::now(), self.clone(), step)
     }
 
-    async fn take_seats(&self) -> Next {
-        let next = Next::called(&self.news[0]);
+    async fn take_seats(&self) -> NextStep {
+        let next = NextStep::called(&self.news[0]);
         let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE) };
         let taken = self.take_seats_of(&layout).await;
@@ -167,6 +167,6 @@ impl Topology {
 pub(super) fn is_under_way(layout: &Layout) -> bool {
     let course = layout.course();
     course.goal.is_some()
-        || !course.shifts.values().all(Shift::is_over)
+        || !course.shifts.values().all(Reassignment::is_over)
         || !layout.deciders().shift.is_over()
 }

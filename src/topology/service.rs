@@ -17,7 +17,7 @@ use crate::env::{Worker, deadline_in};
 use crate::membership::{Liveness, Membership};
 use crate::net::{HandlerError, Message, ServiceId};
 use crate::replication::{Coordinator, EVERYBODY, Hints, Repair};
-use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Shift};
+use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use crate::seats::{Seats, Told};
 use crate::types::NodeId;
 
@@ -268,7 +268,7 @@ impl Topology {
             ..Told::default()
         };
         let shifts = layout.course().shifts.iter();
-        for (&partition, shift) in shifts.filter(|(_, shift)| !Shift::is_over(shift)) {
+        for (&partition, shift) in shifts.filter(|(_, shift)| !Reassignment::is_over(shift)) {
             if tenures.joining(partition).is_none() {
                 told.counting.insert(partition);
             }

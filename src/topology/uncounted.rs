@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::ring::{Layout, Partition, Shift};
+use crate::ring::{Layout, Partition, Reassignment};
 use crate::types::NodeId;
 
 use super::service::Topology;
@@ -23,7 +23,7 @@ pub type Uncounted = BTreeMap<NodeId, BTreeSet<Partition>>;
 
 /// Iterates over the unfinished joins, yielding the partition, its reassignment and the joining
 /// node.
-pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Shift, NodeId)> {
+pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Reassignment, NodeId)> {
     let open = layout.course().shifts.iter().filter(|(_, shift)| !shift.before.is_empty());
     open.flat_map(|(partition, shift)| {
         let joining = shift.tenures.iter().filter(|tenure| tenure.since == shift.epoch);
@@ -32,7 +32,7 @@ pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Shift,
 }
 
 impl Topology {
-    fn lacks_a_source(&self, shift: &Shift) -> bool {
+    fn lacks_a_source(&self, shift: &Reassignment) -> bool {
         shift.before.iter().any(|tenure| !self.is_up(tenure.node))
     }
 

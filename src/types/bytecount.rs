@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::written::{Written, times};
+use super::user_input::{StringOrNumber, scale_decimal};
 
 /// A number of bytes. It parses case-insensitively from forms such as `0`, `512`, `64KiB`,
 /// `1.5GiB`, `2TB` and `10G`. `GiB` and `G` mean 1024^3 bytes, as in systemd, Docker and rclone.
@@ -73,13 +73,13 @@ impl FromStr for ByteCount {
         let trimmed = text.trim();
         let end = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(trimmed.len());
         let (number, unit) = trimmed.split_at(end);
-        let unit = size_of(unit.trim()).ok_or_else(error)?;
-        times(number, unit).map(Self).ok_or_else(error)
+        let unit = unit_size(unit.trim()).ok_or_else(error)?;
+        scale_decimal(number, unit).map(Self).ok_or_else(error)
     }
 }
 
 /// Returns the size of `unit` in bytes.
-fn size_of(unit: &str) -> Option<u64> {
+fn unit_size(unit: &str) -> Option<u64> {
     let unit = unit.to_ascii_lowercase();
     let Some(power) = unit.chars().next().and_then(|first| "kmgtp".find(first)) else {
         return matches!(unit.as_str(), "" | "b" | "byte" | "bytes").then_some(1);
@@ -103,7 +103,7 @@ impl<'de> Deserialize<'de> for ByteCount {
         if !deserializer.is_human_readable() {
             return u64::deserialize(deserializer).map(Self);
         }
-        Written::deserialize(deserializer)?.0.parse().map_err(serde::de::Error::custom)
+        StringOrNumber::deserialize(deserializer)?.0.parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::ByteCount;
 
     #[test]
-    fn people_write_units() {
+    fn parses_units() {
         assert_eq!("64KiB".parse(), Ok(ByteCount(65_536)));
         assert_eq!("1.5GiB".parse(), Ok(ByteCount(1_610_612_736)));
         assert_eq!("512".parse(), Ok(ByteCount(512)));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_units() {
+    fn formats_units() {
         assert_eq!(ByteCount(1_610_612_736).to_string(), "1.5 GiB");
         assert_eq!(ByteCount(65_536).to_string(), "64 KiB");
         assert_eq!(ByteCount(17).to_string(), "17 B");

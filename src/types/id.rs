@@ -129,7 +129,7 @@ mod tests {
     use crate::codec::{decode_message, encode_message};
 
     #[test]
-    fn an_id_is_text_for_people_and_bytes_between_nodes() {
+    fn id_is_hex_in_json_and_bytes_on_wire() {
         let id = NodeId::from_bytes([0xab; 16]);
 
         let json = serde_json::to_string(&id).unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_id_names_itself() {
+    fn parse_error_contains_input() {
         let error = "xyz".parse::<NodeId>().unwrap_err();
 
         assert_eq!(

@@ -5,7 +5,7 @@
 //! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8 and may contain any character.
 
 mod bytecount;
-mod code;
+mod erasure_code;
 mod id;
 mod key;
 mod naming;
@@ -13,11 +13,11 @@ mod network;
 mod plural;
 mod reencoding;
 mod replica_failures;
-mod written;
+mod user_input;
 mod zone;
 
 pub use bytecount::{ByteCount, ParseByteCountError};
-pub use code::{Code, ParseCodeError};
+pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
 pub(crate) use naming::name_of;
@@ -28,5 +28,5 @@ pub use network::{Network, ParseNetworkError};
 pub use plural::counted;
 pub use reencoding::ReencodingProgress;
 pub(crate) use replica_failures::{FailureCause, ReplicaFailures};
-pub use written::{NotText, Written, bare, text_of, times};
+pub use user_input::{StringOrNumber, TextDecodeError, decode_text, scale_decimal, trim_value};
 pub use zone::Zone;

@@ -69,9 +69,9 @@ impl FromStr for Network {
                 None => (text, None),
             };
             let address: IpAddr = address.parse().ok()?;
-            let most = if address.is_ipv4() { 32 } else { 128 };
-            let bits = bits.unwrap_or(most);
-            (bits <= most).then_some(Self { address, bits })
+            let bits_max = if address.is_ipv4() { 32 } else { 128 };
+            let bits = bits.unwrap_or(bits_max);
+            (bits <= bits_max).then_some(Self { address, bits })
         };
         read().ok_or_else(|| ParseNetworkError { text: text.to_owned() })
     }

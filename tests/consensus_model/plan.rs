@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use quorate::causality::HybridTime;
-use quorate::consensus::rules::{Binding, Kind, Position, Rules, Traces, Verdict};
+use quorate::consensus::rules::{
+    AcceptorBallots, AttemptEvidence, OperationKind, ProductionRules, Rules, Verdict,
+};
 use quorate::consensus::{
-    Ballot, Change, Decision, Electorate, ElectorateNumber, Ground, Intent, Lineage, Recall,
-    Recollection,
+    Ballot, BallotLookup, Change, Decision, HistoryCoverage, Intent, Lineage, PartitionVoteState,
+    VoterConfig, VoterConfigNumber,
 };
 use quorate::types::NodeId;
 
@@ -321,26 +323,26 @@ pub(crate) const fn node(name: u8) -> NodeId {
 }
 
 impl Rules for Bent {
-    fn may_promise(&self, ballot: Ballot, position: Position) -> bool {
-        Binding.may_promise(ballot, position) || self.is(Mutation::PromiseGoesBack)
+    fn may_promise(&self, ballot: Ballot, position: AcceptorBallots) -> bool {
+        ProductionRules.may_promise(ballot, position) || self.is(Mutation::PromiseGoesBack)
     }
 
-    fn may_accept(&self, ballot: Ballot, position: Position) -> bool {
+    fn may_accept(&self, ballot: Ballot, position: AcceptorBallots) -> bool {
         let promise = ballot >= position.promised || self.is(Mutation::AcceptIgnoresPromise);
         promise && ballot >= position.accepted
     }
 
-    fn is_fenced(&self, ballot: Ballot, ground: &Ground) -> bool {
+    fn is_fenced(&self, ballot: Ballot, ground: &PartitionVoteState) -> bool {
         let forgotten = self.is(Mutation::FenceForgotten) && ground.purged > HybridTime(0);
-        Binding.is_fenced(ballot, ground) && !forgotten
+        ProductionRules.is_fenced(ballot, ground) && !forgotten
     }
 
-    fn serves(&self, own: ElectorateNumber, asked: ElectorateNumber) -> bool {
+    fn serves(&self, own: VoterConfigNumber, asked: VoterConfigNumber) -> bool {
         own == asked || asked < own && self.is(Mutation::OldElectorateServed)
     }
 
-    fn may_keep(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
-        Binding.may_keep(electorate, same) || self.is(Mutation::VersionBuiltOnMinority)
+    fn may_keep(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_keep(electorate, same) || self.is(Mutation::VersionBuiltOnMinority)
     }
 
     fn remembers_without_vote(&self) -> bool {
@@ -353,7 +355,7 @@ impl Rules for Bent {
 
     fn is_buried(
         &self,
-        electorate: &Electorate,
+        electorate: &VoterConfig,
         same: &BTreeSet<NodeId>,
         tried: Option<Ballot>,
         stands: Option<Ballot>,
@@ -362,30 +364,30 @@ impl Rules for Bent {
             Some(Mutation::DeniedUnburied) => true,
             Some(Mutation::BuriedByMinority) => stands > tried,
             Some(Mutation::BuriedByEarlier) => electorate.is_majority(same),
-            _ => Binding.is_buried(electorate, same, tried, stands),
+            _ => ProductionRules.is_buried(electorate, same, tried, stands),
         }
     }
 
-    fn rule_out(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
+    fn rule_out(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         let one = self.is(Mutation::AdoptionRuledOutByOne) && !nodes.is_empty();
-        one || Binding.rule_out(electorate, nodes)
+        one || ProductionRules.rule_out(electorate, nodes)
     }
 
-    fn was_chosen(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
+    fn was_chosen(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         let one = self.is(Mutation::ChosenByOne) && !nodes.is_empty();
-        one || Binding.was_chosen(electorate, nodes)
+        one || ProductionRules.was_chosen(electorate, nodes)
     }
 
-    fn vouches(&self, recall: Recall) -> bool {
-        Binding.vouches(recall) || self.is(Mutation::ForgottenAdoptionDenied)
+    fn vouches(&self, recall: HistoryCoverage) -> bool {
+        ProductionRules.vouches(recall) || self.is(Mutation::ForgottenAdoptionDenied)
     }
 
     fn is_clear(&self, lineage: &Lineage, first: Ballot) -> bool {
-        Binding.is_clear(lineage, first) || self.is(Mutation::ForgottenEffectDenied)
+        ProductionRules.is_clear(lineage, first) || self.is(Mutation::ForgottenEffectDenied)
     }
 
-    fn denies(&self, recollection: Recollection) -> bool {
-        let Recollection { present, past, dropped } = recollection;
+    fn denies(&self, recollection: BallotLookup) -> bool {
+        let BallotLookup { present, past, dropped } = recollection;
         let present = present && !self.is(Mutation::PresentDenied);
         let past = past && !self.is(Mutation::PastDenied);
         let dropped = dropped && !self.is(Mutation::DroppedTrailDenied);
@@ -400,10 +402,10 @@ impl Rules for Bent {
         (self.trail, HybridTime(0))
     }
 
-    fn are_enough(&self, electorate: &Electorate, nodes: &BTreeSet<NodeId>) -> bool {
+    fn are_enough(&self, electorate: &VoterConfig, nodes: &BTreeSet<NodeId>) -> bool {
         match self.is(Mutation::OneIsEnough) {
             true => !nodes.is_empty(),
-            false => Binding.are_enough(electorate, nodes),
+            false => ProductionRules.are_enough(electorate, nodes),
         }
     }
 
@@ -412,43 +414,44 @@ impl Rules for Bent {
         match self.mutation {
             Some(Mutation::BuildsOnLeast) => one < other,
             Some(Mutation::EraOverlooked) => time(one) > time(other),
-            _ => Binding.outranks(one, other),
+            _ => ProductionRules.outranks(one, other),
         }
     }
 
-    fn may_tell_mismatch(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
-        Binding.may_tell_mismatch(electorate, same) || self.is(Mutation::MismatchFromMinority)
+    fn may_tell_mismatch(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_tell_mismatch(electorate, same)
+            || self.is(Mutation::MismatchFromMinority)
     }
 
     fn never_was(
         &self,
-        electorate: &Electorate,
+        electorate: &VoterConfig,
         denied: &BTreeSet<NodeId>,
         untouched: &BTreeSet<NodeId>,
     ) -> bool {
         match self.is(Mutation::BlindAgainAfterMajority) {
             true => electorate.is_majority(denied),
-            false => Binding.never_was(electorate, denied, untouched),
+            false => ProductionRules.never_was(electorate, denied, untouched),
         }
     }
 
-    fn may_try_again(&self, kind: Kind) -> bool {
-        Binding.may_try_again(kind) || self.is(Mutation::ChangeTriedAgain)
+    fn may_try_again(&self, kind: OperationKind) -> bool {
+        ProductionRules.may_try_again(kind) || self.is(Mutation::ChangeTriedAgain)
     }
 
-    fn judge(&self, traces: Traces) -> Verdict {
+    fn judge(&self, traces: AttemptEvidence) -> Verdict {
         match self.mutation {
             Some(Mutation::FullAgainRegardless) => Verdict::NotApplied,
             Some(Mutation::ChangeTriedAgain) => Verdict::NotApplied,
             Some(Mutation::FullAgainUnlessInHighest) if !traces.in_highest => Verdict::NotApplied,
             Some(Mutation::AdoptionOverlooked) => {
-                Binding.judge(Traces { adopted: false, ..traces })
+                ProductionRules.judge(AttemptEvidence { adopted: false, ..traces })
             }
-            _ => Binding.judge(traces),
+            _ => ProductionRules.judge(traces),
         }
     }
 
     fn is_uncertain(&self, tries: usize) -> bool {
-        Binding.is_uncertain(tries) && !self.is(Mutation::UnknownToldAsNotBegun)
+        ProductionRules.is_uncertain(tries) && !self.is(Mutation::UnknownToldAsNotBegun)
     }
 }

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use quorate::causality::HybridTime;
 use quorate::consensus::{
-    Accepted, Acceptor, Answer, Asked, Ballot, Cell, Effect, Electorate, ElectorateNumber, Ground,
-    Intent, Memory, Opening, Outcome, Proposer, Request, Seen, Step, Trail, majority,
+    AcceptHistory, Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Effect, Intent,
+    ObservedValue, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step,
+    VoteMemory, VoterConfig, VoterConfigNumber, majority,
 };
 use quorate::types::OperationId;
 use stateright::{Model, Property};
@@ -34,17 +35,17 @@ type Coordinator = Proposer<Content, Edit, Bent>;
 pub(crate) enum Message {
     /// A request to an acceptor, from an operation's coordinator, or from anti-entropy if `from` is
     /// `None`.
-    Request { to: u8, from: Option<usize>, asked: Asked<Content> },
+    Request { to: u8, from: Option<usize>, asked: AcceptorRequest<Content> },
     /// A fast read of a node's accepted value.
     Read { to: u8, from: usize },
     /// A response to an operation's coordinator.
-    Answer { to: usize, from: u8, answer: Answer<Content> },
+    Answer { to: usize, from: u8, answer: AcceptorResponse<Content> },
 }
 
 /// One storage node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
-    pub(crate) ground: Ground,
+    pub(crate) ground: PartitionVoteState,
     pub(crate) acceptor: Acceptor<Content>,
     /// A bit mask of the replaced versions that the node stores.
     rows: u8,
@@ -52,7 +53,7 @@ pub(crate) struct Node {
     /// difference.
     disk: Option<Acceptor<Content>>,
     /// Responses that wait for an fsync.
-    held: Vec<(usize, Answer<Content>)>,
+    held: Vec<(usize, AcceptorResponse<Content>)>,
 }
 
 /// The progress of an operation.
@@ -70,7 +71,7 @@ type Held = Option<BTreeMap<u8, Option<Accepted<Content>>>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Pause {
     Mixed,
-    Again { above: u64, opening: Opening },
+    Again { above: u64, opening: RetryMode },
 }
 
 /// One operation.
@@ -170,8 +171,8 @@ pub(crate) enum Action {
 }
 
 impl Plan {
-    fn electorate(number: u64) -> Electorate {
-        Electorate::new(ElectorateNumber(number), NODES.map(node).into())
+    fn electorate(number: u64) -> VoterConfig {
+        VoterConfig::new(VoterConfigNumber(number), NODES.map(node).into())
     }
 
     fn ballot(&self, op: usize, tries: u8, time: u64) -> Ballot {
@@ -217,7 +218,7 @@ impl Plan {
             return;
         };
         let ballot = self.ballot(op, *tries, time);
-        let again = matches!(pause, Some(Pause::Again { opening: Opening::AsNew, .. }));
+        let again = matches!(pause, Some(Pause::Again { opening: RetryMode::AsNew, .. }));
         (*held, *tries, *drawn, *pause) = (None, *tries + 1, time, None);
         let step = match again && blindly {
             true => coordinator.write_blind(ballot),
@@ -235,7 +236,7 @@ impl Plan {
         else {
             return;
         };
-        if place.ground.memory == Memory::Lost {
+        if place.ground.memory == VoteMemory::Lost {
             return;
         }
         held.insert(from, place.acceptor.standing(&place.ground).cloned());
@@ -247,8 +248,8 @@ impl Plan {
         };
         match held.values().find(alike) {
             Some(read) => {
-                let cell = read.as_ref().map_or(Cell::NOTHING, |read| read.cell.clone());
-                let outcome = Outcome::Read(Seen { ballot: ballot(read), cell });
+                let cell = read.as_ref().map_or(RegisterValue::NOTHING, |read| read.cell.clone());
+                let outcome = Outcome::Read(ObservedValue { ballot: ballot(read), cell });
                 world.clients[op].stage = Stage::Over { outcome, tries: *tries };
             }
             None if held.len() >= most => *pause = Some(Pause::Mixed),
@@ -312,7 +313,7 @@ impl Plan {
         }
     }
 
-    fn hear(&self, world: &mut World, op: usize, from: u8, answer: Answer<Content>) {
+    fn hear(&self, world: &mut World, op: usize, from: u8, answer: AcceptorResponse<Content>) {
         if let Stage::Running { coordinator, .. } = &mut world.clients[op].stage {
             let step = coordinator.handle(node(from), answer);
             self.follow(world, op, step);
@@ -325,8 +326,8 @@ impl Plan {
         world: &mut World,
         to: u8,
         from: Option<usize>,
-        asked: Asked<Content>,
-    ) -> Option<Answer<Content>> {
+        asked: AcceptorRequest<Content>,
+    ) -> Option<AcceptorResponse<Content>> {
         let rules = self.rules();
         let place = &mut world.nodes[usize::from(to - 1)];
         // A node that is behind learns the decided voter configuration before it responds (rule
@@ -401,13 +402,13 @@ impl Plan {
                 world.nodes[at(name)].ground.fence = REBUILT_FENCE;
             }
             Action::Learn(name) => {
-                world.nodes[at(name)].ground.electorate = ElectorateNumber(world.decided);
+                world.nodes[at(name)].ground.electorate = VoterConfigNumber(world.decided);
             }
             Action::Wipe => {
                 world.wiped = true;
                 let voting = self.broken(Mutation::WipedVotes);
-                let memory = if voting { Memory::Whole } else { Memory::Lost };
-                let ground = Ground { memory, ..self.ground() };
+                let memory = if voting { VoteMemory::Whole } else { VoteMemory::Lost };
+                let ground = PartitionVoteState { memory, ..self.ground() };
                 let acceptor = Acceptor::default();
                 world.nodes[0] = Node { ground, acceptor, rows: 0, disk: None, held: Vec::new() };
             }
@@ -428,7 +429,7 @@ impl Plan {
     }
 
     /// Models faulty anti-entropy that copies a value despite a later promise.
-    fn force(&self, place: &mut Node, asked: Asked<Content>) -> Effect<Content> {
+    fn force(&self, place: &mut Node, asked: AcceptorRequest<Content>) -> Effect<Content> {
         let Request::Accept { ballot, .. } = &asked.request else {
             return place.acceptor.handle(&self.rules(), &place.ground, asked);
         };
@@ -466,7 +467,7 @@ impl Plan {
         let fenced = world.all_fenced() || self.broken(Mutation::ProofBeforeFence);
         let held = |node: &Node| node.acceptor.accepted().map(|at| at.ballot);
         let old = world.nodes.iter().filter_map(held).find(|at| at.time.0 <= floor);
-        let whole = world.nodes.iter().all(|node| node.ground.memory == Memory::Whole);
+        let whole = world.nodes.iter().all(|node| node.ground.memory == VoteMemory::Whole);
         !world.proven
             && whole
             && fenced
@@ -483,17 +484,17 @@ impl Plan {
         let copied = std::mem::take(&mut world.copied).into_values().flatten();
         let held = copied.max_by_key(|held| held.ballot);
         let theirs = held.as_ref().map(|held| held.ballot);
-        let number = ElectorateNumber(world.decided);
+        let number = VoterConfigNumber(world.decided);
         world.nodes[0].ground.electorate = world.nodes[0].ground.electorate.max(number);
         if let Some(Accepted { ballot, cell }) = held {
             let request = Request::Accept { ballot, cell };
             let electorate = world.nodes[0].ground.electorate;
-            self.ask(world, 1, None, Asked { electorate, request });
+            self.ask(world, 1, None, AcceptorRequest { electorate, request });
         }
         if !self.broken(Mutation::RebuiltWithoutFloor) {
             self.take_floor(world, theirs);
         }
-        world.nodes[0].ground.memory = Memory::Whole;
+        world.nodes[0].ground.memory = VoteMemory::Whole;
         if self.broken(Mutation::RebuiltByFence) {
             world.nodes[0].ground.fence = REBUILT_FENCE;
         }
@@ -506,17 +507,17 @@ impl Plan {
         let fence = of(1).fence.max(of(2).fence);
         let purged = of(1).purged.max(of(2).purged);
         let own = &mut world.nodes[0];
-        own.ground = Ground { fence, purged, ..own.ground };
+        own.ground = PartitionVoteState { fence, purged, ..own.ground };
         let old = own.acceptor.accepted().is_some_and(|held| held.ballot.time <= purged);
         if old && theirs.is_none() {
             own.acceptor = Acceptor::default();
         }
     }
 
-    fn ground(&self) -> Ground {
+    fn ground(&self) -> PartitionVoteState {
         let none = HybridTime(0);
-        let (electorate, memory) = (ElectorateNumber(1), Memory::Whole);
-        Ground { electorate, memory, fence: none, purged: none }
+        let (electorate, memory) = (VoterConfigNumber(1), VoteMemory::Whole);
+        PartitionVoteState { electorate, memory, fence: none, purged: none }
     }
 
     /// Returns the initial acceptors. In a legacy plan, the first two hold an acknowledged
@@ -528,9 +529,9 @@ impl Plan {
         let stamp = |time| Ballot { time: HybridTime(time), node: node(0x20), ..Ballot::NONE };
         let written = [(9, 1), (9, 1), (1, 7)];
         let held = |(time, content)| {
-            let cell = Cell { content: Some(Content(content)), ..Cell::NOTHING };
+            let cell = RegisterValue { content: Some(Content(content)), ..RegisterValue::NOTHING };
             let accepted = Accepted { ballot: stamp(time), cell };
-            Acceptor::from_parts(Ballot::NONE, Some(accepted), Trail::default())
+            Acceptor::from_parts(Ballot::NONE, Some(accepted), AcceptHistory::default())
         };
         written.map(held).to_vec()
     }
@@ -552,7 +553,7 @@ impl Plan {
             let behind = place.ground.electorate.0 < world.decided;
             if behind && !fences || fences && place.ground.fence < REBUILT_FENCE {
                 actions.push(Action::Learn(name));
-            } else if world.nodes[0].ground.memory == Memory::Lost
+            } else if world.nodes[0].ground.memory == VoteMemory::Lost
                 && !world.copied.contains_key(&name)
                 && (world.decided == 2 || fences)
             {
@@ -564,7 +565,7 @@ impl Plan {
             }
         }
         let needed = if self.broken(Mutation::RebuiltFromOne) { 1 } else { 2 };
-        let lost = world.nodes[0].ground.memory == Memory::Lost;
+        let lost = world.nodes[0].ground.memory == VoteMemory::Lost;
         if lost && world.copied.len() >= needed {
             actions.push(Action::Rebuild);
         }
@@ -633,7 +634,8 @@ impl Plan {
     /// equivalent to a promise that is made later, so by default only responses to accepts are
     /// lost.
     fn loses(&self, message: &Message) -> bool {
-        let accepts = |asked: &Asked<Content>| matches!(asked.request, Request::Accept { .. });
+        let accepts =
+            |asked: &AcceptorRequest<Content>| matches!(asked.request, Request::Accept { .. });
         match message {
             Message::Request { asked, from: Some(_), .. } => self.lossy || accepts(asked),
             _ => false,
@@ -660,7 +662,7 @@ impl Plan {
                 if node.ground.fence.0 < floor && !self.broken(Mutation::FloorRaisedAlone) {
                     actions.push(Action::Fence(name));
                 }
-                let whole = node.ground.memory == Memory::Whole;
+                let whole = node.ground.memory == VoteMemory::Whole;
                 if node.ground.purged.0 < floor && whole && self.may_purge(world) {
                     actions.push(Action::Purge(name));
                 }
@@ -691,7 +693,7 @@ impl Plan {
         if let Some(held) = node.acceptor.accepted() {
             let (ballot, cell) = (held.ballot, held.cell.clone());
             let request = Request::Accept { ballot, cell };
-            let asked = Asked { electorate: node.ground.electorate, request };
+            let asked = AcceptorRequest { electorate: node.ground.electorate, request };
             world.messages.insert(Arc::new(Message::Request { to, from: None, asked }));
         }
     }
@@ -779,7 +781,7 @@ impl World {
         for absent in 0..self.nodes.len() {
             let voters = self.nodes.iter().enumerate().filter(|(at, _)| *at != absent);
             let voters: Vec<&Node> = voters.map(|(_, node)| node).collect();
-            if voters.iter().all(|node| node.ground.memory == Memory::Whole) {
+            if voters.iter().all(|node| node.ground.memory == VoteMemory::Whole) {
                 let held = voters.into_iter().filter_map(|node| node.acceptor.accepted());
                 let greatest = held.max_by_key(|at| at.ballot);
                 found.insert(number(greatest.and_then(|at| at.cell.content)));

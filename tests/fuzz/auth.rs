@@ -1,10 +1,10 @@
 //! Fuzz targets for signatures in headers and presigned URLs, which are parsed before
 //! authentication.
 
-use super::aws_examples::find;
-use super::credential_scope::Claim;
+use super::aws_examples_tests::find;
+use super::credential_scope::SignatureFields;
 use super::verify::Authenticator;
-use super::{Head, dates, percent};
+use super::{RequestParts, dates, percent};
 use crate::fuzz::{Target, request_head};
 
 /// AWS's example requests for header and query signatures, including one for Signature Version 2.
@@ -61,7 +61,7 @@ fn signed_heads() {
     let signatures = Authenticator::new(Some("us-east-1"));
     Target::text("signed requests", HEADS.map(str::to_owned), WORDS).run(|input| {
         let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
-        let head = match Head::parse(parts, |_| Some("examplebucket".to_owned())) {
+        let head = match RequestParts::parse(parts, |_| Some("examplebucket".to_owned())) {
             Ok(head) => head,
             Err(error) => return format!("{:?}", error.code),
         };
@@ -84,7 +84,7 @@ fn credentials_and_dates() {
     ];
     Target::text("credentials and dates", corpus.map(str::to_owned), WORDS).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
-        let claim = Claim::of_header(text).is_ok();
+        let claim = SignatureFields::from_header(text).is_ok();
         let basic = dates::parse_basic(text).map(|seconds| dates::basic(seconds).is_some());
         let http = dates::parse_http(text).map(|seconds| dates::basic(seconds).is_some());
         let decoded = percent::decode(text);

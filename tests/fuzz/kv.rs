@@ -3,7 +3,7 @@
 use super::request;
 use super::route::{self, Operation};
 use super::scan::{Asked, read_token, token};
-use crate::auth::Head;
+use crate::auth::RequestParts;
 use crate::catalog::{KvBase, kv_context_scope};
 use crate::causality::{CausalContext, HybridTime};
 use crate::directory::BucketRecord;
@@ -50,7 +50,9 @@ fn requests() {
     let heads = HEADS.map(|head| head.replace("CONTEXT", &text).replace("TOKEN", &token(b"a/b")));
     Target::text("key-value requests", heads, WORDS).run(|input| {
         let Some(parts) = request_head(input) else { return "invalid request".to_owned() };
-        let Ok(head) = Head::parse(parts, |_| None) else { return "undecodable".to_owned() };
+        let Ok(head) = RequestParts::parse(parts, |_| None) else {
+            return "undecodable".to_owned();
+        };
         let routed = route::route(&head.method, &head.path).is_ok();
         let taken = [Operation::Get, Operation::Put, Operation::Delete]
             .map(|operation| request::check(operation, &head).is_ok());

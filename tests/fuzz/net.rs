@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::ServiceId;
-use super::frame::{FRAME_BYTES_MAX, HEADER_BYTES, Header, Kind};
+use super::frame::{FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, Header};
 use super::secret::ClusterSecret;
 use crate::fuzz::{Target, told};
 
-fn header(kind: Kind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
+fn header(kind: FrameKind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
     let header = Header {
         kind,
         service: ServiceId(2),
         id: 77,
-        patience: Duration::from_millis(1500),
+        timeout: Duration::from_millis(1500),
         layout_version: 3,
         hybrid_time: 1 << 56,
         body_length,
@@ -23,7 +23,13 @@ fn header(kind: Kind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
 
 #[test]
 fn headers_of_frames() {
-    let kinds = [Kind::Request, Kind::Solo, Kind::Answer, Kind::Bulk, Kind::Gossip];
+    let kinds = [
+        FrameKind::Request,
+        FrameKind::StreamRequest,
+        FrameKind::Response,
+        FrameKind::Bulk,
+        FrameKind::Gossip,
+    ];
     let corpus = kinds.into_iter().map(|kind| header(kind, (100, 3 << 20)));
     Target::binary("frame headers", corpus).run(|bytes| {
         let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return "short".to_owned() };

@@ -2,28 +2,28 @@
 
 use futures_util::FutureExt;
 
-use super::greeting::hello;
-use super::record::{Records, Secret, TAG_BYTES, length_in};
+use super::handshake::hello;
+use super::record::{KeyMaterial, RecordCipher, TAG_BYTES, decode_length};
 use crate::fuzz::Target;
 
-pub(super) fn records(key: u8) -> Records {
-    Records::new(&Secret { key: [key; 16], nonce: [9; 12] }).unwrap()
+pub(super) fn records(key: u8) -> RecordCipher {
+    RecordCipher::new(&KeyMaterial { key: [key; 16], nonce: [9; 12] }).unwrap()
 }
 
 pub(super) fn sealed(key: u8, texts: &[Vec<u8>]) -> Vec<u8> {
     let (mut records, mut sealed) = (records(key), Vec::new());
-    texts.iter().for_each(|text| records.seal(text, &mut sealed).unwrap());
+    texts.iter().for_each(|text| records.encrypt(text, &mut sealed).unwrap());
     sealed
 }
 
 /// Returns the plaintexts that precede the first record that fails to decrypt.
-pub(super) fn opened(mut records: Records, mut sealed: &[u8]) -> Vec<Vec<u8>> {
+pub(super) fn opened(mut records: RecordCipher, mut sealed: &[u8]) -> Vec<Vec<u8>> {
     let next = move || {
         let (header, rest) = sealed.split_first_chunk()?;
-        let length = length_in(*header).ok()?;
+        let length = decode_length(*header).ok()?;
         let (record, rest) = rest.split_at_checked(length + TAG_BYTES)?;
         let mut record = record.to_vec();
-        records.open(&mut record).ok()?;
+        records.decrypt(&mut record).ok()?;
         sealed = rest;
         Some(record[..length].to_vec())
     };

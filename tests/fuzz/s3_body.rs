@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::chunked::{Decoder, Step, Trailing};
 use super::digests;
-use crate::auth::{ChunkSigner, SigningKey};
+use crate::auth::{ChunkVerifier, SigningKey};
 use crate::catalog::ChecksumAlgorithm;
 use crate::fuzz::Target;
 
@@ -45,7 +45,7 @@ fn decoder(signed: Option<()>, trailing: Trailing) -> Decoder {
     let signer = signed.map(|()| {
         let key = SigningKey::derive("secret", "20130524", "us-east-1");
         let scope = "20130524/us-east-1/s3/aws4_request";
-        Box::new(ChunkSigner::new(key, "20130524T000000Z", scope, "00"))
+        Box::new(ChunkVerifier::new(key, "20130524T000000Z", scope, "00"))
     });
     Decoder::new(signer, trailing)
 }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::index::{
-    IndexRow, Located, Runs, decode_position, encode_position, parse_chunks_key, parse_extent_key,
+    ChunkLocation, IndexRow, Runs, decode_position, encode_position, parse_chunks_key,
+    parse_extent_key,
 };
 use super::record::{
-    HEADER_BYTES, HEADER_LENGTH, Kind, Place, RecordHeader, decode_file_header, encode_file_header,
+    HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, decode_file_header,
+    encode_file_header,
 };
 use super::scan::scan;
 use super::{FragmentKey, SegmentNumber};
@@ -54,13 +56,13 @@ fn runs() -> Runs {
     let mut runs = Runs::default();
     for chunk in 0..3 {
         let offset = HEADER_LENGTH + chunk * (HEADER_LENGTH + 5);
-        runs.push(Located { place: Place { segment: SEGMENT, offset }, length: 5 });
+        runs.push(ChunkLocation { address: RecordAddress { segment: SEGMENT, offset }, length: 5 });
     }
     runs
 }
 
-fn append(file: &mut Vec<u8>, kind: Kind, (chunk, payload): (u32, &[u8])) {
-    let place = Place { segment: SEGMENT, offset: file.len() as u64 };
+fn append(file: &mut Vec<u8>, kind: RecordKind, (chunk, payload): (u32, &[u8])) {
+    let place = RecordAddress { segment: SEGMENT, offset: file.len() as u64 };
     let length = u32::try_from(payload.len()).unwrap();
     let header = RecordHeader { kind, key: KEY, chunk, length, payload: Crc32c::of(payload) };
     file.extend_from_slice(&header.encode(DISK, place));
@@ -75,10 +77,10 @@ fn seal(row: &[u8]) -> Vec<u8> {
 fn segment() -> Vec<u8> {
     let mut file = encode_file_header(DISK, SEGMENT).to_vec();
     for chunk in 0..3 {
-        append(&mut file, Kind::Chunk, (chunk, b"chunk"));
+        append(&mut file, RecordKind::Chunk, (chunk, b"chunk"));
     }
-    append(&mut file, Kind::Seal, (3, &seal(&IndexRow::Sealed(runs()).encode())));
-    append(&mut file, Kind::Moved, (3, &seal(&IndexRow::Sealed(runs()).encode())));
+    append(&mut file, RecordKind::Seal, (3, &seal(&IndexRow::Sealed(runs()).encode())));
+    append(&mut file, RecordKind::Moved, (3, &seal(&IndexRow::Sealed(runs()).encode())));
     file
 }
 
@@ -110,8 +112,8 @@ fn segments_whose_checksums_hold() {
     let payload = seal(&IndexRow::Sealed(runs()).encode());
     Target::binary("seals with checksums", [payload]).run(|payload| {
         let mut file = encode_file_header(DISK, SEGMENT).to_vec();
-        append(&mut file, Kind::Chunk, (0, b"chunk"));
-        append(&mut file, Kind::Seal, (1, payload));
+        append(&mut file, RecordKind::Chunk, (0, b"chunk"));
+        append(&mut file, RecordKind::Seal, (1, payload));
         look(&file)
     });
 }
@@ -134,9 +136,9 @@ fn index_rows() {
 
 #[test]
 fn headers_and_positions() {
-    let place = Place { segment: SEGMENT, offset: 4096 };
+    let place = RecordAddress { segment: SEGMENT, offset: 4096 };
     let payload = Crc32c(7);
-    let header = RecordHeader { kind: Kind::Chunk, key: KEY, chunk: 5, length: 3, payload };
+    let header = RecordHeader { kind: RecordKind::Chunk, key: KEY, chunk: 5, length: 3, payload };
     let corpus = [
         header.encode(DISK, place).to_vec(),
         encode_file_header(DISK, SEGMENT).to_vec(),

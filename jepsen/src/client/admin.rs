@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use http::Method;
-use quorate::client::Call;
+use quorate::client::ClientRequest;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -22,8 +22,8 @@ impl Client {
     ) -> Result<T, String> {
         let target = path.to_owned();
         let call = match body {
-            None => Call { target, ..Call::default() },
-            Some(body) => Call {
+            None => ClientRequest { target, ..ClientRequest::default() },
+            Some(body) => ClientRequest {
                 method: Method::POST,
                 target,
                 headers: vec![("content-type", "application/json".to_owned())],

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use quorate::client::{Answer, Base, Call, Silence, target};
+use quorate::client::{ClientRequest, HttpResponse, KvPrecondition, TransportError, target};
 use serde::Deserialize;
 
 use super::{Client, Outcome, describe, judge_write, judge_write_as};
@@ -59,7 +59,8 @@ impl Client {
         let path = format!("/kv/v1/{bucket}/{key}");
         let query: Vec<(&str, &str)> = level.map(|level| ("level", level)).into_iter().collect();
         let headers = vec![("accept", "application/json".to_owned())];
-        let call = Call { target: target(&path, &query), headers, ..Call::default() };
+        let call =
+            ClientRequest { target: target(&path, &query), headers, ..ClientRequest::default() };
         judge_read(self.send(node, call).await)
     }
 
@@ -70,12 +71,16 @@ impl Client {
         node: SocketAddr,
         (bucket, key): (&str, &str),
         body: Bytes,
-        base: Base<'_>,
+        base: KvPrecondition<'_>,
     ) -> Outcome<Told> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
-        let call =
-            Call { method: Method::PUT, target: target(&path, &[]), headers, body: body.into() };
+        let call = ClientRequest {
+            method: Method::PUT,
+            target: target(&path, &[]),
+            headers,
+            body: body.into(),
+        };
         judge_change(self.send(node, call).await).map(|reply| told(&reply))
     }
 
@@ -84,23 +89,27 @@ impl Client {
         &self,
         node: SocketAddr,
         (bucket, key): (&str, &str),
-        base: Base<'_>,
+        base: KvPrecondition<'_>,
     ) -> Outcome<Told> {
         let path = format!("/kv/v1/{bucket}/{key}");
         let headers = base.header().into_iter().collect();
-        let call =
-            Call { method: Method::DELETE, target: target(&path, &[]), headers, ..Call::default() };
+        let call = ClientRequest {
+            method: Method::DELETE,
+            target: target(&path, &[]),
+            headers,
+            ..ClientRequest::default()
+        };
         judge_change(self.send(node, call).await).map(|reply| told(&reply))
     }
 }
 
-fn told(reply: &Answer) -> Told {
+fn told(reply: &HttpResponse) -> Told {
     Told { context: reply.header(CONTEXT), stamp: reply.header("x-quorate-stamp") }
 }
 
 /// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
 /// races.
-fn judge_change(reply: Result<Answer, Silence>) -> Outcome<Answer> {
+fn judge_change(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
     let word = match &reply {
         Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED => CONDITION,
         Ok(reply) if describe(reply).contains(OVERTAKEN) => RACE,
@@ -109,7 +118,7 @@ fn judge_change(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     judge_write_as(word, reply)
 }
 
-fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Values> {
+fn judge_read(reply: Result<HttpResponse, TransportError>) -> Outcome<Values> {
     let reply = match reply {
         Ok(reply) => reply,
         Err(silence) => return Outcome::Fail(silence.to_string()),
@@ -126,7 +135,7 @@ fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Values> {
     }
 }
 
-fn values(reply: &Answer) -> Option<Values> {
+fn values(reply: &HttpResponse) -> Option<Values> {
     let document: Document = serde_json::from_slice(&reply.body).ok()?;
     let values = document.siblings.iter().map(|sibling| STANDARD.decode(&sibling.value));
     let values = values.map(|value| value.map(Bytes::from)).collect::<Result<_, _>>().ok()?;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use quorate::client::{
-    Answer, Authorization, Call, Client as HttpClient, Credentials, Endpoint, Signer, Silence,
-    Trust,
+    Authorization, Client as HttpClient, ClientRequest, Credentials, Endpoint, HttpResponse,
+    Signer, TransportError, Trust,
 };
 use quorate::env::OsClock;
 
@@ -120,18 +120,22 @@ impl Client {
         let clock = self.clock.clone();
         let http: HttpClient =
             HttpClient::new(authorization, &Trust::Nobody, clock, PLAIN_PATIENCE).ok()?;
-        let call = Call { target: path.to_owned(), ..Call::default() };
+        let call = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
         let reply = http.ask(&Endpoint::from(address), call).await.ok()?;
         (reply.status == StatusCode::OK).then_some(reply.body)
     }
 
-    pub(crate) async fn send(&self, node: SocketAddr, call: Call) -> Result<Answer, Silence> {
+    pub(crate) async fn send(
+        &self,
+        node: SocketAddr,
+        call: ClientRequest,
+    ) -> Result<HttpResponse, TransportError> {
         self.http.ask(&Endpoint::from(node), call).await
     }
 }
 
 /// Classifies the response to a write as successful, failed or indeterminate.
-pub(crate) fn judge_write(reply: Result<Answer, Silence>) -> Outcome<Answer> {
+pub(crate) fn judge_write(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
     match reply {
         Ok(reply) if reply.status.is_success() => Outcome::Ok(reply),
         Ok(reply) if certainly_not_done(&reply) => Outcome::Fail(describe(&reply)),
@@ -142,21 +146,24 @@ pub(crate) fn judge_write(reply: Result<Answer, Silence>) -> Outcome<Answer> {
 }
 
 /// Classifies a response like [`judge_write`], and prefixes the reason of a failure with `word`.
-pub(crate) fn judge_write_as(word: &str, reply: Result<Answer, Silence>) -> Outcome<Answer> {
+pub(crate) fn judge_write_as(
+    word: &str,
+    reply: Result<HttpResponse, TransportError>,
+) -> Outcome<HttpResponse> {
     match judge_write(reply) {
         Outcome::Fail(reason) => Outcome::Fail(format!("{word}: {reason}")),
         other => other,
     }
 }
 
-fn certainly_not_done(reply: &Answer) -> bool {
+fn certainly_not_done(reply: &HttpResponse) -> bool {
     reply.status.is_client_error()
         || reply.status == StatusCode::SERVICE_UNAVAILABLE
             && reply.header(OUTCOME).as_deref() == Some("none")
 }
 
 /// Formats an error response for the history.
-pub(crate) fn describe(reply: &Answer) -> String {
+pub(crate) fn describe(reply: &HttpResponse) -> String {
     let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     // S3 errors use capitalized XML elements, and the other APIs use lowercase JSON fields.
     let told = |element: &str, field: &str| {
@@ -177,7 +184,7 @@ mod tests {
     use bytes::Bytes;
     use http::{HeaderMap, HeaderValue, StatusCode};
 
-    use quorate::client::{Answer, Silence};
+    use quorate::client::{HttpResponse, TransportError};
 
     use super::{Outcome, judge_write};
 
@@ -185,13 +192,13 @@ mod tests {
         status: u16,
         outcome: Option<&'static str>,
         body: &str,
-    ) -> Result<Answer, Silence> {
+    ) -> Result<HttpResponse, TransportError> {
         let mut headers = HeaderMap::new();
         if let Some(outcome) = outcome {
             headers.insert(super::OUTCOME, HeaderValue::from_static(outcome));
         }
         let status = StatusCode::from_u16(status).unwrap();
-        Ok(Answer { status, headers, body: Bytes::copy_from_slice(body.as_bytes()) })
+        Ok(HttpResponse { status, headers, body: Bytes::copy_from_slice(body.as_bytes()) })
     }
 
     #[test]
@@ -205,8 +212,8 @@ mod tests {
             (reply(503, Some("unknown"), ""), "info"),
             (reply(503, None, ""), "info"),
             (reply(500, Some("none"), ""), "info"),
-            (Err(Silence::Unreached(String::new())), "fail"),
-            (Err(Silence::BrokenOff(String::new())), "info"),
+            (Err(TransportError::Unreached(String::new())), "fail"),
+            (Err(TransportError::BrokenOff(String::new())), "info"),
         ];
         for (number, (reply, expected)) in kinds.into_iter().enumerate() {
             let kind = match judge_write(reply) {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use quorate::client::{Answer, Call, Condition, Silence, target};
+use quorate::client::{ClientRequest, Condition, HttpResponse, TransportError, target};
 
 use super::{Client, Outcome, describe, judge_write, judge_write_as};
 use crate::history::{CONDITION, RACE};
@@ -42,8 +42,12 @@ impl Client {
     ) -> Outcome<()> {
         let path = format!("/{bucket}");
         let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
-        let call =
-            Call { method: Method::PUT, target: target(&path, &[]), headers, ..Call::default() };
+        let call = ClientRequest {
+            method: Method::PUT,
+            target: target(&path, &[]),
+            headers,
+            ..ClientRequest::default()
+        };
         judge_write(self.send(node, call).await).map(|_| ())
     }
 
@@ -61,8 +65,12 @@ impl Client {
         condition: Condition<'_>,
     ) -> Outcome<Option<String>> {
         let headers = condition.header().into_iter().collect();
-        let call =
-            Call { method: Method::PUT, target: target(path, &[]), headers, body: body.into() };
+        let call = ClientRequest {
+            method: Method::PUT,
+            target: target(path, &[]),
+            headers,
+            body: body.into(),
+        };
         judge_conditional(self.send(node, call).await).map(|reply| etag(&reply))
     }
 
@@ -79,8 +87,12 @@ impl Client {
         condition: Condition<'_>,
     ) -> Outcome<()> {
         let headers = condition.header().into_iter().collect();
-        let call =
-            Call { method: Method::DELETE, target: target(path, &[]), headers, ..Call::default() };
+        let call = ClientRequest {
+            method: Method::DELETE,
+            target: target(path, &[]),
+            headers,
+            ..ClientRequest::default()
+        };
         judge_conditional(self.send(node, call).await).map(|_| ())
     }
 
@@ -98,7 +110,7 @@ impl Client {
         level: Option<&str>,
     ) -> Outcome<Option<Object>> {
         let headers = level.map(|level| (LEVEL, level.to_owned())).into_iter().collect();
-        let call = Call { target: target(path, &[]), headers, ..Call::default() };
+        let call = ClientRequest { target: target(path, &[]), headers, ..ClientRequest::default() };
         judge_read(self.send(node, call).await).map(|reply| {
             reply.map(|reply| Object {
                 etag: etag(&reply),
@@ -112,7 +124,11 @@ impl Client {
     /// Starts a multipart upload and returns its ID.
     pub async fn create_upload(&self, node: SocketAddr, path: &str) -> Outcome<String> {
         let query = [("uploads", "")];
-        let call = Call { method: Method::POST, target: target(path, &query), ..Call::default() };
+        let call = ClientRequest {
+            method: Method::POST,
+            target: target(path, &query),
+            ..ClientRequest::default()
+        };
         match judge_write(self.send(node, call).await) {
             Outcome::Ok(reply) => match reply.elements("UploadId").pop() {
                 Some(id) => Outcome::Ok(id),
@@ -132,11 +148,11 @@ impl Client {
     ) -> Outcome<String> {
         let number = number.to_string();
         let query = [("partNumber", number.as_str()), ("uploadId", upload)];
-        let call = Call {
+        let call = ClientRequest {
             method: Method::PUT,
             target: target(path, &query),
             body: body.into(),
-            ..Call::default()
+            ..ClientRequest::default()
         };
         judge_write(self.send(node, call).await).map(|reply| etag(&reply).unwrap_or_default())
     }
@@ -156,11 +172,11 @@ impl Client {
             parts.collect::<String>()
         );
         let query = [("uploadId", upload)];
-        let call = Call {
+        let call = ClientRequest {
             method: Method::POST,
             target: target(path, &query),
             body: body.into(),
-            ..Call::default()
+            ..ClientRequest::default()
         };
         match judge_write(self.send(node, call).await) {
             // A slow completion sends status 200 before its result is known, so check the body.
@@ -180,7 +196,11 @@ impl Client {
         (path, upload): (&str, &str),
     ) -> Outcome<()> {
         let query = [("uploadId", upload)];
-        let call = Call { method: Method::DELETE, target: target(path, &query), ..Call::default() };
+        let call = ClientRequest {
+            method: Method::DELETE,
+            target: target(path, &query),
+            ..ClientRequest::default()
+        };
         judge_write(self.send(node, call).await).map(|_| ())
     }
 
@@ -194,7 +214,7 @@ impl Client {
             if !token.is_empty() {
                 query.push(("continuation-token", &token));
             }
-            let call = Call { target: target(&path, &query), ..Call::default() };
+            let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
             let page = match judge_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => page,
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),
@@ -210,13 +230,13 @@ impl Client {
     }
 }
 
-fn etag(reply: &Answer) -> Option<String> {
+fn etag(reply: &HttpResponse) -> Option<String> {
     reply.header("etag").map(|etag| etag.trim_matches('"').to_owned())
 }
 
 /// Classifies a response like [`judge_write`], and also identifies failed preconditions and lost
 /// races.
-fn judge_conditional(reply: Result<Answer, Silence>) -> Outcome<Answer> {
+fn judge_conditional(reply: Result<HttpResponse, TransportError>) -> Outcome<HttpResponse> {
     let word = match &reply {
         // A missing object cannot match an ETag, so it counts as a failed precondition.
         Ok(reply) if reply.status == StatusCode::PRECONDITION_FAILED || is_absence(reply) => {
@@ -228,7 +248,9 @@ fn judge_conditional(reply: Result<Answer, Silence>) -> Outcome<Answer> {
     judge_write_as(word, reply)
 }
 
-pub(super) fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Option<Answer>> {
+pub(super) fn judge_read(
+    reply: Result<HttpResponse, TransportError>,
+) -> Outcome<Option<HttpResponse>> {
     match reply {
         Ok(reply) if reply.status.is_success() => Outcome::Ok(Some(reply)),
         Ok(reply) if is_absence(&reply) => Outcome::Ok(None),
@@ -239,7 +261,7 @@ pub(super) fn judge_read(reply: Result<Answer, Silence>) -> Outcome<Option<Answe
 
 /// Returns whether the response is `NoSuchKey`. `NoSuchBucket` does not count, because all test
 /// buckets exist.
-fn is_absence(reply: &Answer) -> bool {
+fn is_absence(reply: &HttpResponse) -> bool {
     let code = reply.elements("Code").pop();
     reply.status == StatusCode::NOT_FOUND && code.as_deref() == Some("NoSuchKey")
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::Method;
-use quorate::client::{Call, elements, target};
+use quorate::client::{ClientRequest, elements, target};
 
 use super::s3::{PAGES_MAX, VERSION, judge_read};
 use super::{Client, Outcome, judge_write};
@@ -17,11 +17,11 @@ impl Client {
         let query = [("versioning", "")];
         let status = "<Status>Enabled</Status>";
         let body = format!("<VersioningConfiguration>{status}</VersioningConfiguration>");
-        let call = Call {
+        let call = ClientRequest {
             method: Method::PUT,
             target: target(&path, &query),
             body: body.into(),
-            ..Call::default()
+            ..ClientRequest::default()
         };
         judge_write(self.send(node, call).await).map(|_| ())
     }
@@ -33,11 +33,11 @@ impl Client {
         path: &str,
         body: Bytes,
     ) -> Outcome<Option<String>> {
-        let call = Call {
+        let call = ClientRequest {
             method: Method::PUT,
             target: target(path, &[]),
             body: body.into(),
-            ..Call::default()
+            ..ClientRequest::default()
         };
         judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
@@ -52,7 +52,11 @@ impl Client {
     ) -> Outcome<Option<String>> {
         let query: Vec<(&str, &str)> =
             version.map(|version| ("versionId", version)).into_iter().collect();
-        let call = Call { method: Method::DELETE, target: target(path, &query), ..Call::default() };
+        let call = ClientRequest {
+            method: Method::DELETE,
+            target: target(path, &query),
+            ..ClientRequest::default()
+        };
         judge_write(self.send(node, call).await).map(|reply| reply.header(VERSION))
     }
 
@@ -72,7 +76,7 @@ impl Client {
                 query.push(("key-marker", key));
                 query.push(("version-id-marker", version));
             }
-            let call = Call { target: target(&path, &query), ..Call::default() };
+            let call = ClientRequest { target: target(&path, &query), ..ClientRequest::default() };
             let page = match judge_read(self.send(node, call).await) {
                 Outcome::Ok(Some(page)) => String::from_utf8_lossy(&page.body).into_owned(),
                 Outcome::Ok(None) => return Outcome::Fail("the bucket does not exist".to_owned()),

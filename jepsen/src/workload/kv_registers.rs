@@ -8,7 +8,7 @@ use super::hand::{Ended, Hand, Where};
 use crate::client::Outcome;
 use crate::content::Sizes;
 use crate::history::Kind;
-use quorate::client::Base;
+use quorate::client::KvPrecondition;
 
 /// The number of keys is small so that conditional writes contend.
 const KEYS: u64 = 8;
@@ -30,8 +30,10 @@ impl Standing {
         self.0.as_ref().map(|(number, _)| *number)
     }
 
-    fn base(&self) -> Base<'_> {
-        self.0.as_ref().map_or(Base::Nothing, |(_, context)| Base::Seen(context))
+    fn base(&self) -> KvPrecondition<'_> {
+        self.0
+            .as_ref()
+            .map_or(KvPrecondition::Nothing, |(_, context)| KvPrecondition::Seen(context))
     }
 }
 
@@ -131,7 +133,8 @@ impl Hand {
         told.context = Some(context.clone());
         self.invoke(&told);
         let (kv, client) = (self.ground().places[at.node - 1].kv, self.ground().client.clone());
-        let outcome = client.kv_delete(kv, (at.bucket, at.key), Base::Seen(context)).await;
+        let outcome =
+            client.kv_delete(kv, (at.bucket, at.key), KvPrecondition::Seen(context)).await;
         self.end(told, outcome, |_, _| ());
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use quorate::node::Node;
-use quorate::store::{DiskCondition, DiskFolders, Family};
+use quorate::store::{DiskCondition, DiskDirectories, Family};
 use quorate::types::NodeId;
 
 use super::{Cluster, LOOK_AGAIN};
@@ -24,10 +24,10 @@ fn folder_of(fault: Fault) -> String {
 
 impl Cluster {
     /// Returns the disk configuration for the nodes.
-    pub(super) fn folders(&self) -> DiskFolders {
+    pub(super) fn folders(&self) -> DiskDirectories {
         let mut named: Vec<String> = (0..self.options.bays).map(Bays::name).collect();
         named.extend((1..=BAYS_STRUCK).contains(&self.options.bays).then(|| HOME.to_owned()));
-        DiskFolders { home: HOME.to_owned(), named }
+        DiskDirectories { home: HOME.to_owned(), named }
     }
 
     pub(super) fn strike_bay(&self, fault: Fault) {

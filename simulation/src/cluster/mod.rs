@@ -17,7 +17,7 @@ use quorate::catalog::{CatalogLimits, ClassSettings, CollectionSettings, Keeping
 use quorate::directory::settings::StorageClass;
 use quorate::env::{Tasks, UnixMillis};
 use quorate::membership::{FormerMember, Identity, Liveness, OwnSigns};
-use quorate::net::{LinkFacts, Transport};
+use quorate::net::{FrameMetadata, Transport};
 use quorate::node::{Foundation, Node, NodeSettings, Seams, StartError};
 use quorate::replication::{HintLimits, Patience, RepairSettings};
 use quorate::ring::PartitionCount;
@@ -301,7 +301,7 @@ impl Cluster {
             sim.transport.learn(peer, address);
         }
         let foundation = Foundation::lay(seams).await?;
-        sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn LinkFacts>);
+        sim.transport.link_facts(Arc::clone(&foundation.site) as Arc<dyn FrameMetadata>);
         let keeping = self.options.code.map(Keeping::Coded);
         let class = keeping.map(|keeping| (StorageClass::Standard, keeping));
         let settings = NodeSettings {

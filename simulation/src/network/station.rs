@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate::net::{Handler, LinkFacts};
+use quorate::net::{FrameMetadata, Handler};
 
 use crate::clock::SimClock;
 use crate::tasks::SimTasks;
@@ -15,7 +15,7 @@ pub(super) struct Running {
     pub(super) clock: SimClock,
     pub(super) tasks: SimTasks,
     pub(super) handler: Option<Arc<dyn Handler>>,
-    pub(super) facts: Option<Arc<dyn LinkFacts>>,
+    pub(super) facts: Option<Arc<dyn FrameMetadata>>,
 }
 
 pub(super) struct Station {

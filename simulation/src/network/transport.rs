@@ -13,8 +13,8 @@ use futures_util::future::{BoxFuture, Either, Shared, select};
 use parking_lot::Mutex;
 use quorate::env::{Clock, Monotonic, Tasks, timeout_at};
 use quorate::net::{
-    BulkStream, Handler, HandlerError, LinkFacts, Message, PeerError, RequestContext, ServiceId,
-    Silence, Transport,
+    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
+    ServiceId, SilenceDetector, Transport,
 };
 use quorate::types::NodeId;
 use tokio::sync::oneshot;
@@ -45,7 +45,7 @@ struct Route {
     failures: u32,
     retry_at: Option<Monotonic>,
     reason: String,
-    silence: Silence,
+    silence: SilenceDetector,
 }
 
 /// The transport of one boot of a node.
@@ -80,7 +80,7 @@ impl SimTransport {
     }
 
     /// Installs `facts` to write and read frame headers.
-    pub fn link_facts(&self, facts: Arc<dyn LinkFacts>) {
+    pub fn link_facts(&self, facts: Arc<dyn FrameMetadata>) {
         let mut state = self.network.state.lock();
         let running =
             state.stations.get_mut(&self.own.node).and_then(|station| station.running.as_mut());

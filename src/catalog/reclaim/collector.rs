@@ -39,11 +39,11 @@ use crate::catalog::service::Copies;
 use crate::causality::HybridTime;
 use crate::codec::{decode_format, encode_format};
 use crate::directory::settings::lifecycle::DAY;
-use crate::env::{Monotonic, Next, Step, Worker, metrics, probe};
+use crate::env::{Monotonic, NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
 use crate::replication::{Level, ReplicaPlan, ReplicationError, RowKey, Want};
-use crate::ring::{Partition, Shift};
-use crate::store::{Batch, Decided, Family, KeyRange, Visit};
+use crate::ring::{Partition, Reassignment};
+use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
 use crate::types::ExtentId;
 
 use super::handle::GarbageCollector;
@@ -175,11 +175,11 @@ impl GarbageCollector {
             |(gc, collection)| gc.collect_next(collection).map(Some).boxed();
         let collection =
             Collection { settings, waits: None, looked: Duration::ZERO, tight_at: None };
-        Worker::new("collector", Next::now(), (self.clone(), collection), step)
+        Worker::new("collector", NextStep::now(), (self.clone(), collection), step)
             .counting("extents", || FREED.get())
     }
 
-    async fn collect_next(&self, collection: &mut Collection) -> Next {
+    async fn collect_next(&self, collection: &mut Collection) -> NextStep {
         let mut collected = Ok(());
         if let Some(waits) = collection.waits
             && self.catalog.coordinator.layout().is_ok()
@@ -207,7 +207,7 @@ impl GarbageCollector {
         let most = grace / 10;
         let pause = most.clamp(Duration::from_millis(500), Duration::from_secs(30));
         let looked = collection.looked * (PARTS_LOOKING - 1);
-        Next::after(pause.max(most.min(looked))).telling(&collected)
+        NextStep::after(pause.max(most.min(looked))).telling(&collected)
     }
 
     async fn is_tight(&self) -> bool {
@@ -320,7 +320,7 @@ impl GarbageCollector {
             let (place, mut away) = self.place_among(&plan);
             // A joining replica, or a former replica that has not finished its handoff, may hold an
             // object record that the current replicas lack.
-            away |= !layout.shift(partition).is_none_or(Shift::is_over);
+            away |= !layout.shift(partition).is_none_or(Reassignment::is_over);
             // An orphan may be a manifest that another node has queued as such. That node must free
             // the listed extents first, so a non-replica waits for the full grace period.
             let is_owner = plan.is_owner(self.catalog.coordinator.site().node);
@@ -512,7 +512,7 @@ impl GarbageCollector {
                 None if same => batch.delete(Family::Unrefs, key.clone()),
                 Some(_) | None => {}
             }
-            Ok::<_, CatalogError>(Decided { batch, outcome: () })
+            Ok::<_, CatalogError>(RowUpdate { batch, outcome: () })
         });
         changed.await.map_err(ReplicationError::from)?
     }

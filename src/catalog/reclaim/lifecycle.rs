@@ -38,7 +38,7 @@ use crate::catalog::uploads::ListUploads;
 use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
 use crate::directory::settings::lifecycle::{Aging, Rank, common_prefix, is_over, is_upload_over};
 use crate::directory::{BucketRecord, shards};
-use crate::env::{Next, Step, UnixMillis, Worker, metrics, probe};
+use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
 use crate::replication::{Level, Outcome};
 use crate::types::{BucketId, Key};
 
@@ -140,13 +140,13 @@ impl GarbageCollector {
         let step: Step<(Self, Duration)> = |(gc, day)| {
             async move {
                 gc.look_through_all(*day).await;
-                Some(Next::after((*day / LOOKS_PER_DAY).max(PAUSE_MIN)))
+                Some(NextStep::after((*day / LOOKS_PER_DAY).max(PAUSE_MIN)))
             }
             .boxed()
         };
         // Run the first scan early, so that a node that restarts frequently still scans.
         let first = (day / LOOKS_PER_DAY / LOOKS_PER_DAY).max(PAUSE_MIN);
-        Worker::new("lifecycle", Next::after(first), (self.clone(), day), step)
+        Worker::new("lifecycle", NextStep::after(first), (self.clone(), day), step)
     }
 
     async fn look_through_all(&self, day: Duration) {

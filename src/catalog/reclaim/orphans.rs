@@ -45,7 +45,7 @@ use crate::causality::HybridTime;
 use crate::codec::{Format, decode_format, encode_format};
 use crate::directory::{ask, bucket_of};
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Next, Step, Worker, metrics, probe};
+use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::replication::{Level, ReplicaPlan, ReplicationError, RowKey, TableId, Want};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, Visit};
@@ -125,12 +125,12 @@ impl GarbageCollector {
                     tracing::debug!(%error, "orphan scan failed");
                 }
                 let pause = (*least).max(*reading * (PARTS_READING - 1));
-                Some(Next::after(pause).telling(&looked))
+                Some(NextStep::after(pause).telling(&looked))
             }
             .boxed()
         };
         let state = (self.clone(), least, Duration::ZERO);
-        Worker::new("orphans", Next::after(least), state, step)
+        Worker::new("orphans", NextStep::after(least), state, step)
             .counting("extents", || ORPHANS.get())
     }
 

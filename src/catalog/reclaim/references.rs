@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use crate::blob::{ObjectName, Reference, StrandedExtent};
 use crate::catalog::error::CatalogError;
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, Next, Step, Worker, probe};
+use crate::env::{Monotonic, NextStep, Step, Worker, probe};
 
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
@@ -37,14 +37,14 @@ impl GarbageCollector {
     pub fn reference_checker(&self) -> Worker {
         let step: Step<(Self, Option<Monotonic>)> =
             |(gc, recheck_at)| gc.check_references(recheck_at).map(Some).boxed();
-        let first = Next::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
+        let first = NextStep::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
         Worker::new("extent references", first, (self.clone(), None), step)
     }
 
     /// Checks newly stranded extents. Once `recheck_at` has passed, it also rechecks the others,
     /// because objects may have been committed or deleted.
-    async fn check_references(&self, recheck_at: &mut Option<Monotonic>) -> Next {
-        let next = Next::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
+    async fn check_references(&self, recheck_at: &mut Option<Monotonic>) -> NextStep {
+        let next = NextStep::called(self.catalog.blobs.on_stranded()).gathering(BATCH_DELAY);
         let stranded = self.catalog.blobs.stranded_extents();
         if stranded.is_empty() {
             return next;

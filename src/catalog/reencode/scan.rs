@@ -17,7 +17,7 @@ use crate::codec::decode_format;
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::replication::{Level, RowKey, ScanEntry, ScanQuery, Shown, TableId, Want};
-use crate::ring::Shift;
+use crate::ring::Reassignment;
 use crate::types::{Key, UploadId};
 
 /// The number of records per page.
@@ -291,7 +291,7 @@ impl Catalog {
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
         let partition = layout.partition_of(&routing);
         // While a partition moves, a former replica may hold a fragment.
-        if !layout.shift(partition).is_none_or(Shift::is_over) {
+        if !layout.shift(partition).is_none_or(Reassignment::is_over) {
             return Ok(false);
         }
         let mut fragments = BTreeSet::new();

@@ -15,7 +15,7 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::service::Catalog;
 use crate::directory::BucketRecord;
 use crate::directory::settings::Amount;
-use crate::env::{Monotonic, Next, Step, Worker, metrics};
+use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
 use crate::replication::{Keepers, Level, Repair};
 use crate::ring::{LIST_LENGTH_MAX, Layout};
@@ -138,7 +138,7 @@ impl Catalog {
         LazyLock::force(&OBJECTS);
         LazyLock::force(&FAILURES);
         let step: Step<Reencoder> = |reencoder| reencoder.step().map(Some).boxed();
-        Worker::new("reencoding", Next::after(REVIEW_EVERY), state, step)
+        Worker::new("reencoding", NextStep::after(REVIEW_EVERY), state, step)
             .counting("bytes", || BYTES.get())
     }
 }
@@ -148,18 +148,18 @@ impl Reencoder {
         self.catalog.coordinator.site().clock.monotonic()
     }
 
-    async fn step(&mut self) -> Next {
+    async fn step(&mut self) -> NextStep {
         let Ok(layout) = self.catalog.coordinator.layout() else {
-            return Next::after(REVIEW_EVERY);
+            return NextStep::after(REVIEW_EVERY);
         };
         if self.now() >= self.review_at {
             self.review(&layout).await;
         }
         let started = self.now();
         let Some((routing, kind)) = self.most_urgent(started) else {
-            return Next::after(self.review_at.since(started));
+            return NextStep::after(self.review_at.since(started));
         };
-        let Some(mut task) = self.tasks.remove(&routing) else { return Next::now() };
+        let Some(mut task) = self.tasks.remove(&routing) else { return NextStep::now() };
         let mut pass = task.schedule.take_pass(kind, started);
         let next = Box::pin(self.work(&layout, (&routing, &mut task), &mut pass)).await;
         let now = self.now();
@@ -177,7 +177,7 @@ impl Reencoder {
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.share(&routing, &task);
         self.tasks.insert(routing, task);
-        Next::after(rest + Duration::from_millis(1 + busy)).telling(&next)
+        NextStep::after(rest + Duration::from_millis(1 + busy)).telling(&next)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts

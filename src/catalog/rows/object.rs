@@ -10,7 +10,7 @@ use crate::catalog::records::{ObjectHead, ObjectSettings, PartFacts};
 use crate::catalog::version_name::{VersionId, VersionName};
 use crate::causality::HybridTime;
 use crate::codec::{
-    Crc32c, Format, FormatError, Named, decode_format, decode_message, fields, payload_of,
+    Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
@@ -299,8 +299,8 @@ impl ObjectRow {
     fn shown_of(stored: &[u8]) -> Option<Self> {
         let mut row = Self::nothing(BucketId::from_bytes([0; 16]), 0);
         let (mut written, mut rest) = (None, stored);
-        for field in fields(payload_of::<Self>(stored)?) {
-            let Named { name, value, after } = field?;
+        for field in map_fields(payload_of::<Self>(stored)?) {
+            let MapField { name, value, after } = field?;
             rest = after;
             match name {
                 b"v" => written = Version::written_in(value),

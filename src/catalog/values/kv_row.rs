@@ -53,7 +53,7 @@ static CONCURRENT: LazyLock<IntCounter> = LazyLock::new(|| {
 ///
 /// Only nodes without any state for the key, such as a fallback node that replaces all replicas,
 /// can add more. Their contribution is unbounded, so a row of any size must be transferable
-/// ([`call_at_length`](crate::net::call_at_length)). A row is always sent in full, because the
+/// ([`call_large`](crate::net::call_large)). A row is always sent in full, because the
 /// version vector of a partial row would cover writes whose successors are missing.
 pub(crate) const SIBLINGS_MAX: usize = 16;
 

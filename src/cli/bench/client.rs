@@ -10,7 +10,9 @@ use http_body_util::BodyExt;
 
 use crate::cli::caller::Caller;
 use crate::cli::endpoints::Endpoints;
-use crate::client::{Answer, Call, Client, Condition, Endpoint, Silence, target};
+use crate::client::{
+    Client, ClientRequest, Condition, Endpoint, HttpResponse, TransportError, target,
+};
 use crate::env::{Clock, OsClock, timeout_at};
 
 use super::content::{Content, ContentBody};
@@ -26,8 +28,8 @@ pub(super) enum Failure {
     Damage(String),
 }
 
-impl From<Silence> for Failure {
-    fn from(silence: Silence) -> Self {
+impl From<TransportError> for Failure {
+    fn from(silence: TransportError) -> Self {
         Self::Kind(silence.to_string())
     }
 }
@@ -63,7 +65,8 @@ impl S3Client {
 
     /// Creates the bucket if it does not exist.
     pub(super) async fn ensure_bucket(&self) -> anyhow::Result<()> {
-        let call = |method| Call { method, target: self.path(""), ..Call::default() };
+        let call =
+            |method| ClientRequest { method, target: self.path(""), ..ClientRequest::default() };
         match self.ask(call(Method::HEAD)).await {
             Ok(answer) if answer.status.is_success() => return Ok(()),
             Ok(answer) if answer.status == StatusCode::NOT_FOUND => {}
@@ -87,7 +90,7 @@ impl S3Client {
         size: u64,
         condition: Condition<'_>,
     ) -> Result<Moved, Failure> {
-        self.succeed(Call {
+        self.succeed(ClientRequest {
             method: Method::PUT,
             target: self.path(key),
             headers: condition.header().into_iter().collect(),
@@ -101,19 +104,19 @@ impl S3Client {
     pub(super) async fn get(&self, key: &str, size: u64) -> Result<Moved, Failure> {
         let deadline = self.clock.monotonic() + PATIENCE;
         let read = timeout_at(&*self.clock, deadline, self.compare(key, size)).await;
-        read.unwrap_or_else(|| Err(Silence::TooLate(PATIENCE).into()))
+        read.unwrap_or_else(|| Err(TransportError::TooLate(PATIENCE).into()))
     }
 
     async fn compare(&self, key: &str, size: u64) -> Result<Moved, Failure> {
-        let call = Call { target: self.path(key), ..Call::default() };
+        let call = ClientRequest { target: self.path(key), ..ClientRequest::default() };
         let response = self.client.send(self.endpoint(), call).await?;
         if !response.status().is_success() {
-            return Err(Failure::Kind(Answer::of(response).await?.kind()));
+            return Err(Failure::Kind(HttpResponse::of(response).await?.kind()));
         }
         let (content, mut position) = (Content::of(key), 0);
         let mut body = response.into_body();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| Silence::CutShort(error.to_string()))?;
+            let frame = frame.map_err(|error| TransportError::CutShort(error.to_string()))?;
             let Ok(bytes) = frame.into_data() else { continue };
             if let Some(at) = content.first_difference(position, &bytes) {
                 return Err(Failure::Damage(format!("{key}: byte {at} of {size} is wrong")));
@@ -129,7 +132,8 @@ impl S3Client {
     /// Deletes `key`.
     pub(super) async fn delete(&self, key: &str) -> Result<Moved, Failure> {
         let target = self.path(key);
-        self.succeed(Call { method: Method::DELETE, target, ..Call::default() }).await?;
+        self.succeed(ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() })
+            .await?;
         Ok(Moved::default())
     }
 
@@ -137,7 +141,7 @@ impl S3Client {
     pub(super) async fn list(&self, prefix: &str, wanted: u64) -> Result<Moved, Failure> {
         let query = [("list-type", "2"), ("max-keys", "1000"), ("prefix", prefix)];
         let target = target(&format!("/{}", self.bucket), &query);
-        let page = self.succeed(Call { target, ..Call::default() }).await?;
+        let page = self.succeed(ClientRequest { target, ..ClientRequest::default() }).await?;
         let listed = page.elements("Key").len() as u64;
         match listed == wanted {
             true => Ok(Moved::default()),
@@ -159,11 +163,11 @@ impl S3Client {
         self.endpoints.get(self.endpoints.next(self.clock.monotonic()))
     }
 
-    async fn ask(&self, call: Call<ContentBody>) -> Result<Answer, Silence> {
+    async fn ask(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, TransportError> {
         self.client.ask(self.endpoint(), call).await
     }
 
-    async fn succeed(&self, call: Call<ContentBody>) -> Result<Answer, Failure> {
+    async fn succeed(&self, call: ClientRequest<ContentBody>) -> Result<HttpResponse, Failure> {
         let answer = self.ask(call).await?;
         match answer.status.is_success() {
             true => Ok(answer),

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::cli::caller::Caller;
 use crate::cli::endpoints::Endpoints;
-use crate::client::{Answer, Call, Client, Condition, Silence, target};
+use crate::client::{Client, ClientRequest, Condition, HttpResponse, TransportError, target};
 use crate::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
 
 /// Upper bound of the first retry delay, in milliseconds. The bound doubles with each retry, up to
@@ -53,13 +53,13 @@ pub(super) struct Object {
 #[error("{via}: {silence}")]
 struct Unheard {
     via: String,
-    silence: Silence,
+    silence: TransportError,
 }
 
 /// Returns whether a request was rejected because of overload, before it had any effect. S3 returns
 /// `SlowDown` in that case. A load balancer or a full listener in front of the store returns 503
 /// without an S3 error code.
-fn is_too_busy(answer: &Answer) -> bool {
+fn is_too_busy(answer: &HttpResponse) -> bool {
     matches!(answer.kind().as_str(), "503 SlowDown" | "503")
 }
 
@@ -121,7 +121,12 @@ impl CheckClient {
             ),
         };
         let target = target(&format!("/{}", self.bucket), &[]);
-        let call = Call { method: Method::PUT, target, body: body.into(), ..Call::default() };
+        let call = ClientRequest {
+            method: Method::PUT,
+            target,
+            body: body.into(),
+            ..ClientRequest::default()
+        };
         let answer = self.send(call).await?;
         match answer.status.is_success() {
             true => Ok(()),
@@ -152,7 +157,7 @@ impl CheckClient {
         condition: Condition<'_>,
     ) -> Ending {
         let headers = condition.header().into_iter().collect();
-        let call = Call { method, target: self.target(key), headers, body: text.into() };
+        let call = ClientRequest { method, target: self.target(key), headers, body: text.into() };
         let answer = match self.send(call).await {
             Ok(answer) => answer,
             Err(silence) => return Ending::InDoubt(silence.to_string()),
@@ -207,7 +212,7 @@ impl CheckClient {
     }
 
     /// Converts the response to a read into an object, or `None` for a 404.
-    fn object(&self, number: usize, answer: Answer) -> anyhow::Result<Option<Object>> {
+    fn object(&self, number: usize, answer: HttpResponse) -> anyhow::Result<Option<Object>> {
         match answer.status {
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::OK => Ok(Some(Object {
@@ -222,8 +227,8 @@ impl CheckClient {
     }
 
     /// Reads through one endpoint. Reads have no side effects, so a 503 response is retried.
-    async fn read_via(&self, number: usize, key: &str) -> Result<Answer, Unheard> {
-        let call = Call { target: self.target(key), ..Call::default() };
+    async fn read_via(&self, number: usize, key: &str) -> Result<HttpResponse, Unheard> {
+        let call = ClientRequest { target: self.target(key), ..ClientRequest::default() };
         let mut back_off = self.back_off();
         loop {
             let answer = self.ask(number, call.clone()).await?;
@@ -249,7 +254,7 @@ impl CheckClient {
     /// Deletes the bucket.
     pub(super) async fn remove_bucket(&self) -> anyhow::Result<()> {
         let target = target(&format!("/{}", self.bucket), &[]);
-        let call = Call { method: Method::DELETE, target, ..Call::default() };
+        let call = ClientRequest { method: Method::DELETE, target, ..ClientRequest::default() };
         let answer = self.send(call).await?;
         match answer.status.is_success() {
             true => Ok(()),
@@ -283,7 +288,7 @@ impl CheckClient {
 
     /// Sends a request to the next endpoint. Retries only if the request certainly had no effect,
     /// which means that it was never sent or was rejected because of overload.
-    async fn send(&self, call: Call) -> Result<Answer, Unheard> {
+    async fn send(&self, call: ClientRequest) -> Result<HttpResponse, Unheard> {
         let (mut back_off, mut unheard) = (self.back_off(), 0);
         loop {
             let answer = self.ask(self.next(), call.clone()).await;
@@ -301,10 +306,10 @@ impl CheckClient {
     }
 
     /// Sends a request to one endpoint without retrying.
-    async fn ask(&self, number: usize, call: Call) -> Result<Answer, Unheard> {
+    async fn ask(&self, number: usize, call: ClientRequest) -> Result<HttpResponse, Unheard> {
         let endpoint = self.endpoints.get(number);
         self.client.ask(endpoint, call).await.map_err(|silence| {
-            let away = if matches!(silence, Silence::TooLate(_)) { AWAY_MUTE } else { AWAY };
+            let away = if matches!(silence, TransportError::TooLate(_)) { AWAY_MUTE } else { AWAY };
             let until = self.clock.monotonic() + away;
             self.endpoints.note_silence(number, until, &silence.to_string());
             Unheard { via: endpoint.to_string(), silence }

@@ -13,7 +13,7 @@ use crate::cli::caller::Caller;
 use crate::cli::client::{in_doubt, unheard};
 use crate::cli::endpoints::Endpoints;
 use crate::cli::given;
-use crate::client::{Answer, Base, Call, Client, target};
+use crate::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 use crate::env::OsClock;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ pub(super) struct Refusal {
 impl Refusal {
     /// Parses the response to a `method` request as an API error. Returns `None` if the body has
     /// another format.
-    fn read(answer: &Answer, method: &Method) -> Option<Self> {
+    fn read(answer: &HttpResponse, method: &Method) -> Option<Self> {
         let refusal = serde_json::from_slice::<Self>(&answer.body).ok()?;
         let doubt = match answer.header("x-quorate-outcome").as_deref() {
             Some("unknown") => in_doubt(method).to_owned(),
@@ -74,7 +74,7 @@ pub(super) struct Asked<'a> {
     /// Query parameters.
     pub(super) query: Vec<(&'static str, String)>,
     /// Causal context or precondition of a write.
-    pub(super) base: Base<'a>,
+    pub(super) base: KvPrecondition<'a>,
     /// Request body.
     pub(super) value: Bytes,
 }
@@ -96,13 +96,13 @@ impl KvClient {
     }
 
     /// Sends a request and returns the response if its status is 2xx or 300 (siblings).
-    pub(super) async fn ask(&self, asked: Asked<'_>) -> anyhow::Result<Answer> {
+    pub(super) async fn ask(&self, asked: Asked<'_>) -> anyhow::Result<HttpResponse> {
         let (endpoint, method) = (self.endpoints.get(0), &asked.method);
         let query: Vec<(&str, &str)> =
             asked.query.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let mut headers = vec![("accept", "application/json".to_owned())];
         headers.extend(asked.base.header());
-        let call = Call {
+        let call = ClientRequest {
             method: method.clone(),
             target: target(&format!("/kv/v1/{}/{}", asked.bucket, asked.key), &query),
             headers,
@@ -129,7 +129,7 @@ impl KvClient {
 mod tests {
     use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
-    use super::{Answer, Refusal};
+    use super::{HttpResponse, Refusal};
 
     #[test]
     fn a_write_that_may_have_happened_is_not_just_said_to_have_failed() {
@@ -137,7 +137,7 @@ mod tests {
             let name = HeaderName::from_static("x-quorate-outcome");
             let headers = HeaderMap::from_iter([(name, HeaderValue::from_static(outcome))]);
             let body = br#"{"code": "unavailable", "message": "too few", "request_id": "1"}"#;
-            let answer = Answer {
+            let answer = HttpResponse {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 headers,
                 body: body.as_slice().into(),

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Answer, Base};
+use crate::client::{HttpResponse, KvPrecondition};
 use crate::replication::Level;
 use crate::types::counted;
 
@@ -174,7 +174,8 @@ pub(super) async fn run(command: KvCommand, output: Output) -> anyhow::Result<Re
         KvCommand::Put { key, value, file, if_absent, writes } => {
             let value = value_of(value, file)?;
             let query = level_query(writes.level, None, writes.w);
-            let base = if if_absent { Base::Nothing } else { writes.context.as_deref().into() };
+            let base =
+                if if_absent { KvPrecondition::Nothing } else { writes.context.as_deref().into() };
             write(&key, (Method::PUT, query), base, value, output).await
         }
         KvCommand::Delete { key, writes, r } => {
@@ -216,7 +217,7 @@ async fn get(key: &KeyArgs, reads: &ReadArgs, output: Output) -> anyhow::Result<
         bucket: &key.bucket,
         key: &key.key,
         query: level_query(reads.level, reads.r, None),
-        base: Base::Anything,
+        base: KvPrecondition::Anything,
         value: Bytes::new(),
     };
     let answer = match client.ask(asked).await {
@@ -320,7 +321,7 @@ fn written_at(stamp: &str) -> String {
 async fn write(
     key: &KeyArgs,
     (method, query): (Method, Vec<(&'static str, String)>),
-    base: Base<'_>,
+    base: KvPrecondition<'_>,
     value: Bytes,
     output: Output,
 ) -> anyhow::Result<Report> {
@@ -347,7 +348,7 @@ async fn write(
     })
 }
 
-fn written(answer: &Answer) -> Written {
+fn written(answer: &HttpResponse) -> Written {
     let siblings = answer.header("x-quorate-siblings").and_then(|text| text.parse().ok());
     Written {
         siblings: siblings.unwrap_or(1),
@@ -376,7 +377,7 @@ async fn list(args: &ListArgs, output: Output) -> anyhow::Result<Report> {
             bucket: &args.bucket,
             key: "",
             query,
-            base: Base::Anything,
+            base: KvPrecondition::Anything,
             value: Bytes::new(),
         };
         let answer = client.ask(asked).await?;

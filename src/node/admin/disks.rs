@@ -5,43 +5,43 @@ use std::path::Path;
 use crate::admin::{AdminError, DiskChange, DiskInfo, DisksReport, ErrorKind};
 use crate::node::disks::folder_name;
 use crate::node::start::Node;
-use crate::store::{DiskFacts, DiskRefusal};
+use crate::store::{DiskChangeError, DiskDetails};
 use crate::types::ByteCount;
 
 use super::health::disks::trouble;
 
-fn refusal(refusal: &DiskRefusal) -> AdminError {
+fn refusal(refusal: &DiskChangeError) -> AdminError {
     let (kind, next) = match refusal {
-        DiskRefusal::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
-        DiskRefusal::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
-        DiskRefusal::NotNamed(_) => {
+        DiskChangeError::NoSuchDisk(_) => (ErrorKind::NotFound, "quorate disk list".to_owned()),
+        DiskChangeError::NotRetiring(_) => (ErrorKind::Conflict, "quorate disk list".to_owned()),
+        DiskChangeError::NotNamed(_) => {
             (ErrorKind::NotFound, "add the directory to node.disks and restart the node".to_owned())
         }
-        DiskRefusal::NoRoom { .. } => (
+        DiskChangeError::NoRoom { .. } => (
             ErrorKind::Conflict,
             "add a disk to node.disks and restart the node, or delete objects".to_owned(),
         ),
-        DiskRefusal::InUse(folder) => (
+        DiskChangeError::InUse(folder) => (
             ErrorKind::Conflict,
             format!("retire the disk first: quorate disk retire {folder} --wait"),
         ),
-        DiskRefusal::StillThere(_) => (
+        DiskChangeError::StillThere(_) => (
             ErrorKind::Conflict,
             "mount a new disk at that path, or restart the node to try the old disk again"
                 .to_owned(),
         ),
-        DiskRefusal::Unusable { .. } => (
+        DiskChangeError::Unusable { .. } => (
             ErrorKind::Conflict,
             "mount the correct disk at that path; it must be empty and owned by the user that \
              runs the node"
                 .to_owned(),
         ),
-        DiskRefusal::Store(_) => (ErrorKind::Unavailable, "check the node's log".to_owned()),
+        DiskChangeError::Store(_) => (ErrorKind::Unavailable, "check the node's log".to_owned()),
     };
     AdminError::new(kind, refusal.to_string()).next(next)
 }
 
-fn info(disk: DiskFacts) -> DiskInfo {
+fn info(disk: DiskDetails) -> DiskInfo {
     DiskInfo {
         next: trouble(disk.condition, &disk.folder).map(|trouble| trouble.next),
         folder: disk.folder,

@@ -15,7 +15,7 @@ use prometheus::proto::Metric;
 
 use crate::admin::{TrafficReport, TrafficSample};
 use crate::env::metrics::LATENCY_BUCKETS;
-use crate::env::{Next, Step, UnixMillis, Worker};
+use crate::env::{NextStep, Step, UnixMillis, Worker};
 use crate::membership::{Liveness, PeerState};
 use crate::node::start::Node;
 
@@ -152,7 +152,7 @@ impl Traffic {
         let sampler =
             Sampler { node: Arc::downgrade(node), traffic: traffic.clone(), before: Counts::now() };
         let step: Step<Sampler> = |sampler| async move { sampler.step() }.boxed();
-        node.workers.start([Worker::new("traffic", Next::after(STEP), sampler, step)]);
+        node.workers.start([Worker::new("traffic", NextStep::after(STEP), sampler, step)]);
         traffic
     }
 
@@ -163,7 +163,7 @@ impl Traffic {
 }
 
 impl Sampler {
-    fn step(&mut self) -> Option<Next> {
+    fn step(&mut self) -> Option<NextStep> {
         let node = self.node.upgrade()?;
         let now = Counts::now();
         let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
@@ -178,7 +178,7 @@ impl Sampler {
             samples.pop_front();
         }
         samples.push_back(all.sample(node.seams.clock.wall()));
-        Some(Next::after(STEP))
+        Some(NextStep::after(STEP))
     }
 }
 

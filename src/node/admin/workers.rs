@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
-use crate::env::{Doing, Monotonic, WorkerState};
+use crate::env::{Monotonic, WorkerPhase, WorkerState};
 use crate::node::start::Node;
 
 fn millis(span: Duration) -> u64 {
@@ -13,11 +13,11 @@ fn millis(span: Duration) -> u64 {
 /// Converts a worker's state into its API form, with times relative to `now`.
 fn info(state: WorkerState, now: Monotonic) -> WorkerInfo {
     let (activity, since, until, is_called) = match state.doing {
-        Doing::Working(since) => (WorkerActivity::Working, Some(since), None, false),
-        Doing::Waiting { until, is_callable } => {
+        WorkerPhase::Working(since) => (WorkerActivity::Working, Some(since), None, false),
+        WorkerPhase::Waiting { until, is_callable } => {
             (WorkerActivity::Waiting, None, until, is_callable)
         }
-        Doing::Ended => (WorkerActivity::Done, None, None, false),
+        WorkerPhase::Ended => (WorkerActivity::Done, None, None, false),
     };
     WorkerInfo {
         name: state.name.to_owned(),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use crate::types::{NotText, bare, text_of};
+use crate::types::{TextDecodeError, decode_text, trim_value};
 
 use super::check::Fault;
 use super::keys::{keys_of, nearest, sections};
@@ -33,7 +33,7 @@ pub enum ConfigError {
         /// The path of the file.
         path: PathBuf,
         /// The encoding error, which includes the remedy.
-        source: NotText,
+        source: TextDecodeError,
     },
     /// The file is not valid TOML, or a value has the wrong format.
     #[error("{origin}: {reason}")]
@@ -141,18 +141,18 @@ fn read_secret(
         return Err(ConfigError::Twice { section, key });
     }
     let text = read(path)?;
-    if bare(&text).is_empty() {
+    if trim_value(&text).is_empty() {
         let reason = format!("the file is empty, but it must contain {section}.{key}");
         return Err(ConfigError::Malformed { origin: path.display().to_string(), reason });
     }
-    *secret = Some(Secret::new(bare(&text)));
+    *secret = Some(Secret::new(trim_value(&text)));
     Ok(())
 }
 
 fn read(path: &Path) -> Result<String, ConfigError> {
     let bytes = std::fs::read(path)
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-    text_of(bytes).map_err(|source| ConfigError::NoText { path: path.to_owned(), source })
+    decode_text(bytes).map_err(|source| ConfigError::NoText { path: path.to_owned(), source })
 }
 
 /// Parses the file into a table, and checks that all names are known and all values are well

@@ -14,7 +14,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::membership::IDENTITY_FILE;
-use crate::types::{bare, text_of};
+use crate::types::{decode_text, trim_value};
 
 use super::root::{CREDENTIAL_VARIABLES, secret_path};
 
@@ -133,7 +133,7 @@ impl MinioVariables {
         else {
             return Ok(chosen.to_owned());
         };
-        let value = bare(value);
+        let value = trim_value(value);
         if value.contains(char::is_whitespace) || value.contains("...") || value.contains("://") {
             let reason = format!(
                 "'{value}' names several drives or servers. Give each node one data directory, its \
@@ -166,12 +166,12 @@ fn is_demand(name: &str, value: &str) -> bool {
         AUTO_ENCRYPTION | "MINIO_STORAGE_CLASS_COMMENT" => false,
         // MinIO's image always sets this variable, and MinIO ignores it unless the file exists.
         KEY_FILE => secret_path(value).exists(),
-        _ => switch(value) != Some(false) && bare(value) != "EC:0",
+        _ => switch(value) != Some(false) && trim_value(value) != "EC:0",
     }
 }
 
 fn switch(value: &str) -> Option<bool> {
-    match bare(value).to_ascii_lowercase().as_str() {
+    match trim_value(value).to_ascii_lowercase().as_str() {
         "on" | "true" | "t" | "1" | "enabled" => Some(true),
         "off" | "false" | "f" | "0" | "disabled" => Some(false),
         _ => None,
@@ -187,10 +187,12 @@ pub fn with_minio_env_file(
     mut environment: Vec<(String, String)>,
 ) -> Result<Vec<(String, String)>, MinioError> {
     let named = environment.iter().find(|(name, _)| name == ENV_FILE);
-    let Some(path) = named.map(|(_, path)| bare(path).to_owned()) else { return Ok(environment) };
+    let Some(path) = named.map(|(_, path)| trim_value(path).to_owned()) else {
+        return Ok(environment);
+    };
     let unusable = |cause: String| rejected(ENV_FILE, format!("cannot read '{path}': {cause}"));
     let text = match std::fs::read(&path) {
-        Ok(bytes) => text_of(bytes).map_err(|error| unusable(error.to_string()))?,
+        Ok(bytes) => decode_text(bytes).map_err(|error| unusable(error.to_string()))?,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(environment),
         Err(error) => return Err(unusable(error.to_string())),
     };
@@ -205,7 +207,7 @@ pub fn with_minio_env_file(
         if name.starts_with("MINIO_") {
             // The line also overrides a secret file that the environment names.
             environment.retain(|(it, _)| it != name && it.strip_suffix("_FILE") != Some(name));
-            environment.push((name.to_owned(), bare(value).to_owned()));
+            environment.push((name.to_owned(), trim_value(value).to_owned()));
         }
     }
     Ok(environment)

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::directory::{BucketName, check_credential};
 use crate::net::ClusterSecret;
-use crate::types::text_of;
+use crate::types::decode_text;
 
 use super::values::Secret;
 
@@ -234,7 +234,7 @@ fn said_in_file(
 ) -> Result<Option<Said>, BeginningError> {
     let Some(file) = said(environment, &format!("{variable}_FILE")) else { return Ok(None) };
     let path = secret_path(&file.value);
-    match std::fs::read(&path).and_then(|bytes| text_of(bytes).map_err(std::io::Error::other)) {
+    match std::fs::read(&path).and_then(|bytes| decode_text(bytes).map_err(std::io::Error::other)) {
         Ok(text) => Ok(Some(Said { variable: file.variable, value: text.trim().to_owned() })),
         Err(source) => Err(BeginningError::Unreadable { variable: file.variable, path, source }),
     }

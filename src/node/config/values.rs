@@ -8,7 +8,7 @@ use std::str::FromStr;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::types::Written;
+use crate::types::StringOrNumber;
 
 /// A secret string that must never appear in logs or errors.
 #[derive(Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl fmt::Debug for Secret {
 
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Written::deserialize(deserializer).map(|written| Self(written.0))
+        StringOrNumber::deserialize(deserializer).map(|written| Self(written.0))
     }
 }
 
@@ -120,7 +120,7 @@ where
     D: Deserializer<'de>,
     T: FromStr<Err: Display>,
 {
-    Written::deserialize(deserializer)?.0.trim().parse().map_err(de::Error::custom)
+    StringOrNumber::deserialize(deserializer)?.0.trim().parse().map_err(de::Error::custom)
 }
 
 /// Deserializes `true` or `false`, with or without quotes.
@@ -132,7 +132,7 @@ pub(super) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D
 
 /// Deserializes a non-negative integer, with or without quotes.
 pub(super) fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
-    let Written(text) = Written::deserialize(deserializer)?;
+    let StringOrNumber(text) = StringOrNumber::deserialize(deserializer)?;
     let fault = || format!("'{text}' is not an integer between 0 and {}", u32::MAX);
     text.trim().parse().map_err(|_| de::Error::custom(fault()))
 }
@@ -167,7 +167,7 @@ where
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Vec<T>, A::Error> {
             let mut found = Vec::new();
-            while let Some(Written(item)) = items.next_element()? {
+            while let Some(StringOrNumber(item)) = items.next_element()? {
                 found.push(item.trim().parse().map_err(de::Error::custom)?);
             }
             Ok(found)
@@ -183,7 +183,7 @@ pub(super) mod listener {
     use std::net::{Ipv6Addr, UdpSocket};
     use std::sync::LazyLock;
 
-    use super::{Deserialize, Deserializer, IpAddr, Ipv4Addr, SocketAddr, Written, de};
+    use super::{Deserialize, Deserializer, IpAddr, Ipv4Addr, SocketAddr, StringOrNumber, de};
 
     /// Returns the wildcard address for both IP versions. This is `::`, which the listeners also
     /// open for IPv4, or `0.0.0.0` on a kernel without IPv6.
@@ -219,7 +219,7 @@ pub(super) mod listener {
     pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<SocketAddr, D::Error> {
-        parse(&Written::deserialize(deserializer)?.0).map_err(de::Error::custom)
+        parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
     }
 
     pub(in crate::node::config) fn optional<'de, D: Deserializer<'de>>(
@@ -234,9 +234,9 @@ pub(super) mod listener {
 pub(super) mod duration {
     use std::time::Duration;
 
-    use crate::types::times;
+    use crate::types::scale_decimal;
 
-    use super::{Deserialize, Deserializer, Written, de};
+    use super::{Deserialize, Deserializer, StringOrNumber, de};
 
     /// Parses a duration.
     ///
@@ -250,7 +250,7 @@ pub(super) mod duration {
             )
         };
         let mut rest = text.trim();
-        if let Some(millis) = times(rest, 1_000) {
+        if let Some(millis) = scale_decimal(rest, 1_000) {
             return Ok(Duration::from_millis(millis));
         }
         let mut millis = 0_u64;
@@ -260,7 +260,8 @@ pub(super) mod duration {
             let after = after.trim_start();
             let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
             let (unit, next) = after.split_at(end);
-            let part = unit_of(unit).and_then(|unit| times(number, unit)).ok_or_else(fault)?;
+            let part =
+                unit_of(unit).and_then(|unit| scale_decimal(number, unit)).ok_or_else(fault)?;
             millis = millis.checked_add(part).ok_or_else(fault)?;
             rest = next.trim_start();
         }
@@ -308,7 +309,7 @@ pub(super) mod duration {
     pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Duration, D::Error> {
-        parse(&Written::deserialize(deserializer)?.0).map_err(de::Error::custom)
+        parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
     }
 }
 
@@ -317,12 +318,12 @@ pub(super) mod log_filter {
     use tracing_subscriber::EnvFilter;
     use tracing_subscriber::filter::LevelFilter;
 
-    use super::{Deserialize, Deserializer, Written};
+    use super::{Deserialize, Deserializer, StringOrNumber};
 
     pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<String, D::Error> {
-        let written = Written::deserialize(deserializer)?.0;
+        let written = StringOrNumber::deserialize(deserializer)?.0;
         let directives = written.split(',').map(|directive| {
             let (target, level) = match directive.rsplit_once('=') {
                 Some((target, level)) => (format!("{}=", target.trim()), level),

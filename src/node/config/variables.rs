@@ -10,7 +10,7 @@
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use crate::types::bare;
+use crate::types::trim_value;
 
 use super::keys::{keys_of, sections};
 use super::load::{ConfigError, known_key, known_section};
@@ -56,7 +56,7 @@ pub(super) fn put(table: &mut Table, variable: &str, text: &str) -> Result<(), C
     let known = keys.iter().find(|known| known.eq_ignore_ascii_case(key));
     let key = known.map_or_else(|| key.to_ascii_lowercase(), |known| (*known).to_owned());
     known_key(&key, keys, variable.to_owned())?;
-    let text = bare(text);
+    let text = trim_value(text);
     if text.is_empty() && !LISTS.contains(&key.as_str()) {
         return Ok(());
     }

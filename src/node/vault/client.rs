@@ -14,9 +14,12 @@ use prometheus::{IntCounterVec, IntGauge};
 use serde_json::{Value, json};
 
 use crate::catalog::{KeeperError, OuterKeeper};
-use crate::client::{Answer, Authorization, Call, Client, Endpoint, Silence, Trust, encoded};
+use crate::client::{
+    Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
+    encode_component,
+};
 use crate::directory::KeyName;
-use crate::env::{Next, Step, Worker, metrics};
+use crate::env::{NextStep, Step, Worker, metrics};
 use crate::node::config::Vault;
 use crate::node::start::Node;
 
@@ -132,17 +135,17 @@ impl VaultKeeper {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, KeeperError> {
-        let call = Call {
+        let call = ClientRequest {
             method: if body.is_some() { Method::POST } else { Method::GET },
             target: format!("/v1/{path}"),
             headers: vec![("x-vault-token", token.to_owned())],
             body: bytes::Bytes::from(body.map(Value::to_string).unwrap_or_default()).into(),
         };
         match self.client.ask(&self.endpoint, call).await {
-            Ok(Answer { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
+            Ok(HttpResponse { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
                 .map_err(|_| KeeperError::Unavailable("the response is not JSON".to_owned())),
             Ok(answer) => Err(classify(path, answer.status, &answer.body)),
-            Err(Silence::Odd(_)) if token.chars().any(char::is_control) => {
+            Err(TransportError::Odd(_)) if token.chars().any(char::is_control) => {
                 Err(KeeperError::TokenRejected)
             }
             Err(silence) => Err(KeeperError::Unavailable(silence.to_string())),
@@ -178,7 +181,7 @@ impl VaultKeeper {
     }
 
     fn transit_path(&self, action: &str, name: &KeyName) -> String {
-        format!("{}/{action}/{}", self.mount, encoded(name.as_str()))
+        format!("{}/{action}/{}", self.mount, encode_component(name.as_str()))
     }
 
     async fn try_encrypt(&self, name: &KeyName, text: &[u8]) -> Result<String, KeeperError> {
@@ -226,7 +229,7 @@ impl VaultKeeper {
 
     /// Runs one step of the worker: maintains the token, and retries one failed operation to detect
     /// recovery.
-    async fn check(&self) -> Next {
+    async fn check(&self) -> NextStep {
         let lease = self.keep_token_alive().await;
         self.record(Operation::Token, &lease);
         if let Some(operation) = self.health.next_to_retry() {
@@ -245,14 +248,14 @@ impl VaultKeeper {
         }
         let interval = if self.health.has_fault() { RETRY_INTERVAL } else { CHECK_INTERVAL };
         let pause = lease.as_ref().map_or(interval, |lease| lease.next_check(interval));
-        Next::called(&self.health.fault_began).within(pause).telling(&lease)
+        NextStep::called(&self.health.fault_began).within(pause).telling(&lease)
     }
 
     /// Returns the worker that reloads and renews the token and keeps the health finding current.
     pub(in crate::node) fn watcher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> =
             |keeper| async move { Some(keeper.upgrade()?.check().await) }.boxed();
-        Worker::new("vault", Next::now(), Arc::downgrade(self), step)
+        Worker::new("vault", NextStep::now(), Arc::downgrade(self), step)
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::env::{Tasks, blocking};
 use crate::node::config::Secret;
-use crate::types::{bare, text_of};
+use crate::types::{decode_text, trim_value};
 
 /// The shortest time between two checks of a token that is about to expire.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ pub(super) struct VaultToken {
 
 fn read_token(path: &Path) -> Result<Secret, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    match bare(&text_of(bytes).map_err(|error| error.to_string())?) {
+    match trim_value(&decode_text(bytes).map_err(|error| error.to_string())?) {
         "" => Err("the file is empty".to_owned()),
         token => Ok(Secret::new(token)),
     }

@@ -13,10 +13,10 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use super::Coordinator;
 use crate::causality::HybridTime;
 use crate::codec::FormatError;
-use crate::consensus::rules::{Binding, Rules};
+use crate::consensus::rules::{ProductionRules, Rules};
 use crate::consensus::{
-    Answer, Asked, Ballot, Electorate, ElectorateNumber, Opening, Outcome, Patience, Proposer,
-    Refusal, Request, Step, Why,
+    AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
+    RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, deadline_in, metrics, probe, timeout_at};
@@ -55,8 +55,9 @@ const TRIES_PER_REQUEST: u32 = 4;
 struct Kept;
 
 impl Rules for Kept {
-    fn may_tell_mismatch(&self, electorate: &Electorate, same: &BTreeSet<NodeId>) -> bool {
-        Binding.may_tell_mismatch(electorate, same) || is_planted(Mutation::MismatchFromMinority)
+    fn may_tell_mismatch(&self, electorate: &VoterConfig, same: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_tell_mismatch(electorate, same)
+            || is_planted(Mutation::MismatchFromMinority)
     }
 }
 
@@ -94,7 +95,7 @@ struct Course {
     /// The reasons that other replicas did not respond.
     reasons: ReplicaFailures,
     /// The highest voter configuration reported by a replica, if it is newer than this operation's.
-    later: Option<ElectorateNumber>,
+    later: Option<VoterConfigNumber>,
 }
 
 impl Coordinator {
@@ -154,7 +155,7 @@ impl Coordinator {
         let plan = ReplicaPlan::for_row(&self.layout, row, question.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let number = self.replica.electorates().voting();
-        let electorate = Electorate::new(number, plan.owners.iter().copied().collect());
+        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         let operation = OperationId::from_bytes(self.site.entropy.next_id());
         let intent = question.wanted.intent(&schema)?;
         let proposer = Proposer::new(Kept, operation, intent, Arc::new(electorate));
@@ -196,7 +197,7 @@ impl Coordinator {
         course: &Course,
         ask: VoteAsk,
         inline: Bytes,
-        number: ElectorateNumber,
+        number: VoterConfigNumber,
     ) -> BoxFuture<'static, Heard> {
         let (coordinator, schema) = (self.clone(), Arc::clone(&course.schema));
         let (request, row) = (course.requests, RowName::of(&course.row));
@@ -224,8 +225,8 @@ impl Coordinator {
 impl Course {
     /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
     async fn run(&mut self, deadline: Monotonic) -> Result<Outcome<Value>, ReplicationError> {
-        let mut patience = Patience::default();
-        let mut step = self.open(self.last, Opening::AsNew);
+        let mut patience = Backoff::default();
+        let mut step = self.open(self.last, RetryMode::AsNew);
         loop {
             step = match step {
                 Step::Wait => self.hear(deadline).await,
@@ -233,7 +234,7 @@ impl Course {
                     self.send(&asked)?;
                     Step::Wait
                 }
-                Step::Settled => self.open(self.last, Opening::Prepared),
+                Step::Settled => self.open(self.last, RetryMode::Prepared),
                 Step::Again { opening, .. } if self.is_futile(opening) => {
                     Step::Done(self.give_up())
                 }
@@ -259,7 +260,7 @@ impl Course {
     }
 
     /// Switches to the row's current replica set if it has changed since the operation started.
-    fn follow_owners(&mut self) -> Result<Option<Opening>, ReplicationError> {
+    fn follow_owners(&mut self) -> Result<Option<RetryMode>, ReplicationError> {
         let (layout, n) = (&self.coordinator.layout, self.question.n);
         let plan = ReplicaPlan::for_row(layout, &self.row, n, Level::Strong)?;
         if plan.keepers.epoch() == self.plan.keepers.epoch() {
@@ -267,7 +268,7 @@ impl Course {
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
         let number = self.coordinator.replica.electorates().voting();
-        let electorate = Electorate::new(number, plan.owners.iter().copied().collect());
+        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         // Responses from the previous replica set no longer count.
         self.answers = FuturesUnordered::new();
         self.requests += 1;
@@ -278,8 +279,8 @@ impl Course {
     /// Returns whether a retry would be rejected for the same reason. A value that one replica has
     /// accepted may still succeed, because the other replicas accept such a value even when they
     /// are low on space.
-    fn is_futile(&self, opening: Opening) -> bool {
-        self.is_stale() || (opening == Opening::AsNew && self.is_declined())
+    fn is_futile(&self, opening: RetryMode) -> bool {
+        self.is_stale() || (opening == RetryMode::AsNew && self.is_declined())
     }
 
     fn is_stale(&self) -> bool {
@@ -300,12 +301,12 @@ impl Course {
 
     /// Starts an attempt with a new ballot. An unconditional write skips the prepare phase, unless
     /// this node may have missed a bucket change or a replica cannot vote.
-    fn open(&mut self, above: HybridTime, opening: Opening) -> Step<Value> {
+    fn open(&mut self, above: HybridTime, opening: RetryMode) -> Step<Value> {
         let now = self.coordinator.site.now();
         let own = self.coordinator.rounds.mint.lock().draw(self.question.era, now, above);
         self.last = own.time;
         match (&self.question.wanted, opening) {
-            (Wanted::Write(..), Opening::AsNew) if self.knows_of_changes() && self.all_vote() => {
+            (Wanted::Write(..), RetryMode::AsNew) if self.knows_of_changes() && self.all_vote() => {
                 self.proposer.write_blind(own)
             }
             _ => self.proposer.prepare(own),
@@ -322,7 +323,7 @@ impl Course {
     }
 
     /// Sends a request to every replica exactly once (R1).
-    fn send(&mut self, asked: &Asked<Value>) -> Result<(), ReplicationError> {
+    fn send(&mut self, asked: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
         let clock = &*self.coordinator.site.clock;
         self.until = deadline_in(clock, self.coordinator.patience.answer / TRIES_PER_REQUEST);
         self.requests += 1;
@@ -427,28 +428,37 @@ impl Course {
             Told::Answer(answer, objection) => {
                 let answer = *answer;
                 match &answer {
-                    Answer::Refused(Refusal { why: Why::Abstains, .. }) if objection.is_none() => {
+                    AcceptorResponse::Refused(AcceptorRejection {
+                        why: RejectionReason::Abstains,
+                        ..
+                    }) if objection.is_none() => {
                         self.coordinator.rounds.note_voteless(from);
                     }
-                    Answer::Promised { .. } | Answer::Accepted { .. } => {
+                    AcceptorResponse::Promised { .. } | AcceptorResponse::Accepted { .. } => {
                         self.coordinator.rounds.note_vote(from);
                     }
                     _ => {}
                 }
-                if let Answer::Accepted { ballot, .. } = &answer
+                if let AcceptorResponse::Accepted { ballot, .. } = &answer
                     && self.sent.as_ref().is_some_and(|(sent, _)| sent == ballot)
                 {
                     self.accepted.insert(from);
                 }
-                if let Answer::Refused(refusal) = &answer {
+                if let AcceptorResponse::Refused(refusal) = &answer {
                     tracing::debug!(owner = %from, ?refusal, "replica rejected a Paxos request");
                     self.last = self.last.max(refusal.why.above());
                 }
-                if let Answer::Refused(Refusal { why: Why::Overtaken { seen }, .. }) = &answer {
+                if let AcceptorResponse::Refused(AcceptorRejection {
+                    why: RejectionReason::Overtaken { seen },
+                    ..
+                }) = &answer
+                {
                     self.meet_era((from, request), seen.era);
                 }
-                if let Answer::Refused(Refusal { why: Why::OtherElectorate { number }, .. }) =
-                    &answer
+                if let AcceptorResponse::Refused(AcceptorRejection {
+                    why: RejectionReason::OtherElectorate { number },
+                    ..
+                }) = &answer
                     && *number > self.proposer.electorate().number()
                 {
                     let reason = "the replica votes in a newer voter configuration".to_owned();

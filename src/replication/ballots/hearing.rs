@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::consensus::{Answer, Ballot};
+use crate::consensus::{AcceptorResponse, Ballot};
 use crate::net::PeerError;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::table::Schema;
@@ -13,7 +13,7 @@ use crate::replication::copy::votes::value::{Value, accepted};
 
 /// The result of sending a request to one replica.
 pub(super) enum Told {
-    Answer(Box<Answer<Value>>, Option<Objection>),
+    Answer(Box<AcceptorResponse<Value>>, Option<Objection>),
     /// The request definitely did not reach the replica.
     Unsent(FailureCause),
     /// The replica may or may not have processed the request.
@@ -32,7 +32,9 @@ impl Heard {
     pub(super) fn holds(&self) -> Option<Ballot> {
         match &self.told {
             Told::Answer(answer, _) => match &**answer {
-                Answer::Promised { accepted, .. } => accepted.as_ref().map(|held| held.ballot),
+                AcceptorResponse::Promised { accepted, .. } => {
+                    accepted.as_ref().map(|held| held.ballot)
+                }
                 _ => None,
             },
             Told::Unsent(_) | Told::Silent(_) => None,
@@ -53,13 +55,15 @@ pub(super) fn answer_of(
     schema: &dyn Schema,
     answer: VoteAnswer,
     inline: Bytes,
-) -> Result<(Answer<Value>, Option<Objection>), ReplicationError> {
+) -> Result<(AcceptorResponse<Value>, Option<Objection>), ReplicationError> {
     Ok(match answer {
         VoteAnswer::Promised { ballot, record, testimony } => {
             let accepted = record.map(|record| accepted(schema, record, inline)).transpose()?;
-            (Answer::Promised { ballot, accepted, testimony }, None)
+            (AcceptorResponse::Promised { ballot, accepted, testimony }, None)
         }
-        VoteAnswer::Accepted { ballot, .. } => (Answer::Accepted { ballot }, None),
-        VoteAnswer::Refused { refusal, objection } => (Answer::Refused(refusal), objection),
+        VoteAnswer::Accepted { ballot, .. } => (AcceptorResponse::Accepted { ballot }, None),
+        VoteAnswer::Refused { refusal, objection } => {
+            (AcceptorResponse::Refused(refusal), objection)
+        }
     })
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Coordinator;
-use crate::consensus::may_miss;
+use crate::consensus::tolerated_failures;
 use crate::env::Monotonic;
 use crate::types::NodeId;
 
@@ -32,7 +32,7 @@ const COMPARED_EVERY: Duration = Duration::from_secs(2);
 /// as a majority of the replicas can tolerate.
 #[must_use]
 pub fn still_trusting(owners: usize) -> Duration {
-    let turns = u32::try_from(may_miss(owners)).unwrap_or(u32::MAX).saturating_add(1);
+    let turns = u32::try_from(tolerated_failures(owners)).unwrap_or(u32::MAX).saturating_add(1);
     COMPARED_EVERY.saturating_mul(turns)
 }
 
@@ -52,7 +52,7 @@ impl News {
     /// factor `owners`. A change may miss a minority of that many members, and this node may be in
     /// that minority.
     pub(super) fn are_known(&self, owners: usize, now: Monotonic) -> bool {
-        let (missed, age_max) = (may_miss(owners), still_trusting(owners));
+        let (missed, age_max) = (tolerated_failures(owners), still_trusting(owners));
         let compared = self.compared.lock();
         compared.values().filter(|begun| now.since(**begun) <= age_max).count() >= missed
     }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use super::Coordinator;
-use crate::consensus::ElectorateNumber;
+use crate::consensus::VoterConfigNumber;
 use crate::replication::copy::error::{Outcome, ReplicationError};
 use crate::replication::copy::message::{ReplicaReply, ReplicaRequest};
 use crate::replication::copy::votes::message::ElectorateAsk;
@@ -30,10 +30,10 @@ impl Coordinator {
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`] if a member does not respond. The caller should
     /// retry.
-    pub async fn begin_electorate(&self) -> Result<ElectorateNumber, ReplicationError> {
+    pub async fn begin_electorate(&self) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.tell_members(ElectorateAsk::Tell).await?;
-        let ElectorateNumber(highest) = known.into_iter().max().unwrap_or(ElectorateNumber(1));
-        let number = ElectorateNumber(highest.saturating_add(1));
+        let VoterConfigNumber(highest) = known.into_iter().max().unwrap_or(VoterConfigNumber(1));
+        let number = VoterConfigNumber(highest.saturating_add(1));
         self.tell_members(ElectorateAsk::Learn(number)).await?;
         self.tell_members(ElectorateAsk::Follow(number)).await?;
         Ok(number)
@@ -43,7 +43,7 @@ impl Coordinator {
     async fn tell_members(
         &self,
         ask: ElectorateAsk,
-    ) -> Result<Vec<ElectorateNumber>, ReplicationError> {
+    ) -> Result<Vec<VoterConfigNumber>, ReplicationError> {
         let me = self.site.node;
         let layout = self.layout()?;
         let own = self.replica.electorates().obey(ask).await?;
@@ -57,7 +57,7 @@ impl Coordinator {
         &self,
         peer: NodeId,
         ask: ElectorateAsk,
-    ) -> Result<ElectorateNumber, ReplicationError> {
+    ) -> Result<VoterConfigNumber, ReplicationError> {
         let reason = match self.ask(peer, &ReplicaRequest::Electorate { ask }, Bytes::new()).await {
             Ok((ReplicaReply::Electorate { known }, _)) => return Ok(known),
             Ok((other, _)) => other.reason(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::causality::HybridTime;
-use crate::consensus::Mint;
+use crate::consensus::BallotGenerator;
 use crate::replication::copy::table::RowKey;
 use crate::types::NodeId;
 
@@ -21,7 +21,7 @@ const AHEAD_MAX: usize = 4_096;
 
 /// State shared by all Paxos operations on a node.
 pub(in crate::replication) struct Rounds {
-    pub(super) mint: Mutex<Mint>,
+    pub(super) mint: Mutex<BallotGenerator>,
     /// The highest ballot time seen for each row that is ahead of the local clock. A write with a
     /// lower ballot is rejected, and the acceptor's history may be too short to prove that the
     /// write never took effect.
@@ -39,7 +39,7 @@ impl Rounds {
     /// storage.
     pub(in crate::replication) fn new(node: NodeId, boot: u32) -> Arc<Self> {
         let places = std::iter::repeat_with(Arc::default).take(PLACES).collect();
-        let (mint, ahead) = (Mutex::new(Mint::new(node, boot)), Mutex::default());
+        let (mint, ahead) = (Mutex::new(BallotGenerator::new(node, boot)), Mutex::default());
         Arc::new(Self { mint, ahead, places, news: News::default(), voteless: Mutex::default() })
     }
 

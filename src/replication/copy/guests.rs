@@ -9,7 +9,7 @@
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::ring::{Epoch, Partition};
-use crate::store::{Batch, Decided, Family};
+use crate::store::{Batch, Family, RowUpdate};
 use crate::types::NodeId;
 
 use super::digest::digest_of;
@@ -63,17 +63,17 @@ impl Replica {
             .update(name.row.table.family(), key, |value| {
                 let mut batch = Batch::new();
                 if value.map(|value| digest_of(record_in(value))) != Some(digest) {
-                    return Ok(Decided { batch, outcome: false });
+                    return Ok(RowUpdate { batch, outcome: false });
                 }
                 batch.delete(Family::Hints, name.key());
-                let Some(guest) = guest else { return Ok(Decided { batch, outcome: true }) };
+                let Some(guest) = guest else { return Ok(RowUpdate { batch, outcome: true }) };
                 let is_kept = self.is_kept_for(&name.row, name.partition, guest)?;
                 if is_kept && !is_planted(Mutation::GuestForOneOnly) {
                     probe::sometimes("a hinted row is retained for another replica");
                 } else {
                     self.remove(&name.row, name.partition, value, &mut batch)?;
                 }
-                Ok::<_, ReplicationError>(Decided { batch, outcome: true })
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
             })
             .await?
     }
@@ -98,7 +98,7 @@ impl Replica {
                 if !is_kept {
                     self.remove(row, partition, value, &mut batch)?;
                 }
-                Ok::<_, ReplicationError>(Decided { batch, outcome: !is_kept })
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: !is_kept })
             })
             .await?
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::env::blocking;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::Partition;
-use crate::store::{Batch, Cached, Decided, Family, StoreError};
+use crate::store::{Batch, Cached, Family, RowUpdate, StoreError};
 
 use super::error::ReplicationError;
 use super::message::{ScanRequest, Want};
@@ -157,7 +157,7 @@ impl Replica {
                 if value.map(record_in) == Some(&record[..]) {
                     batch.put(Family::Inline, key.clone(), inline.clone());
                 }
-                Ok::<_, ReplicationError>(Decided { batch, outcome: () })
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
             })
             .await?
     }

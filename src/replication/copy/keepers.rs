@@ -151,7 +151,7 @@ impl Keepers {
 mod tests {
     use super::Keepers;
     use crate::replication::copy::table::TableId;
-    use crate::ring::{Capacity, DECIDERS_MAX, Layout, Member, Partition, PartitionCount};
+    use crate::ring::{Capacity, Layout, METADATA_VOTERS_MAX, Member, Partition, PartitionCount};
     use crate::types::{ClusterId, NodeId, Zone};
 
     fn layout(nodes: u8) -> Layout {
@@ -172,7 +172,7 @@ mod tests {
 
         let keepers = Keepers::of_rows(&layout, TableId::Buckets, Partition(0));
 
-        assert_eq!(keepers.owners(0).len(), DECIDERS_MAX);
+        assert_eq!(keepers.owners(0).len(), METADATA_VOTERS_MAX);
         assert!(keepers.fallbacks(0).is_empty());
         assert!(layout.members().iter().all(|member| keepers.may_hold(member.node)));
     }

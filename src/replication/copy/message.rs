@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
-use crate::consensus::ElectorateNumber;
+use crate::consensus::VoterConfigNumber;
 use crate::net::ServiceId;
 use crate::ring::Epoch;
 use crate::types::NodeId;
@@ -88,7 +88,7 @@ pub(crate) enum ReplicaRequest {
     /// Requests a Paxos vote on a row. The attachment holds the inline bytes.
     Vote {
         layout: u64,
-        electorate: ElectorateNumber,
+        electorate: VoterConfigNumber,
         row: RowName,
         n: u8,
         begun: HybridTime,
@@ -122,7 +122,7 @@ pub(crate) enum ReplicaReply {
     /// A Paxos vote. The attachment holds the inline bytes.
     Voted { answer: Box<VoteAnswer> },
     /// The highest voter configuration number that this node knew before the request.
-    Electorate { known: ElectorateNumber },
+    Electorate { known: VoterConfigNumber },
     /// Hint statistics for each target replica.
     Kept { owners: Vec<(NodeId, HintFigures)> },
     /// The replica is being rebuilt, so its data is not authoritative yet.

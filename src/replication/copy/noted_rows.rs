@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::env::Next;
+use crate::env::NextStep;
 use crate::ring::Partition;
 
 use super::table::RowKey;
@@ -68,12 +68,12 @@ impl<T: Clone> NotedRows<T> {
 
     /// Schedules the worker's next run: after `try_again` if rows remain, and otherwise when a row
     /// is queued.
-    pub(crate) fn next(&self, try_again: Duration) -> Next {
-        if self.count() > 0 { Next::after(try_again) } else { self.once_noted() }
+    pub(crate) fn next(&self, try_again: Duration) -> NextStep {
+        if self.count() > 0 { NextStep::after(try_again) } else { self.once_noted() }
     }
 
     /// Schedules the worker's next run for when a row is queued.
-    pub(crate) fn once_noted(&self) -> Next {
-        Next::called(&self.noted)
+    pub(crate) fn once_noted(&self) -> NextStep {
+        NextStep::called(&self.noted)
     }
 }

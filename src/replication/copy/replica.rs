@@ -18,7 +18,7 @@ use crate::causality::{HybridTime, Stamp};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::ring::Partition;
-use crate::store::{Batch, Decided, Family, Rows, StoreError};
+use crate::store::{Batch, Family, RowUpdate, Rows, StoreError};
 
 use super::companion::{BytesHere, Change, Companion, Guard, Incoming, Purpose, RowWrite, Verdict};
 use super::digest::{Digest, digest_of};
@@ -278,7 +278,7 @@ impl Replica {
                     Verdict::Outlived => {
                         probe::sometimes("a purged row is not resurrected");
                         let written = Written { newer: None, knew_more: false };
-                        return Ok(Decided { batch: Batch::new(), outcome: (None, written) });
+                        return Ok(RowUpdate { batch: Batch::new(), outcome: (None, written) });
                     }
                 };
                 let merging = schema.take_in(held, &incoming)?;
@@ -287,7 +287,7 @@ impl Replica {
                 let knew_more = now.is_some_and(|now| *now != write.record[..]);
                 let written = Written { newer: merging.newer, knew_more };
                 let outcome = (settled.changed, written);
-                Ok::<_, ReplicationError>(Decided { batch: settled.batch, outcome })
+                Ok::<_, ReplicationError>(RowUpdate { batch: settled.batch, outcome })
             })
             .await??;
         probe::crash_point("row durable");
@@ -339,7 +339,7 @@ impl Replica {
                     return Err(ReplicationError::Busy(reason.to_owned()));
                 }
                 let outcome = settled.changed;
-                Ok::<_, ReplicationError>(Decided { batch: settled.batch, outcome })
+                Ok::<_, ReplicationError>(RowUpdate { batch: settled.batch, outcome })
             })
             .await;
         probe::crash_point("versioned row durable");
@@ -424,7 +424,7 @@ impl Replica {
             .update(row.table.family(), key.clone(), |value| {
                 let mut batch = Batch::new();
                 let Some(value) = value else {
-                    return Ok(Decided { batch, outcome: () });
+                    return Ok(RowUpdate { batch, outcome: () });
                 };
                 let (record, flags) = (record_in(value), RowFlags::of(value));
                 let change = Change {
@@ -441,7 +441,7 @@ impl Replica {
                     change_leaf(&mut batch, row, partition, (Some(value), Some(&stored)));
                     batch.put(row.table.family(), key.clone(), stored);
                 }
-                Ok::<_, ReplicationError>(Decided { batch, outcome: () })
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
             })
             .await?
     }
@@ -473,11 +473,11 @@ impl Replica {
             .update(row.table.family(), key.clone(), |value| {
                 let held = value.map(|value| digest_of(record_in(value)));
                 if held != digest {
-                    return Ok(Decided { batch: Batch::new(), outcome: false });
+                    return Ok(RowUpdate { batch: Batch::new(), outcome: false });
                 }
                 let mut batch = more(&self.rows)?;
                 self.remove(row, partition, value, &mut batch)?;
-                Ok::<_, ReplicationError>(Decided { batch, outcome: true })
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
             })
             .await?
     }

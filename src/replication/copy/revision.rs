@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ring::Partition;
-use crate::store::{Batch, Decided, KeyRange, Visit, next_prefix};
+use crate::store::{Batch, KeyRange, RowUpdate, Visit, next_prefix};
 
 use super::companion::{Purpose, RowWrite};
 use super::digest::digest_of;
@@ -132,7 +132,7 @@ impl Replica {
         let revised = self.rows.update(row.table.family(), key.clone(), |value| {
             let is_replaced = |held: &&[u8]| digest_of(record_in(held)) == revision.replaces;
             let Some(held) = value.filter(is_replaced) else {
-                return Ok(Decided { batch: Batch::new(), outcome: false });
+                return Ok(RowUpdate { batch: Batch::new(), outcome: false });
             };
             let write = RowWrite {
                 row: &row,
@@ -146,7 +146,7 @@ impl Replica {
             let merged = schema.merge(Some(record_in(held)), record)?.merged;
             let settled = self.decide(&write, &key, value, record, merged)?;
             let outcome = settled.changed.is_some();
-            Ok::<_, ReplicationError>(Decided { batch: settled.batch, outcome })
+            Ok::<_, ReplicationError>(RowUpdate { batch: settled.batch, outcome })
         });
         revised.await?
     }

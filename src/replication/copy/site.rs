@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::causality::{Actor, HybridClock, HybridTime, Stamp, Stints};
+use crate::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Clock, Entropy, Tasks, UnixMillis};
 use crate::membership::Clocks;
-use crate::net::LinkFacts;
+use crate::net::FrameMetadata;
 use crate::types::NodeId;
 
 use super::error::ReplicationError;
@@ -39,9 +39,9 @@ pub struct Site {
     /// The actors for rows of [`TableId::Kv`]. KV version vectors are never trimmed, so each
     /// retired actor lengthens them permanently. These actors are separate so that the frequent row
     /// removals in other tables do not retire them.
-    kv_stints: Stints,
+    kv_stints: ActorEpochs,
     /// The actors for the rows of all other tables.
-    stints: Stints,
+    stints: ActorEpochs,
     layout_version: AtomicU64,
     /// The number of failed commits at the time when a failure last retired all actors.
     failures: AtomicU64,
@@ -67,8 +67,8 @@ impl Site {
             tasks,
             clocks: Arc::default(),
             hybrid: Mutex::new(HybridClock::new(floor, CLOCK_DRIFT_MAX)),
-            kv_stints: Stints::new(node, boot),
-            stints: Stints::new(node, boot),
+            kv_stints: ActorEpochs::new(node, boot),
+            stints: ActorEpochs::new(node, boot),
             layout_version: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             heard: AtomicU64::new(0),
@@ -239,7 +239,7 @@ impl Site {
         self.stints_of(table).forget(row);
     }
 
-    fn stints_of(&self, table: TableId) -> &Stints {
+    fn stints_of(&self, table: TableId) -> &ActorEpochs {
         if table == TableId::Kv { &self.kv_stints } else { &self.stints }
     }
 
@@ -275,7 +275,7 @@ impl Site {
     }
 }
 
-impl LinkFacts for Site {
+impl FrameMetadata for Site {
     fn outgoing(&self) -> (u64, u64) {
         (self.layout_version.load(Ordering::Acquire), self.hybrid.lock().last().0)
     }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::env::metrics;
 use crate::ring::Partition;
-use crate::store::{KeyRange, NoteKeeper, Rows, StoreError, Visit};
+use crate::store::{KeyRange, Rows, ScanCache, StoreError, Visit};
 
 use super::digest::digest_of;
 use super::message::{ScanRequest, Shown, SliceRequest, Want};
@@ -142,7 +142,7 @@ impl<'a> SliceWalk<'a> {
         schema: &'a dyn Schema,
         slice: &SliceRequest,
         bytes_max: usize,
-        notes: &'a dyn NoteKeeper,
+        notes: &'a dyn ScanCache,
     ) -> Self {
         let (limit, takes_runs) = (slice.limit as usize, slice.takes_runs);
         let (items, copies, run, next) = <_>::default();
@@ -321,18 +321,18 @@ mod tests {
     use crate::replication::copy::stored::{RowFlags, stored_value};
     use crate::replication::copy::table::{Presence, Record, SchemaOf, TableId};
     use crate::replication::copy::version::Version;
-    use crate::store::{Note, NoteKeeper};
+    use crate::store::{ScanCache, ScanSummary};
 
     /// A span cache for rows that never change.
     #[derive(Default)]
-    struct Kept(RefCell<BTreeMap<Bytes, Note>>);
+    struct Kept(RefCell<BTreeMap<Bytes, ScanSummary>>);
 
-    impl NoteKeeper for Kept {
-        fn find(&self, first: &[u8]) -> Option<Note> {
+    impl ScanCache for Kept {
+        fn find(&self, first: &[u8]) -> Option<ScanSummary> {
             self.0.borrow().get(first).cloned()
         }
 
-        fn leave(&self, first: Bytes, note: Note) {
+        fn leave(&self, first: Bytes, note: ScanSummary) {
             self.0.borrow_mut().insert(first, note);
         }
     }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use crate::causality::HybridTime;
-use crate::consensus::{Ground, Memory};
+use crate::consensus::{PartitionVoteState, VoteMemory};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::membership::{Folder, LayoutHolder};
 use crate::ring::{Epoch, Partition};
@@ -30,7 +30,7 @@ pub struct OwnStanding {
     pub counts: ReplicaStanding,
     /// The context for Paxos votes: the voter configuration, whether past votes are intact, the
     /// fence and the purge watermark.
-    pub ground: Ground,
+    pub ground: PartitionVoteState,
 }
 
 /// The status of all local partitions.
@@ -61,10 +61,10 @@ impl OwnStandings {
         let floors = Floors::open(rows.clone(), Arc::clone(site))?;
         let rebuilt = Rebuilt::open(rows.clone(), folder)?;
         let memory = match folder {
-            Folder::Whole => Memory::Whole,
+            Folder::Whole => VoteMemory::Whole,
             Folder::Rebuilding => {
                 floors.begin_anew().await?;
-                Memory::Lost
+                VoteMemory::Lost
             }
         };
         let electorates = Electorates::open(rows.clone(), memory).await?;
@@ -87,19 +87,20 @@ impl OwnStandings {
             false => ReplicaStanding::Rebuilding,
         };
         let (electorate, memory) = self.electorates.vote();
-        let memory = if is_joining { Memory::Lost } else { memory };
+        let memory = if is_joining { VoteMemory::Lost } else { memory };
         let floor = self.floors.of(partition);
-        let ground = Ground { electorate, memory, fence: floor.fence, purged: floor.purged };
+        let ground =
+            PartitionVoteState { electorate, memory, fence: floor.fence, purged: floor.purged };
         OwnStanding { counts, ground }
     }
 
     /// Returns the context for Paxos votes on rows of `table` in a partition.
-    pub(super) fn ground(&self, table: TableId, partition: Partition) -> Ground {
+    pub(super) fn ground(&self, table: TableId, partition: Partition) -> PartitionVoteState {
         let home = if table.is_full_copy() { EVERYBODY } else { partition };
         let ground = self.of(home).ground;
         match table.is_full_copy() {
             // Fully replicated tables are never purged, so no fence or watermark applies.
-            true => Ground { fence: HybridTime(0), purged: HybridTime(0), ..ground },
+            true => PartitionVoteState { fence: HybridTime(0), purged: HybridTime(0), ..ground },
             false => ground,
         }
     }
@@ -132,7 +133,7 @@ mod tests {
 
     use super::{OwnStanding, OwnStandings};
     use crate::causality::HybridTime;
-    use crate::consensus::{ElectorateNumber, Ground, Memory};
+    use crate::consensus::{PartitionVoteState, VoteMemory, VoterConfigNumber};
     use crate::env::{Clock, OsClock, OsEntropy, TokioTasks};
     use crate::membership::{Folder, LayoutHolder};
     use crate::replication::copy::message::ReplicaStanding;
@@ -184,7 +185,10 @@ mod tests {
         let (back, missing) = (standings.of(Partition(3)), standings.of(Partition(4)));
         assert_eq!(back.counts, ReplicaStanding::Counted);
         assert_eq!(missing.counts, ReplicaStanding::Rebuilding);
-        assert_eq!((back.ground.memory, missing.ground.memory), (Memory::Lost, Memory::Lost));
+        assert_eq!(
+            (back.ground.memory, missing.ground.memory),
+            (VoteMemory::Lost, VoteMemory::Lost)
+        );
     }
 
     /// Uses rows in the format of release 0.1.
@@ -207,10 +211,10 @@ mod tests {
             OwnStandings::open(&rows, &site, Folder::Rebuilding, &layout(&rows)).await.unwrap();
 
         let (fence, purged) = (HybridTime::from_millis(9), HybridTime::from_millis(5));
-        let (electorate, memory) = (ElectorateNumber(7), Memory::Lost);
-        let ground = Ground { electorate, memory, fence, purged };
+        let (electorate, memory) = (VoterConfigNumber(7), VoteMemory::Lost);
+        let ground = PartitionVoteState { electorate, memory, fence, purged };
         let counts = ReplicaStanding::Counted;
         assert_eq!(standings.of(Partition(3)), OwnStanding { counts, ground });
-        assert_eq!(standings.electorates.known(), ElectorateNumber(8));
+        assert_eq!(standings.electorates.known(), VoterConfigNumber(8));
     }
 }

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::message::{ScanRequest, Shown};
-use crate::store::{Note, NoteKeeper};
+use crate::store::{ScanCache, ScanSummary};
 
 /// The cached result of visiting a span.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,14 +22,14 @@ pub(super) struct Stretch {
 
 /// The cached spans for one set of scan parameters.
 pub(super) struct Stretches<'a> {
-    notes: &'a dyn NoteKeeper,
+    notes: &'a dyn ScanCache,
     /// The encoded scan parameters that determine which rows count as deleted, how rows are
     /// grouped, and where the scan ends. Each cache entry starts with these bytes.
     view: Vec<u8>,
 }
 
 impl<'a> Stretches<'a> {
-    pub(super) fn of(scan: &ScanRequest, notes: &'a dyn NoteKeeper) -> Self {
+    pub(super) fn of(scan: &ScanRequest, notes: &'a dyn ScanCache) -> Self {
         let delimiter = scan.delimiter.as_deref().unwrap_or_default();
         let mut view = vec![u8::from(scan.shown == Shown::Ordinary)];
         // The length is enough, because the keys contain the prefix itself.
@@ -41,7 +41,7 @@ impl<'a> Stretches<'a> {
 
     /// Returns the cached span that starts at the stored key `first`.
     pub(super) fn at(&self, first: &[u8]) -> Option<Stretch> {
-        let Note { last, text } = self.notes.find(first)?;
+        let ScanSummary { last, text } = self.notes.find(first)?;
         let mut rest = text.strip_prefix(&self.view[..])?;
         let rows = usize::try_from(rest.try_get_u64().ok()?).ok()?;
         let run = rest.split_first_chunk().map(|(digest, sort)| (*digest, text.slice_ref(sort)));
@@ -56,6 +56,6 @@ impl<'a> Stretches<'a> {
             text.put_slice(&digest);
             text.put_slice(&sort);
         }
-        self.notes.leave(first, Note { last, text: text.into_boxed_slice().into() });
+        self.notes.leave(first, ScanSummary { last, text: text.into_boxed_slice().into() });
     }
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 
 use crate::membership::LayoutHolder;
-use crate::ring::{Circle, Epoch, Layout, LayoutVersion, Partition, Shift};
+use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment, VoterSet};
 use crate::seats::replica_counts;
 use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 use crate::types::NodeId;
@@ -52,7 +52,7 @@ fn number(bytes: &[u8]) -> Option<u64> {
 
 /// Returns the epoch in which the assignment of `node` began. For a node that the current
 /// reassignment removes, returns the epoch of its previous assignment.
-fn since(shift: &Shift, node: NodeId) -> Epoch {
+fn since(shift: &Reassignment, node: NodeId) -> Epoch {
     let has_seat = shift.tenures.iter().any(|tenure| tenure.node == node);
     let before = shift.before.iter().find(|tenure| tenure.node == node);
     match before.filter(|_| !has_seat) {
@@ -169,6 +169,6 @@ impl Tenures {
     }
 }
 
-fn epoch_of(deciders: Option<&Circle>) -> Epoch {
+fn epoch_of(deciders: Option<&VoterSet>) -> Epoch {
     deciders.map_or(Epoch::FIRST, |circle| circle.shift.epoch)
 }

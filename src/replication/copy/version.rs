@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::causality::{Actor, Dot, HybridTime, Stamp, VersionVector};
-use crate::codec::{Named, decode_message, fields};
+use crate::codec::{MapField, decode_message, map_fields};
 use crate::consensus::{Ballot, Lineage};
 use crate::types::NodeId;
 
@@ -124,12 +124,12 @@ impl Version {
     #[must_use]
     pub fn written_in(encoded: &[u8]) -> Option<HybridTime> {
         let mut stamped = None;
-        for field in fields(encoded) {
+        for field in map_fields(encoded) {
             match field? {
-                Named { name: b"o", value, .. } => {
+                MapField { name: b"o", value, .. } => {
                     return decode_message(value).ok().map(|origin: Ballot| origin.time);
                 }
-                Named { name: b"s", value, .. } => stamped = Some(value),
+                MapField { name: b"s", value, .. } => stamped = Some(value),
                 _ => {}
             }
         }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::env::{Next, Step, Worker, metrics};
+use crate::env::{NextStep, Step, Worker, metrics};
 use crate::replication::copy::companion::{Purpose, RowWrite};
 use crate::replication::copy::digest::digest_of;
 use crate::replication::copy::error::ReplicationError;
@@ -111,7 +111,7 @@ impl Coordinator {
             .counting("rows", || MENDED.with_label_values(&["mended"]).get())
     }
 
-    async fn mend_all(&self) -> Next {
+    async fn mend_all(&self) -> NextStep {
         let damaged = self.replica.damaged();
         for (row, partition) in damaged.all() {
             self.see_to(&row, partition).await;
@@ -231,11 +231,11 @@ impl Coordinator {
                 if let Err(error) = &looked {
                     tracing::error!(%error, "row scrub failed");
                 }
-                Some(Next::after(*interval).telling(&looked))
+                Some(NextStep::after(*interval).telling(&looked))
             }
             .boxed()
         };
-        let first = Next::after(interval / FIRST_PART);
+        let first = NextStep::after(interval / FIRST_PART);
         Worker::new("row scrubber", first, (self.clone(), interval), step)
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::replication::ballots::{Coordinator, SETTLED};
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::noted_rows::Contested;
@@ -24,7 +24,7 @@ impl Coordinator {
             .counting("rows", || SETTLED.get())
     }
 
-    async fn settle_all(&self) -> Next {
+    async fn settle_all(&self) -> NextStep {
         let contested = &self.replica.contested;
         let mut left = Ok(());
         for (row, about) in contested.all() {

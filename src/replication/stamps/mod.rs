@@ -42,7 +42,7 @@ use tokio::sync::Semaphore;
 use crate::codec::{decode_message, encode_message};
 use crate::env::{Monotonic, deadline_in, timeout_at};
 use crate::membership::{LayoutHolder, Liveness};
-use crate::net::{HandlerError, Message, PeerError, Transport, call_at_length};
+use crate::net::{HandlerError, Message, PeerError, Transport, call_large};
 use crate::ring::{Epoch, Layout, Partition};
 use crate::types::NodeId;
 
@@ -293,7 +293,7 @@ impl Stamps {
         let message = Message { body: body.into(), attachment };
         let (transport, clock) = (&*self.transport, &*self.site.clock);
         let service = (peer, REPLICA_SERVICE);
-        let answer = call_at_length(transport, clock, service, message, self.deadline()).await?;
+        let answer = call_large(transport, clock, service, message, self.deadline()).await?;
         self.heard.note(peer, self.site.clock.monotonic());
         let reply = decode_message::<ReplicaReply>(&answer.body)
             .map_err(|error| PeerError::Failed { peer, reason: error.to_string() })?;

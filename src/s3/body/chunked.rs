@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use ring::digest;
 
-use crate::auth::ChunkSigner;
+use crate::auth::ChunkVerifier;
 use crate::s3::error::{Code, S3Error};
 
 /// Maximum length of a framing line. A chunk header needs 16 digits, the signature and space for
@@ -40,7 +40,7 @@ pub(super) enum Step {
 pub(super) struct Decoder {
     state: State,
     line: Vec<u8>,
-    signer: Option<Box<ChunkSigner>>,
+    signer: Option<Box<ChunkVerifier>>,
     signature: String,
     sha256: digest::Context,
     with_trailers: bool,
@@ -55,7 +55,7 @@ pub(super) struct Decoder {
 
 impl Decoder {
     /// Creates a decoder. It verifies chunk signatures if `signer` is given.
-    pub(super) fn new(signer: Option<Box<ChunkSigner>>, trailers: Trailing) -> Self {
+    pub(super) fn new(signer: Option<Box<ChunkVerifier>>, trailers: Trailing) -> Self {
         Self {
             state: State::Head,
             line: Vec::new(),

@@ -277,7 +277,7 @@ mod tests {
     use futures_util::{FutureExt as _, StreamExt as _, stream};
 
     use super::{Incoming, UnreadBody};
-    use crate::auth::{ChunkSigner, Payload, SigningKey};
+    use crate::auth::{ChunkVerifier, Payload, SigningKey};
     use crate::catalog::{BodySource as _, VerifiedBody};
     use crate::env::{Clock as _, OsClock};
     use crate::s3::body::Promise;
@@ -304,7 +304,7 @@ mod tests {
             SigningKey::derive("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", "20130524", "us-east-1");
         let seed = "4f232c4386841ef735655705268965c44a0e4690baa4adea153f7db9fa80a0a9";
         let scope = "20130524/us-east-1/s3/aws4_request";
-        let signer = ChunkSigner::new(key, "20130524T000000Z", scope, seed);
+        let signer = ChunkVerifier::new(key, "20130524T000000Z", scope, seed);
         Payload::Chunked { signer: Some(Box::new(signer)), trailers: false }
     }
 
@@ -352,7 +352,7 @@ mod tests {
             SigningKey::derive("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", "20130524", "us-east-1");
         let seed = "106e2a8a18243abcf37539882f36619c00e2dfc72633413f02d3b74544bfeb8e";
         let scope = "20130524/us-east-1/s3/aws4_request";
-        let signer = Some(Box::new(ChunkSigner::new(key, "20130524T000000Z", scope, seed)));
+        let signer = Some(Box::new(ChunkVerifier::new(key, "20130524T000000Z", scope, seed)));
         let crc = crate::catalog::ChecksumAlgorithm::Crc32c;
         let promise = Promise { trailer: Some(crc), compute: vec![crc], ..promise(66_560) };
         let payload = Payload::Chunked { signer, trailers: true };

@@ -12,7 +12,7 @@ use super::answer::Answer;
 use super::file::File;
 use super::parts::{Decoder, Step};
 use super::{FIELDS_BYTES_MAX, policy::Policy};
-use crate::auth::{Head, Query};
+use crate::auth::{Query, RequestParts};
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::tagging;
 use crate::s3::percent;
@@ -152,7 +152,7 @@ impl Form {
         }
         // The length of the file is not known in advance, as in a chunked transfer.
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        let head = Head {
+        let head = RequestParts {
             method: Method::PUT,
             path: format!("{}/{key}", sent.path.trim_end_matches('/')),
             query: Query::default(),

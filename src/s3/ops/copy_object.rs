@@ -211,7 +211,7 @@ fn compute(head: &ObjectHead, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumA
 
 fn render(receipt: &PutReceipt) -> (Xml, Served) {
     let mut xml = Xml::document("CopyObjectResult");
-    xml.text("LastModified", &dates::iso_of_second(receipt.head.modified)).etag(&receipt.head.etag);
+    xml.text("LastModified", &dates::iso_seconds(receipt.head.modified)).etag(&receipt.head.etag);
     reply::checksum_elements(&mut xml, &receipt.head.checksums);
     (xml, receipt.served)
 }

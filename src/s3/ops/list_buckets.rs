@@ -65,7 +65,7 @@ impl ListBuckets {
         xml.open("Buckets");
         for bucket in &buckets {
             xml.open("Bucket").text("Name", bucket.name.as_str());
-            xml.text("CreationDate", &dates::iso_of_second(bucket.created));
+            xml.text("CreationDate", &dates::iso_seconds(bucket.created));
             if self.is_narrowed {
                 xml.text("BucketRegion", &call.shared.region);
             }

@@ -76,7 +76,7 @@ impl ListParts {
         checksum_elements(&mut xml, &page.upload);
         for part in &page.parts {
             xml.open("Part").value("PartNumber", part.number);
-            xml.text("LastModified", &dates::iso_of_second(part.modified)).etag(&part.etag);
+            xml.text("LastModified", &dates::iso_seconds(part.modified)).etag(&part.etag);
             for sum in &part.checksums {
                 reply::part_checksum_element(&mut xml, sum);
             }

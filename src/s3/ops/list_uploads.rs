@@ -62,7 +62,7 @@ impl ListMultipartUploads {
             listing::owner(&mut xml, "Initiator", &call, &upload.object.settings)?;
             listing::owner(&mut xml, "Owner", &call, &upload.object.settings)?;
             xml.text("StorageClass", upload.object.class.unwrap_or_default().told().name());
-            xml.text("Initiated", &dates::iso_of_second(upload.initiated));
+            xml.text("Initiated", &dates::iso_seconds(upload.initiated));
             checksum_elements(&mut xml, upload);
             xml.close();
         }

@@ -99,7 +99,7 @@ fn describe(xml: &mut Xml, listing: &Listing, version: &ListedVersion) {
     xml.text("Key", &listing.encoding.show(head.key.as_str()));
     xml.text("VersionId", &version.id.to_string()).value("IsLatest", version.is_latest);
     if version.is_marker {
-        xml.text("LastModified", &dates::iso_of_second(head.modified));
+        xml.text("LastModified", &dates::iso_seconds(head.modified));
     } else {
         listing::describe(xml, head);
         xml.text("StorageClass", head.class.told().name());

@@ -185,7 +185,7 @@ pub(super) fn owner(
 
 /// Writes the fields that follow the key of an object in every listing.
 pub(super) fn describe(xml: &mut Xml, head: &ObjectHead) {
-    xml.text("LastModified", &dates::iso_of_second(head.modified)).etag(&head.etag);
+    xml.text("LastModified", &dates::iso_seconds(head.modified)).etag(&head.etag);
     for sum in &head.checksums {
         xml.text("ChecksumAlgorithm", body::algorithm_name(sum.algorithm));
     }

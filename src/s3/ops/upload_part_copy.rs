@@ -65,7 +65,7 @@ impl UploadPartCopy {
                 None => catalog.uploads().put_part(bucket, &key, upload, part, &mut body).await?,
             };
             let mut xml = Xml::document("CopyPartResult");
-            xml.text("LastModified", &dates::iso_of_second(receipt.head.modified))
+            xml.text("LastModified", &dates::iso_seconds(receipt.head.modified))
                 .etag(&receipt.head.etag);
             for sum in &receipt.head.checksums {
                 reply::part_checksum_element(&mut xml, sum);

@@ -87,7 +87,7 @@ pub(crate) fn check(request: &Request, is_callers: impl Fn(&str) -> bool) -> Res
         );
         return Err(S3Error::with(Code::InvalidRequest, message));
     }
-    let hosts = auth::readings(&request.host).into_iter();
+    let hosts = auth::bucket_domain_splits(&request.host).into_iter();
     let mut hosts = hosts.filter(|(name, _)| name != bucket && is_callers(name));
     match hosts.next().filter(|_| fits_both(request)) {
         None => Ok(()),
@@ -114,7 +114,7 @@ pub(crate) fn explain(
     if error.code != Code::NoSuchBucket || request.host_bucket.is_some() {
         return error;
     }
-    let mut hosts = auth::readings(&request.host).into_iter();
+    let mut hosts = auth::bucket_domain_splits(&request.host).into_iter();
     if let Some((name, domain)) = hosts.find(|(name, _)| is_callers(name)) {
         error.message = format!(
             "{} The host starts with the name of your bucket '{name}'. To address that bucket, \
@@ -150,7 +150,7 @@ fn check_account(request: &Request) -> Result<(), S3Error> {
 
 /// Returns the remedy to include in an error message.
 fn advice(request: &Request) -> String {
-    match auth::readings(&request.host).into_iter().next() {
+    match auth::bucket_domain_splits(&request.host).into_iter().next() {
         Some((_, domain)) => format!(
             "If the host '{}' includes the bucket name, add '{domain}' to s3.root_domains on \
              every node. Otherwise, configure the client to use path-style requests.",

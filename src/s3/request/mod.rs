@@ -11,7 +11,7 @@ use std::ops::Deref;
 
 use http::{HeaderName, HeaderValue, request::Parts};
 
-use crate::auth::Head;
+use crate::auth::RequestParts;
 #[cfg(test)]
 use crate::auth::bucket_of_host;
 use crate::types::{InvalidKey, Key};
@@ -43,7 +43,7 @@ pub(crate) struct FormSignature {
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The method, path, query, headers and host.
-    pub(crate) head: Head,
+    pub(crate) head: RequestParts,
     /// The bucket from the path or the virtual host.
     pub(crate) bucket: Option<String>,
     /// The object key, not yet validated.
@@ -67,7 +67,7 @@ impl Request {
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Self, S3Error> {
-        let head = Head::parse(parts, bucket_of_host)?;
+        let head = RequestParts::parse(parts, bucket_of_host)?;
         let rest = head.path.strip_prefix('/').unwrap_or(&head.path);
         let (bucket, key) = match &head.host_bucket {
             Some(bucket) => (bucket.clone(), rest),
@@ -86,7 +86,7 @@ impl Request {
     /// Checksums are not copied, because the JavaScript SDK signs the checksum of an empty body
     /// into every URL.
     pub(crate) fn adopt_presigned_headers(&mut self) {
-        let Head { query, headers, .. } = &mut self.head;
+        let RequestParts { query, headers, .. } = &mut self.head;
         for (name, value) in &query.pairs {
             let name = name.to_ascii_lowercase();
             let adopted = name.starts_with("x-amz-")
@@ -138,9 +138,9 @@ impl Request {
 }
 
 impl Deref for Request {
-    type Target = Head;
+    type Target = RequestParts;
 
-    fn deref(&self) -> &Head {
+    fn deref(&self) -> &RequestParts {
         &self.head
     }
 }

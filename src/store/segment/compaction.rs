@@ -15,19 +15,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::headroom::free_on;
-use super::index::{IndexRow, Located, Runs, chunks_key};
-use super::ledger::{Move, SegmentUse};
+use super::headroom::free_bytes;
+use super::index::{ChunkLocation, IndexRow, Runs, chunks_key};
 use super::log::{Inner, SegmentLog};
 use super::reader::CheckedChunk;
 use super::record::HEADER_BYTES;
+use super::usage::{Move, SegmentUsage};
 use super::writer::Work;
-use super::{FragmentKey, SegmentNumber, widened};
+use super::{FragmentKey, SegmentNumber, saturating_u64};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::store::error::StoreError;
-use crate::store::figures::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
 use crate::store::meta::Visit;
+use crate::store::metrics::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
 use crate::types::{ByteCount, ExtentId};
 
 /// Maximum number of extents moved in one step.
@@ -41,14 +41,14 @@ const BYTES_PER_SYNC: u64 = 8 << 20;
 const SPARE_BYTES: u64 = 1 << 20;
 /// The free space that compaction leaves is capped at the disk size divided by this value, which is
 /// half of the largest reserve.
-const SPARE_PART_MAX: u64 = 16;
+const SPARE_DISK_DIVISOR: u64 = 16;
 /// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
 /// takes minutes with a hundred million extents.
 const VICTIMS_MAX: usize = 32;
 /// Initial backoff, in idle steps, for a segment that holds an unreadable chunk. The backoff
 /// doubles up to the maximum below, because each retry scans the index.
-const DAMAGED_PAUSE_MIN: u32 = 6;
-const DAMAGED_PAUSE_MAX: u32 = 360;
+const CORRUPT_BACKOFF_MIN: u32 = 6;
+const CORRUPT_BACKOFF_MAX: u32 = 360;
 
 /// The threshold and step size of compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,39 +100,39 @@ pub struct CompactionReport {
 
 /// The state carried between compaction steps. Losing it does not affect correctness.
 #[derive(Default)]
-pub(super) struct Compacting {
-    underway: Option<Underway>,
-    kept: BTreeMap<SegmentNumber, Kept>,
+pub(super) struct CompactionState {
+    round: Option<CompactionRound>,
+    deferred: BTreeMap<SegmentNumber, DeferredSegment>,
 }
 
 /// A compaction round in progress.
 #[derive(Clone, Default)]
-struct Underway {
+struct CompactionRound {
     victims: BTreeSet<SegmentNumber>,
     /// The key of the last index row that was processed.
     after: Bytes,
     /// Victims in which this round found a corrupt chunk.
     damaged: BTreeSet<SegmentNumber>,
     /// Victims in which an earlier round found a corrupt chunk.
-    doubted: BTreeSet<SegmentNumber>,
+    previously_corrupt: BTreeSet<SegmentNumber>,
 }
 
 /// The reason why a segment could not be removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum WhyKept {
+enum DeferReason {
     /// The segment holds an extent with a corrupt chunk.
     Damaged,
     /// The segment holds an extent whose deletion was in progress.
-    Forgetting,
+    Deleting,
 }
 
 /// The backoff state of a segment that was compacted but could not be removed.
-struct Kept {
+struct DeferredSegment {
     live: u64,
     /// Number of idle steps to skip the segment, unless its live bytes change.
-    pause: u32,
+    backoff: u32,
     /// Number of idle steps remaining.
-    left: u32,
+    remaining: u32,
 }
 
 /// An extent with chunks in the victims.
@@ -163,158 +163,162 @@ impl SegmentLog {
     /// row is unreadable, because that row could point to any segment. No data is lost in any of
     /// these cases.
     pub async fn compact(&self, limits: CompactionLimits) -> Result<CompactionReport, StoreError> {
-        let mut compacting = self.inner.compacting.lock().await;
-        let ledger = Arc::clone(&self.inner.ledger);
+        let mut state = self.inner.compaction.lock().await;
+        let ledger = Arc::clone(&self.inner.usage);
         let segments = self.inner.blocking(move || Ok(ledger.closed_segments())).await?;
-        compacting.forget_gone(&segments);
-        let dead = compacting.dead(&segments);
+        state.drop_removed_segments(&segments);
+        let dead = state.dead(&segments);
         if !dead.is_empty() {
             let report = self.inner.remove(dead.clone()).await?;
             if report.step == CompactionStep::Removed {
                 return Ok(report);
             }
             for number in dead {
-                compacting.keep(number, 0, WhyKept::Forgetting);
+                state.defer(number, 0, DeferReason::Deleting);
             }
         }
-        let underway = match compacting.underway.clone() {
-            Some(underway) => underway,
+        let round = match state.round.clone() {
+            Some(round) => round,
             None => {
                 let space = self.space().await?;
-                let room = free_on(space).saturating_sub(self.inner.spare(space.total));
-                let victims = compacting.choose(&segments, limits, room);
-                let doubted = compacting.doubted(&victims);
-                Underway { victims, doubted, ..Underway::default() }
+                let free_space =
+                    free_bytes(space).saturating_sub(self.inner.spare_bytes(space.total));
+                let victims = state.choose_victims(&segments, limits, free_space);
+                let previously_corrupt = state.previously_corrupt(&victims);
+                CompactionRound { victims, previously_corrupt, ..CompactionRound::default() }
             }
         };
-        if underway.victims.is_empty() {
-            compacting.rest();
+        if round.victims.is_empty() {
+            state.count_idle_step();
             return Ok(CompactionReport::default());
         }
-        let done = self.compact_segments(&mut compacting, underway, limits).await;
+        let done = self.compact_segments(&mut state, round, limits).await;
         if matches!(done, Err(StoreError::Full { .. })) {
             // A new round with fewer victims may fit.
-            compacting.underway = None;
+            state.round = None;
         }
         done
     }
 
     async fn compact_segments(
         &self,
-        compacting: &mut Compacting,
-        mut underway: Underway,
+        state: &mut CompactionState,
+        mut round: CompactionRound,
         limits: CompactionLimits,
     ) -> Result<CompactionReport, StoreError> {
         let inner = &self.inner;
-        let found = inner.candidates(&underway, limits.copied_max).await?;
-        let last = found.extents.last().map(|last| chunks_key(last.key, inner.ledger.disk()));
-        let segments = underway.victims.iter().map(|victim| victim.0).collect();
+        let found = inner.candidates(&round, limits.copied_max).await?;
+        let last = found.extents.last().map(|last| chunks_key(last.key, inner.usage.disk()));
+        let segments = round.victims.iter().map(|victim| victim.0).collect();
         let mut report = CompactionReport { segments, ..CompactionReport::default() };
-        inner.move_all(&mut underway, found.extents, &mut report).await?;
+        inner.move_all(&mut round, found.extents, &mut report).await?;
         if let Some(last) = last.filter(|_| found.more) {
-            compacting.underway = Some(Underway { after: last, ..underway });
+            state.round = Some(CompactionRound { after: last, ..round });
             report.step = CompactionStep::Copied;
             return Ok(report);
         }
-        compacting.underway = None;
-        let removed = inner.remove(underway.victims.clone()).await?;
+        state.round = None;
+        let removed = inner.remove(round.victims.clone()).await?;
         report.freed_bytes = removed.freed_bytes;
         report.step = removed.step;
-        for victim in underway.victims {
-            let Some(segment) = inner.ledger.segment(victim) else { continue };
+        for victim in round.victims {
+            let Some(segment) = inner.usage.segment(victim) else { continue };
             if report.step != CompactionStep::Removed {
                 report.step = CompactionStep::Kept;
             }
-            let why = match underway.damaged.contains(&victim) {
-                true => WhyKept::Damaged,
-                false => WhyKept::Forgetting,
+            let reason = match round.damaged.contains(&victim) {
+                true => DeferReason::Damaged,
+                false => DeferReason::Deleting,
             };
-            compacting.keep(victim, segment.live, why);
+            state.defer(victim, segment.live, reason);
         }
         Ok(report)
     }
 }
 
-impl Compacting {
-    fn is_kept(&self, number: SegmentNumber, live: u64) -> bool {
-        self.kept.get(&number).is_some_and(|kept| kept.live == live && kept.left > 0)
+impl CompactionState {
+    fn is_deferred(&self, number: SegmentNumber, live: u64) -> bool {
+        self.deferred
+            .get(&number)
+            .is_some_and(|deferred| deferred.live == live && deferred.remaining > 0)
     }
 
     /// Skips a segment for a while. A pending deletion will soon commit or fail. An unreadable
     /// chunk may become readable soon (after a loose cable, for example), later or never.
-    fn keep(&mut self, number: SegmentNumber, live: u64, why: WhyKept) {
-        let before = self.kept.get(&number).filter(|kept| kept.live == live);
-        let doubled = before.map_or(0, |kept| kept.pause.saturating_mul(2));
-        let pause = match why {
-            WhyKept::Damaged => doubled.clamp(DAMAGED_PAUSE_MIN, DAMAGED_PAUSE_MAX),
-            WhyKept::Forgetting => 1,
+    fn defer(&mut self, number: SegmentNumber, live: u64, reason: DeferReason) {
+        let before = self.deferred.get(&number).filter(|deferred| deferred.live == live);
+        let doubled = before.map_or(0, |deferred| deferred.backoff.saturating_mul(2));
+        let backoff = match reason {
+            DeferReason::Damaged => doubled.clamp(CORRUPT_BACKOFF_MIN, CORRUPT_BACKOFF_MAX),
+            DeferReason::Deleting => 1,
         };
-        self.kept.insert(number, Kept { live, pause, left: pause });
+        self.deferred.insert(number, DeferredSegment { live, backoff, remaining: backoff });
     }
 
     /// Returns the victims that were previously skipped because of corruption.
-    fn doubted(&self, victims: &BTreeSet<SegmentNumber>) -> BTreeSet<SegmentNumber> {
-        let was_damaged =
-            |number: &&SegmentNumber| self.kept.get(number).is_some_and(|kept| kept.pause > 1);
-        victims.iter().filter(was_damaged).copied().collect()
+    fn previously_corrupt(&self, victims: &BTreeSet<SegmentNumber>) -> BTreeSet<SegmentNumber> {
+        let was_corrupt = |number: &&SegmentNumber| {
+            self.deferred.get(number).is_some_and(|deferred| deferred.backoff > 1)
+        };
+        victims.iter().filter(was_corrupt).copied().collect()
     }
 
     /// Counts one idle step against the backoff of every skipped segment.
-    fn rest(&mut self) {
-        for kept in self.kept.values_mut() {
-            kept.left = kept.left.saturating_sub(1);
+    fn count_idle_step(&mut self) {
+        for deferred in self.deferred.values_mut() {
+            deferred.remaining = deferred.remaining.saturating_sub(1);
         }
     }
 
-    fn forget_gone(&mut self, segments: &[(SegmentNumber, SegmentUse)]) {
-        let there = |number| segments.iter().any(|(other, _)| *other == number);
-        if let Some(underway) = &mut self.underway {
-            underway.victims.retain(|number| there(*number));
+    fn drop_removed_segments(&mut self, segments: &[(SegmentNumber, SegmentUsage)]) {
+        let exists = |number| segments.iter().any(|(other, _)| *other == number);
+        if let Some(round) = &mut self.round {
+            round.victims.retain(|number| exists(*number));
         }
-        self.underway = self.underway.take().filter(|underway| !underway.victims.is_empty());
-        self.kept.retain(|number, _| there(*number));
+        self.round = self.round.take().filter(|round| !round.victims.is_empty());
+        self.deferred.retain(|number, _| exists(*number));
     }
 
     /// Returns the segments without live bytes. Victims of the current round are returned only when
     /// all of them are dead, so that one index scan covers them all.
-    fn dead(&self, segments: &[(SegmentNumber, SegmentUse)]) -> BTreeSet<SegmentNumber> {
+    fn dead(&self, segments: &[(SegmentNumber, SegmentUsage)]) -> BTreeSet<SegmentNumber> {
         let dead: BTreeSet<SegmentNumber> = segments
             .iter()
-            .filter(|(number, segment)| segment.live == 0 && !self.is_kept(*number, 0))
+            .filter(|(number, segment)| segment.live == 0 && !self.is_deferred(*number, 0))
             .map(|(number, _)| *number)
             .collect();
-        match &self.underway {
-            Some(underway) if !underway.victims.is_subset(&dead) => &dead - &underway.victims,
+        match &self.round {
+            Some(round) if !round.victims.is_subset(&dead) => &dead - &round.victims,
             _ => dead,
         }
     }
 
     /// Selects the segments with the most dead bytes among those that reach the threshold and whose
-    /// live bytes fit into `room`. Several victims may use only half of `room`, because none of
+    /// live bytes fit into `free_space`. Several victims may use only half of `free_space`, because none of
     /// them frees space until the round ends.
-    fn choose(
+    fn choose_victims(
         &self,
-        segments: &[(SegmentNumber, SegmentUse)],
+        segments: &[(SegmentNumber, SegmentUsage)],
         limits: CompactionLimits,
-        room: u64,
+        free_space: u64,
     ) -> BTreeSet<SegmentNumber> {
         let percent = u64::from(limits.dead_percent_min.clamp(1, 100));
-        let is_due = |segment: &SegmentUse| {
+        let is_due = |segment: &SegmentUsage| {
             segment.dead().saturating_mul(100) >= segment.length.saturating_mul(percent)
         };
-        let mut due: Vec<(SegmentNumber, SegmentUse)> = segments
+        let mut due: Vec<(SegmentNumber, SegmentUsage)> = segments
             .iter()
-            .filter(|(number, segment)| !self.is_kept(*number, segment.live) && is_due(segment))
+            .filter(|(number, segment)| !self.is_deferred(*number, segment.live) && is_due(segment))
             .copied()
             .collect();
         due.sort_by_key(|(_, segment)| std::cmp::Reverse(segment.dead()));
         let (mut victims, mut copied) = (BTreeSet::new(), 0_u64);
         for (number, segment) in due {
-            let with_it = copied.saturating_add(segment.live);
-            let most = if victims.is_empty() { room } else { room / 2 };
-            if with_it <= most && victims.len() < VICTIMS_MAX {
+            let total = copied.saturating_add(segment.live);
+            let limit = if victims.is_empty() { free_space } else { free_space / 2 };
+            if total <= limit && victims.len() < VICTIMS_MAX {
                 victims.insert(number);
-                copied = with_it;
+                copied = total;
             }
         }
         victims
@@ -328,18 +332,18 @@ impl Inner {
     /// flush. Half of its working space is enough, because the other half is for its write-ahead
     /// log, which is mostly written already. The result is capped because a small disk never has
     /// that much free space once it is full.
-    fn spare(&self, total: u64) -> u64 {
-        (self.reader.meta().working_room() / 2).min(total / SPARE_PART_MAX).max(SPARE_BYTES)
+    fn spare_bytes(&self, total: u64) -> u64 {
+        (self.reader.meta().working_room() / 2).min(total / SPARE_DISK_DIVISOR).max(SPARE_BYTES)
     }
 
     /// Returns the next extents with chunks in the victims, starting after the last processed row.
     async fn candidates(
         &self,
-        underway: &Underway,
+        round: &CompactionRound,
         copied_max: ByteCount,
     ) -> Result<Candidates, StoreError> {
-        let ledger = Arc::clone(&self.ledger);
-        let Underway { victims, after, .. } = underway.clone();
+        let ledger = Arc::clone(&self.usage);
+        let CompactionRound { victims, after, .. } = round.clone();
         let find = move || {
             let (mut copied, mut row_bytes) = (0_u64, 0_usize);
             let mut found = Candidates { extents: Vec::new(), more: false };
@@ -347,8 +351,8 @@ impl Inner {
                 if !runs.bytes_by_segment().any(|(number, _)| victims.contains(&number)) {
                     return Visit::Next;
                 }
-                let there = victims.iter().filter_map(|victim| runs.bytes_in(*victim));
-                let Some(bytes) = there.reduce(u64::saturating_add) else { return Visit::Next };
+                let sizes = victims.iter().filter_map(|victim| runs.bytes_in(*victim));
+                let Some(bytes) = sizes.reduce(u64::saturating_add) else { return Visit::Next };
                 copied = copied.saturating_add(bytes);
                 row_bytes = row_bytes.saturating_add(row.len());
                 let full = copied > copied_max.0
@@ -370,17 +374,17 @@ impl Inner {
     /// Moves every movable extent in `extents` out of the victims.
     async fn move_all(
         &self,
-        underway: &mut Underway,
+        round: &mut CompactionRound,
         extents: Vec<Candidate>,
         report: &mut CompactionReport,
     ) -> Result<(), StoreError> {
         let (mut moves, mut bytes) = (Vec::new(), 0);
         for extent in extents {
-            match self.copy_out(underway, extent, report).await {
-                Ok(Some((copied, of))) => {
+            match self.copy_out(round, extent, report).await {
+                Ok(Some((copied, relocation))) => {
                     report.copied_bytes += copied;
                     bytes += copied;
-                    moves.push(of);
+                    moves.push(relocation);
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -406,16 +410,16 @@ impl Inner {
     /// retry can read the chunk.
     async fn copy_out(
         &self,
-        underway: &mut Underway,
+        round: &mut CompactionRound,
         extent: Candidate,
         report: &mut CompactionReport,
     ) -> Result<Option<(u64, Move)>, StoreError> {
-        let mut copies: BTreeMap<u32, Located> = BTreeMap::new();
-        let mut is_damaged = false;
-        for victim in &underway.victims {
+        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
+        let mut is_corrupt = false;
+        for victim in &round.victims {
             // Verify first, so that each retry does not copy part of an extent that cannot be
             // moved.
-            let checked = match underway.doubted.contains(victim) {
+            let checked = match round.previously_corrupt.contains(victim) {
                 true => self.check(*victim, &extent).await,
                 false => Ok(()),
             };
@@ -427,14 +431,14 @@ impl Inner {
                 Ok(Some(copied)) => copies.extend(copied),
                 Ok(None) => return Ok(None),
                 Err(StoreError::Damaged { .. }) => {
-                    is_damaged = true;
-                    underway.damaged.insert(*victim);
+                    is_corrupt = true;
+                    round.damaged.insert(*victim);
                 }
                 Err(error) => return Err(error),
             }
         }
         let Candidate { key, row, runs } = extent;
-        if is_damaged {
+        if is_corrupt {
             report.damaged.push((key.extent, key.fragment));
         }
         if copies.is_empty() {
@@ -444,7 +448,7 @@ impl Inner {
         for (number, located) in (0..).zip(runs.iter()) {
             moved.push(copies.get(&number).copied().unwrap_or(located));
         }
-        let bytes = copies.values().map(Located::bytes).sum();
+        let bytes = copies.values().map(ChunkLocation::bytes).sum();
         let chunks = moved.chunks();
         let row_after = IndexRow::Sealed(moved).encode();
         Ok(Some((bytes, Move { key, expected: row, row: row_after, chunks })))
@@ -471,8 +475,8 @@ impl Inner {
         &self,
         victim: SegmentNumber,
         extent: &Candidate,
-    ) -> Result<Option<BTreeMap<u32, Located>>, StoreError> {
-        let mut copies: BTreeMap<u32, Located> = BTreeMap::new();
+    ) -> Result<Option<BTreeMap<u32, ChunkLocation>>, StoreError> {
+        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
         for mut range in extent.runs.chunks_in(victim) {
             while range.start < range.end {
                 let read = self.read_current(extent, range.clone()).await?;
@@ -482,8 +486,8 @@ impl Inner {
                 let next =
                     range.start.saturating_add(u32::try_from(read.len()).unwrap_or(u32::MAX));
                 let numbers = range.start..next;
-                let places = self.copy(extent.key, numbers.clone(), read).await?;
-                copies.extend(numbers.zip(places));
+                let locations = self.copy(extent.key, numbers.clone(), read).await?;
+                copies.extend(numbers.zip(locations));
                 range.start = next;
             }
         }
@@ -497,7 +501,7 @@ impl Inner {
         extent: &Candidate,
         chunks: Range<u32>,
     ) -> Result<Vec<CheckedChunk>, StoreError> {
-        let (ledger, reader) = (Arc::clone(&self.ledger), Arc::clone(&self.reader));
+        let (ledger, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
         let (key, row, runs) = (extent.key, extent.row.clone(), Arc::clone(&extent.runs));
         let read = move || -> Result<Vec<CheckedChunk>, StoreError> {
             if !ledger.is_current(key, &row)? {
@@ -514,20 +518,20 @@ impl Inner {
         key: FragmentKey,
         numbers: Range<u32>,
         read: Vec<CheckedChunk>,
-    ) -> Result<Vec<Located>, StoreError> {
+    ) -> Result<Vec<ChunkLocation>, StoreError> {
         let bytes = read.iter().map(|(_, payload)| payload.len() + HEADER_BYTES).sum();
         let chunks: Vec<_> =
             numbers.zip(read).map(|(number, (crc, payload))| (number, crc, payload)).collect();
-        BYTES_COMPACTED.inc_by(widened(bytes));
-        self.ask(bytes, |reply| Work::Copy { key, chunks, reply }).await
+        BYTES_COMPACTED.inc_by(saturating_u64(bytes));
+        self.submit(bytes, |reply| Work::Copy { key, chunks, reply }).await
     }
 
     async fn move_rows(&self, moves: Vec<Move>) -> Result<u64, StoreError> {
         if moves.is_empty() {
             return Ok(0);
         }
-        let bytes = moves.iter().map(|of| of.row.len() + HEADER_BYTES).sum();
-        self.ask(bytes, |reply| Work::Move { moves, reply }).await
+        let bytes = moves.iter().map(|relocation| relocation.row.len() + HEADER_BYTES).sum();
+        self.submit(bytes, |reply| Work::Move { moves, reply }).await
     }
 
     /// Removes the unreferenced segments among `segments`.
@@ -540,12 +544,12 @@ impl Inner {
         // scan that follows sees the rows that a restart would find or derive.
         let settled = match is_planted(Mutation::UnlinkUnsettled) {
             true => segments,
-            false => self.ask(0, |reply| Work::Settle { segments, reply }).await?,
+            false => self.submit(0, |reply| Work::Checkpoint { segments, reply }).await?,
         };
         probe::crash_point("segments checkpointed but not yet unlinked");
         let inner = Arc::clone(self);
         self.blocking(move || {
-            let unneeded = inner.ledger.unneeded(settled)?;
+            let unneeded = inner.usage.unreferenced(settled)?;
             inner.unlink(unneeded)
         })
         .await
@@ -556,9 +560,9 @@ impl Inner {
         let mut report = CompactionReport::default();
         for number in segments {
             // A cancelled call may still be removing the same segment.
-            let Some(segment) = self.ledger.retire(number) else { continue };
+            let Some(segment) = self.usage.retire(number) else { continue };
             if let Err(error) = self.files.remove(number) {
-                self.ledger.restore(number, segment);
+                self.usage.restore(number, segment);
                 return Err(error);
             }
             tracing::info!(segment = number.0, bytes = segment.length, "removed a dead segment");

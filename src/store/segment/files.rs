@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::SegmentNumber;
-use crate::store::descriptors::files_each;
+use crate::store::descriptors::file_cache_size;
 use crate::store::disk::{Create, Disk, DiskFile};
 use crate::store::error::StoreError;
 
@@ -55,7 +55,7 @@ impl SegmentFiles {
     pub(super) fn new(disk: Arc<dyn Disk>, logs: usize) -> Self {
         Self {
             disk,
-            open_max: files_each().div_ceil(logs.max(1)),
+            open_max: file_cache_size().div_ceil(logs.max(1)),
             open: Mutex::new(OpenFiles::default()),
         }
     }
@@ -65,8 +65,11 @@ impl SegmentFiles {
     }
 
     /// Returns the file of an existing segment, opening it if necessary.
-    pub(super) fn existing(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
-        if let Some(file) = self.opened(number) {
+    pub(super) fn get_or_open(
+        &self,
+        number: SegmentNumber,
+    ) -> Result<Arc<dyn DiskFile>, StoreError> {
+        if let Some(file) = self.get_if_open(number) {
             return Ok(file);
         }
         let file = self.disk.open(&number.file_name(), Create::MustExist)?;
@@ -75,7 +78,7 @@ impl SegmentFiles {
     }
 
     /// Returns the file of a segment if it is already open.
-    pub(super) fn opened(&self, number: SegmentNumber) -> Option<Arc<dyn DiskFile>> {
+    pub(super) fn get_if_open(&self, number: SegmentNumber) -> Option<Arc<dyn DiskFile>> {
         self.open.lock().get(number)
     }
 
@@ -86,7 +89,7 @@ impl SegmentFiles {
     }
 
     /// Creates the file for a new segment.
-    pub(super) fn created(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
+    pub(super) fn create(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
         let file = self.disk.open(&number.file_name(), Create::IfMissing)?;
         self.open.lock().put(number, Arc::clone(&file), self.open_max);
         Ok(file)

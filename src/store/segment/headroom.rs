@@ -29,15 +29,15 @@ use crate::store::error::StoreError;
 
 /// The reserve is capped at the disk size divided by this value, so that a small disk remains
 /// usable.
-const PART_OF_DISK: u64 = 8;
+const RESERVE_DISK_DIVISOR: u64 = 8;
 
 /// Free space is measured again after this many written bytes, or after a quarter of the reserve if
 /// that is less.
-const MEASURED_EVERY: u64 = 16 << 20;
+const MEASURE_INTERVAL_BYTES: u64 = 16 << 20;
 
 /// The origin of a write, which determines how much of the reserve it may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum WriteSource {
     /// A client request, which is rejected when only the reserve is left.
     Client,
     /// Repair of data that other nodes already store.
@@ -50,24 +50,24 @@ pub(super) struct Reserve {
     /// The size of a segment.
     pub(super) segment: u64,
     /// The working space that the metadata store needs for any write.
-    pub(super) tables: u64,
+    pub(super) metadata: u64,
 }
 
 impl Reserve {
     /// Returns the bytes that writes from `source` must leave free on a disk of `total` bytes.
-    fn kept_from(self, source: Source, total: u64) -> u64 {
-        let all = self.segment.saturating_mul(2).saturating_add(self.tables);
-        let all = all.min(total / PART_OF_DISK);
+    fn reserved_bytes(self, source: WriteSource, total: u64) -> u64 {
+        let all = self.segment.saturating_mul(2).saturating_add(self.metadata);
+        let all = all.min(total / RESERVE_DISK_DIVISOR);
         match source {
-            Source::Client => all,
-            Source::Peers => all.saturating_sub(self.segment).max(all / 2),
+            WriteSource::Client => all,
+            WriteSource::Peers => all.saturating_sub(self.segment).max(all / 2),
         }
     }
 }
 
 /// Returns the free bytes of a disk. If the file system reports no size, the space is treated as
 /// unlimited and only failed writes reveal a full disk.
-pub(super) fn free_on(space: DiskSpace) -> u64 {
+pub(super) fn free_bytes(space: DiskSpace) -> u64 {
     match space.total {
         0 => u64::MAX,
         _ => space.free,
@@ -78,22 +78,22 @@ pub(super) fn free_on(space: DiskSpace) -> u64 {
 pub(super) struct Headroom {
     files: Arc<SegmentFiles>,
     reserve: Reserve,
-    seen: Mutex<Seen>,
+    estimate: Mutex<SpaceEstimate>,
     /// Whether a client's chunk was rejected since the last call of `take_rejection`.
     has_rejected: AtomicBool,
 }
 
-struct Seen {
+struct SpaceEstimate {
     space: DiskSpace,
     /// Bytes written since the last measurement.
     written: u64,
     /// Whether the last check rejected client writes.
-    refuses: bool,
+    is_rejecting: bool,
 }
 
-impl Seen {
+impl SpaceEstimate {
     fn free(&self) -> u64 {
-        free_on(self.space).saturating_sub(self.written)
+        free_bytes(self.space).saturating_sub(self.written)
     }
 }
 
@@ -101,8 +101,8 @@ impl Headroom {
     /// Creates the estimate from a first measurement of the disk. Blocks.
     pub(super) fn open(files: Arc<SegmentFiles>, reserve: Reserve) -> Result<Self, StoreError> {
         let space = files.disk().space()?;
-        let seen = Mutex::new(Seen { space, written: 0, refuses: false });
-        Ok(Self { files, reserve, seen, has_rejected: AtomicBool::new(false) })
+        let estimate = Mutex::new(SpaceEstimate { space, written: 0, is_rejecting: false });
+        Ok(Self { files, reserve, estimate, has_rejected: AtomicBool::new(false) })
     }
 
     /// Measures the free space again, because other writers also use the disk. Blocks for one
@@ -112,28 +112,28 @@ impl Headroom {
     /// Returns an error if the system call fails.
     pub(super) fn measure(&self) -> Result<(), StoreError> {
         let space = self.files.disk().space()?;
-        let mut seen = self.seen.lock();
-        (seen.space, seen.written) = (space, 0);
+        let mut estimate = self.estimate.lock();
+        (estimate.space, estimate.written) = (space, 0);
         Ok(())
     }
 
     /// Records that `bytes` were written to the disk.
-    pub(super) fn used(&self, bytes: u64) {
-        let mut seen = self.seen.lock();
-        seen.written = seen.written.saturating_add(bytes);
+    pub(super) fn record_written(&self, bytes: u64) {
+        let mut estimate = self.estimate.lock();
+        estimate.written = estimate.written.saturating_add(bytes);
     }
 
     /// Returns the estimated bytes that `source` may still write.
-    pub(super) fn room(&self, source: Source) -> u64 {
-        let seen = self.seen.lock();
-        seen.free().saturating_sub(self.reserve.kept_from(source, seen.space.total))
+    pub(super) fn available(&self, source: WriteSource) -> u64 {
+        let estimate = self.estimate.lock();
+        estimate.free().saturating_sub(self.reserve.reserved_bytes(source, estimate.space.total))
     }
 
     /// Runs [`Headroom::check`] for a chunk that is about to be written, and records whether a
     /// client was rejected.
-    pub(super) fn admit(&self, source: Source) -> Result<(), StoreError> {
+    pub(super) fn admit(&self, source: WriteSource) -> Result<(), StoreError> {
         self.check(source).inspect_err(|error| {
-            if source == Source::Client && matches!(error, StoreError::Full { .. }) {
+            if source == WriteSource::Client && matches!(error, StoreError::Full { .. }) {
                 self.has_rejected.store(true, Ordering::Relaxed);
             }
         })
@@ -148,35 +148,39 @@ impl Headroom {
     ///
     /// # Errors
     /// Returns [`StoreError::Full`] if only reserved space is left.
-    pub(super) fn check(&self, source: Source) -> Result<(), StoreError> {
-        let mut seen = self.seen.lock();
-        let kept = self.reserve.kept_from(source, seen.space.total);
-        if seen.free() <= kept || seen.written > MEASURED_EVERY.min(kept / 4) {
+    pub(super) fn check(&self, source: WriteSource) -> Result<(), StoreError> {
+        let mut estimate = self.estimate.lock();
+        let reserved = self.reserve.reserved_bytes(source, estimate.space.total);
+        if estimate.free() <= reserved
+            || estimate.written > MEASURE_INTERVAL_BYTES.min(reserved / 4)
+        {
             // This system call needs no disk I/O.
-            seen.space = self.files.disk().space()?;
-            seen.written = 0;
+            estimate.space = self.files.disk().space()?;
+            estimate.written = 0;
         }
-        let kept = self.reserve.kept_from(source, seen.space.total);
-        let refuses = seen.free() <= kept;
-        if source == Source::Client && refuses != std::mem::replace(&mut seen.refuses, refuses) {
-            let free = seen.free();
-            match refuses {
+        let reserved = self.reserve.reserved_bytes(source, estimate.space.total);
+        let is_rejecting = estimate.free() <= reserved;
+        if source == WriteSource::Client
+            && is_rejecting != std::mem::replace(&mut estimate.is_rejecting, is_rejecting)
+        {
+            let free = estimate.free();
+            match is_rejecting {
                 true => {
                     tracing::warn!(
                         free,
-                        kept,
+                        reserved,
                         "started rejecting client writes other than deletes because a disk is \
                          nearly full"
                     )
                 }
                 false => tracing::info!(
                     free,
-                    kept,
+                    reserved,
                     "resumed accepting client writes because the disk has free space again"
                 ),
             }
         }
-        match refuses {
+        match is_rejecting {
             true => Err(StoreError::Full { path: self.files.disk().location() }),
             false => Ok(()),
         }
@@ -185,10 +189,10 @@ impl Headroom {
 
 #[cfg(test)]
 mod tests {
-    use super::{Reserve, Source};
+    use super::{Reserve, WriteSource};
 
     #[test]
-    fn what_is_kept_has_room_for_a_compaction_and_for_tables_that_grew() {
+    fn reserve_covers_a_compaction_and_metadata_growth() {
         // Each case lists, in MiB: disk size, segment size, write buffers, reserve for client
         // writes, reserve for repair.
         let cases = [
@@ -197,12 +201,15 @@ mod tests {
             (10 << 10, 160, 32, 384, 224),
             (10 << 20, 256, 32, 576, 320),
         ];
-        for (disk, segment, buffers, of_clients, of_peers) in cases {
-            let reserve = Reserve { segment: segment << 20, tables: buffers << 21 };
-            let kept = |source| reserve.kept_from(source, disk << 20) >> 20;
+        for (disk, segment, buffers, client_reserve, repair_reserve) in cases {
+            let reserve = Reserve { segment: segment << 20, metadata: buffers << 21 };
+            let reserved = |source| reserve.reserved_bytes(source, disk << 20) >> 20;
 
-            assert_eq!((kept(Source::Client), kept(Source::Peers)), (of_clients, of_peers));
-            assert!(of_peers >= segment + 2 * buffers);
+            assert_eq!(
+                (reserved(WriteSource::Client), reserved(WriteSource::Peers)),
+                (client_reserve, repair_reserve)
+            );
+            assert!(repair_reserve >= segment + 2 * buffers);
         }
     }
 }

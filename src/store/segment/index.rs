@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::record::{HEADER_LENGTH, Place};
+use super::record::{HEADER_LENGTH, RecordAddress};
 use super::{FragmentKey, SegmentNumber};
 use crate::types::{DiskId, ExtentId};
 
@@ -19,7 +19,7 @@ const ROW_HEADER_BYTES: usize = 8;
 /// A sequence of adjacent chunks of equal length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
-    first: Place,
+    first: RecordAddress,
     count: u32,
     length: u32,
 }
@@ -30,21 +30,21 @@ impl Run {
         u64::from(self.count).saturating_mul(HEADER_LENGTH + u64::from(self.length))
     }
 
-    fn place(&self, index: u32) -> Place {
+    fn address(&self, index: u32) -> RecordAddress {
         let stride = HEADER_LENGTH + u64::from(self.length);
         let offset = self.first.offset.saturating_add(u64::from(index).saturating_mul(stride));
-        Place { segment: self.first.segment, offset }
+        RecordAddress { segment: self.first.segment, offset }
     }
 }
 
 /// The location and payload length of one chunk record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Located {
-    pub(super) place: Place,
+pub(super) struct ChunkLocation {
+    pub(super) address: RecordAddress,
     pub(super) length: u32,
 }
 
-impl Located {
+impl ChunkLocation {
     /// Returns the size of the record in bytes, including its header.
     pub(super) fn bytes(&self) -> u64 {
         HEADER_LENGTH + u64::from(self.length)
@@ -57,15 +57,15 @@ pub(super) struct Runs(Vec<Run>);
 
 impl Runs {
     /// Adds the next chunk.
-    pub(super) fn push(&mut self, chunk: Located) {
+    pub(super) fn push(&mut self, chunk: ChunkLocation) {
         if let Some(last) = self.0.last_mut()
             && last.length == chunk.length
-            && last.place(last.count) == chunk.place
+            && last.address(last.count) == chunk.address
         {
             last.count += 1;
             return;
         }
-        self.0.push(Run { first: chunk.place, count: 1, length: chunk.length });
+        self.0.push(Run { first: chunk.address, count: 1, length: chunk.length });
     }
 
     pub(super) fn chunks(&self) -> u32 {
@@ -79,9 +79,10 @@ impl Runs {
     }
 
     /// Iterates over the chunks in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = Located> + '_ {
+    pub(super) fn iter(&self) -> impl Iterator<Item = ChunkLocation> + '_ {
         self.0.iter().flat_map(|run| {
-            (0..run.count).map(|index| Located { place: run.place(index), length: run.length })
+            (0..run.count)
+                .map(|index| ChunkLocation { address: run.address(index), length: run.length })
         })
     }
 
@@ -97,8 +98,8 @@ impl Runs {
 
     /// Returns the size in bytes of the records in `segment`, or `None` if no run points to it.
     pub(super) fn bytes_in(&self, segment: SegmentNumber) -> Option<u64> {
-        let there = self.bytes_by_segment().filter(|(number, _)| *number == segment);
-        there.map(|(_, bytes)| bytes).reduce(u64::saturating_add)
+        let in_segment = self.bytes_by_segment().filter(|(number, _)| *number == segment);
+        in_segment.map(|(_, bytes)| bytes).reduce(u64::saturating_add)
     }
 
     /// Returns the ranges of chunk numbers that are stored in `segment`.
@@ -115,11 +116,11 @@ impl Runs {
         ranges
     }
 
-    pub(super) fn locate(&self, chunk: u32) -> Option<Located> {
+    pub(super) fn locate(&self, chunk: u32) -> Option<ChunkLocation> {
         let mut index = chunk;
         for run in &self.0 {
             if index < run.count {
-                return Some(Located { place: run.place(index), length: run.length });
+                return Some(ChunkLocation { address: run.address(index), length: run.length });
             }
             index -= run.count;
         }
@@ -214,8 +215,8 @@ pub(super) fn parse_extent_key(key: &[u8]) -> Option<FragmentKey> {
 
 /// Parses a key of `Family::Chunks`. Returns `None` if the row belongs to a disk other than `disk`.
 pub(super) fn parse_chunks_key(key: &[u8], disk: DiskId) -> Option<FragmentKey> {
-    let (extent_key, of) = key.split_at_checked(17)?;
-    if of != disk.as_bytes() {
+    let (extent_key, key_disk) = key.split_at_checked(17)?;
+    if key_disk != disk.as_bytes() {
         return None;
     }
     parse_extent_key(extent_key)
@@ -234,7 +235,7 @@ pub(super) fn position_key(disk: DiskId) -> Bytes {
     bytes.freeze()
 }
 
-pub(super) fn encode_position(position: Place) -> Bytes {
+pub(super) fn encode_position(position: RecordAddress) -> Bytes {
     let mut bytes = BytesMut::with_capacity(14);
     bytes.put_u16_le(POSITION_FORMAT);
     bytes.put_u32_le(position.segment.0);
@@ -242,12 +243,12 @@ pub(super) fn encode_position(position: Place) -> Bytes {
     bytes.freeze()
 }
 
-pub(super) fn decode_position(bytes: &[u8]) -> Option<Place> {
+pub(super) fn decode_position(bytes: &[u8]) -> Option<RecordAddress> {
     let (format, rest) = take_u16(bytes)?;
     let (segment, rest) = take_u32(rest)?;
     let offset = u64::from_le_bytes(*rest.first_chunk()?);
-    let whole = format == POSITION_FORMAT && rest.len() == 8;
-    whole.then_some(Place { segment: SegmentNumber(segment), offset })
+    let is_valid = format == POSITION_FORMAT && rest.len() == 8;
+    is_valid.then_some(RecordAddress { segment: SegmentNumber(segment), offset })
 }
 
 fn take_run(bytes: &[u8]) -> Option<(Run, &[u8])> {
@@ -255,7 +256,8 @@ fn take_run(bytes: &[u8]) -> Option<(Run, &[u8])> {
     let (offset, rest) = rest.split_first_chunk::<8>()?;
     let (count, rest) = take_u32(rest)?;
     let (length, rest) = take_u32(rest)?;
-    let first = Place { segment: SegmentNumber(segment), offset: u64::from_le_bytes(*offset) };
+    let first =
+        RecordAddress { segment: SegmentNumber(segment), offset: u64::from_le_bytes(*offset) };
     Some((Run { first, count, length }, rest))
 }
 
@@ -272,30 +274,33 @@ pub(super) fn take_u32(bytes: &[u8]) -> Option<(u32, &[u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::{IndexRow, Located, Place, Runs, SegmentNumber, decode_position, encode_position};
+    use super::{
+        ChunkLocation, IndexRow, RecordAddress, Runs, SegmentNumber, decode_position,
+        encode_position,
+    };
     use proptest::prelude::{any, prop, proptest};
 
-    fn at(segment: u32, offset: u64) -> Place {
-        Place { segment: SegmentNumber(segment), offset }
+    fn at(segment: u32, offset: u64) -> RecordAddress {
+        RecordAddress { segment: SegmentNumber(segment), offset }
     }
 
     #[test]
-    fn chunks_that_follow_one_another_are_one_run() {
+    fn adjacent_chunks_form_one_run() {
         let mut runs = Runs::default();
         for index in 0..4 {
-            runs.push(Located { place: at(1, 40 + index * 140), length: 100 });
+            runs.push(ChunkLocation { address: at(1, 40 + index * 140), length: 100 });
         }
-        runs.push(Located { place: at(2, 40), length: 100 });
+        runs.push(ChunkLocation { address: at(2, 40), length: 100 });
 
         assert_eq!(runs.0.len(), 2);
         assert_eq!((runs.chunks(), runs.length()), (5, 500));
-        assert_eq!(runs.locate(3), Some(Located { place: at(1, 460), length: 100 }));
-        assert_eq!(runs.locate(4), Some(Located { place: at(2, 40), length: 100 }));
+        assert_eq!(runs.locate(3), Some(ChunkLocation { address: at(1, 460), length: 100 }));
+        assert_eq!(runs.locate(4), Some(ChunkLocation { address: at(2, 40), length: 100 }));
         assert_eq!(runs.locate(5), None);
     }
 
     #[test]
-    fn a_damaged_row_that_speaks_of_more_bytes_than_there_are_numbers_is_read() {
+    fn corrupt_row_with_overflowing_lengths_saturates() {
         let row = [&[1, 0, 0, 0, 3, 0, 0, 0][..], &[0xff; 3 * super::RUN_BYTES]].concat();
 
         let runs = super::sealed_runs(&row).unwrap();
@@ -306,12 +311,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_survive_the_way_to_disk_and_back(
+        fn rows_round_trip(
             chunks in prop::collection::vec((any::<u32>(), any::<u64>(), any::<u32>()), 0..20),
         ) {
             let mut runs = Runs::default();
             for (segment, offset, length) in chunks {
-                runs.push(Located { place: at(segment, offset), length });
+                runs.push(ChunkLocation { address: at(segment, offset), length });
             }
             let row = IndexRow::Sealed(runs);
 
@@ -325,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_position_is_no_position() {
+    fn truncated_position_is_rejected() {
         let bytes = encode_position(at(5, 77));
 
         assert_eq!(decode_position(&bytes), Some(at(5, 77)));

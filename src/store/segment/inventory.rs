@@ -18,7 +18,7 @@ use crate::types::{DiskId, ExtentId};
 
 /// An extent or fragment that is stored on this disk, possibly corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeldExtent {
+pub struct StoredExtent {
     /// The extent id.
     pub extent: ExtentId,
     /// The fragment number.
@@ -31,7 +31,7 @@ pub struct HeldExtent {
 /// An extent that was sealed on this node and is not yet known to be in the replicated extent
 /// table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FreshExtent {
+pub struct UnregisteredExtent {
     /// The extent id.
     pub extent: ExtentId,
     /// The fragment number.
@@ -61,10 +61,12 @@ impl SegmentLog {
         &self,
         after: Option<(ExtentId, u8)>,
         max: usize,
-    ) -> Result<Vec<HeldExtent>, StoreError> {
+    ) -> Result<Vec<StoredExtent>, StoreError> {
         let reader = Arc::clone(&self.inner.reader);
-        let disk = self.inner.ledger.disk();
-        self.inner.blocking(move || held_rows(reader.meta(), Some(disk), after, max)).await
+        let disk = self.inner.usage.disk();
+        self.inner
+            .blocking(move || list_stored_extents(reader.meta(), Some(disk), after, max))
+            .await
     }
 
     /// Reads and verifies every chunk of an extent, 4 MiB at a time. Returns `None` if the extent
@@ -88,7 +90,9 @@ impl SegmentLog {
             let Some(read) = read.filter(|read| !read.is_empty()) else { return Ok(None) };
             for chunk in read {
                 match chunk {
-                    Ok((_, payload)) => verified.verified_bytes += super::widened(payload.len()),
+                    Ok((_, payload)) => {
+                        verified.verified_bytes += super::saturating_u64(payload.len())
+                    }
                     Err(StoreError::Damaged { .. }) => verified.damaged.push(next),
                     Err(error) => return Err(error),
                 }
@@ -103,14 +107,15 @@ impl SegmentLog {
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
-    pub async fn fresh(&self, max: usize) -> Result<Vec<FreshExtent>, StoreError> {
+    pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
         let reader = Arc::clone(&self.inner.reader);
-        let disk = self.inner.ledger.disk();
-        let queue = Arc::clone(&self.inner.fresh);
+        let disk = self.inner.usage.disk();
+        let queue = Arc::clone(&self.inner.unregistered);
         self.inner
             .blocking(move || {
-                let keys = queue.some(reader.meta(), max)?.into_iter();
-                keys.filter_map(|key| fresh_extent(reader.meta(), disk, key).transpose()).collect()
+                let keys = queue.next_batch(reader.meta(), max)?.into_iter();
+                keys.filter_map(|key| load_unregistered(reader.meta(), disk, key).transpose())
+                    .collect()
             })
             .await
     }
@@ -135,43 +140,43 @@ impl SegmentLog {
     /// while it waits.
     #[must_use]
     pub fn freshened(&self) -> Arc<Notify> {
-        self.inner.fresh.told()
+        self.inner.unregistered.signal()
     }
 }
 
 /// Implements [`SegmentLog::held`] for one disk, or for all disks if `disk` is `None`. Blocks.
-pub(super) fn held_rows(
+pub(super) fn list_stored_extents(
     meta: &dyn MetaStore,
     disk: Option<DiskId>,
     after: Option<(ExtentId, u8)>,
     max: usize,
-) -> Result<Vec<HeldExtent>, StoreError> {
+) -> Result<Vec<StoredExtent>, StoreError> {
     let after = after.map(|(extent, fragment)| extent_key(FragmentKey { extent, fragment }));
     let start = match after.as_deref().map(next_prefix) {
         None => Vec::new(),
         Some(Some(start)) => start,
         Some(None) => return Ok(Vec::new()),
     };
-    let mut held = Vec::new();
+    let mut stored = Vec::new();
     meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, row| {
-        if held.len() >= max {
+        if stored.len() >= max {
             return Visit::Stop;
         }
         let disk = disk.or_else(|| disk_in_chunks_key(key));
         if let Some(key) = disk.and_then(|disk| parse_chunks_key(key, disk)) {
             let length = sealed_runs(row).map(|runs| runs.length());
-            held.push(HeldExtent { extent: key.extent, fragment: key.fragment, length });
+            stored.push(StoredExtent { extent: key.extent, fragment: key.fragment, length });
         }
         Visit::Next
     })?;
-    Ok(held)
+    Ok(stored)
 }
 
 /// Implements [`SegmentLog::incomplete`].
 pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, StoreError> {
     let mut incomplete = Vec::new();
-    meta.scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, note| {
-        let extent = parse_extent_key(key).filter(|_| note == INCOMPLETE);
+    meta.scan(Family::Fresh, &KeyRange::prefix([]), &mut |key, value| {
+        let extent = parse_extent_key(key).filter(|_| value == INCOMPLETE);
         incomplete.extend(extent.map(|key| key.extent));
         Visit::Next
     })?;
@@ -179,15 +184,15 @@ pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, Sto
 }
 
 /// Loads an unregistered extent. Returns `None` if it has been deleted.
-fn fresh_extent(
+fn load_unregistered(
     meta: &dyn MetaStore,
     disk: DiskId,
     key: FragmentKey,
-) -> Result<Option<FreshExtent>, StoreError> {
+) -> Result<Option<UnregisteredExtent>, StoreError> {
     if meta.get(Family::Chunks, &chunks_key(key, disk))?.is_none() {
         return Ok(None);
     }
     let record = meta.get(Family::Extents, &extent_key(key))?;
     let FragmentKey { extent, fragment } = key;
-    Ok(record.map(|record| FreshExtent { extent, fragment, record }))
+    Ok(record.map(|record| UnregisteredExtent { extent, fragment, record }))
 }

@@ -8,24 +8,24 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::compaction::Compacting;
+use super::compaction::CompactionState;
 use super::files::SegmentFiles;
-use super::fresh::FreshQueue;
-use super::headroom::{Headroom, Reserve, Source};
-use super::ledger::Ledger;
-use super::neighbours::Company;
+use super::headroom::{Headroom, Reserve, WriteSource};
 use super::reader::{CheckedChunk, Reader};
 use super::record::{HEADER_BYTES, PAYLOAD_BYTES_MAX};
 use super::recovery::{RecoveryReport, recover};
+use super::shared_index::LogGroup;
+use super::unregistered::UnregisteredQueue;
+use super::usage::UsageTracker;
 use super::writer::{Action, Reply, Request, Work, Writer};
-use super::{FragmentKey, SealedExtent, SegmentFigures, SegmentOptions, refused};
+use super::{FragmentKey, SealedExtent, SegmentOptions, SegmentStats, rejection_error};
 use crate::codec::Crc32c;
 use crate::env::{TaskHandle, Tasks, blocking};
 use crate::store::disk::{Disk, DiskSpace};
-use crate::store::driver::{self, Burst};
+use crate::store::driver::{self, QueuedWriter};
 use crate::store::error::StoreError;
-use crate::store::figures::SEGMENT_LATENCY;
 use crate::store::meta::{Batch, MetaStore};
+use crate::store::metrics::SEGMENT_LATENCY;
 use crate::types::{DiskId, ExtentId};
 
 /// Maximum size of an extent record in bytes.
@@ -39,26 +39,26 @@ const CHUNKS_MAX: u32 = 1 << 16;
 pub struct SegmentLog {
     pub(super) inner: Arc<Inner>,
     /// The origin of the writes made through this handle.
-    source: Source,
+    source: WriteSource,
 }
 
 pub(super) struct Inner {
-    shared: Arc<Shared>,
+    shared: Arc<WriteQueue>,
     pub(super) reader: Arc<Reader>,
     pub(super) files: Arc<SegmentFiles>,
-    pub(super) ledger: Arc<Ledger>,
-    pub(super) fresh: Arc<FreshQueue>,
+    pub(super) usage: Arc<UsageTracker>,
+    pub(super) unregistered: Arc<UnregisteredQueue>,
     pub(super) headroom: Arc<Headroom>,
     /// The compaction state. The lock serializes compaction steps.
-    pub(super) compacting: tokio::sync::Mutex<Compacting>,
+    pub(super) compaction: tokio::sync::Mutex<CompactionState>,
     tasks: Arc<dyn Tasks>,
-    room_max: u32,
+    queue_bytes_max: u32,
     _task: TaskHandle,
 }
 
-struct Shared {
+struct WriteQueue {
     queue: Mutex<Queue>,
-    room: Arc<Semaphore>,
+    queue_capacity: Arc<Semaphore>,
     wake: Arc<Notify>,
     writer: Mutex<Writer>,
 }
@@ -85,77 +85,77 @@ impl SegmentLog {
         tasks: Arc<dyn Tasks>,
         options: SegmentOptions,
     ) -> Result<(Self, RecoveryReport), StoreError> {
-        Self::open_among(disk, meta, tasks, options, Company::none()).await
+        Self::open_in_group(disk, meta, tasks, options, LogGroup::single()).await
     }
 
     /// Behaves like [`SegmentLog::open`] for one of several logs that share a metadata store.
-    pub(super) async fn open_among(
+    pub(super) async fn open_in_group(
         disk: Arc<dyn Disk>,
         meta: Arc<dyn MetaStore>,
         tasks: Arc<dyn Tasks>,
         options: SegmentOptions,
-        company: Company,
+        group: LogGroup,
     ) -> Result<(Self, RecoveryReport), StoreError> {
-        let files = Arc::new(SegmentFiles::new(disk, company.logs));
-        let neighbours = company.neighbours.clone();
+        let files = Arc::new(SegmentFiles::new(disk, group.logs));
+        let shared_index = group.shared_index.clone();
         let (recovering, rows) = (Arc::clone(&files), Arc::clone(&meta));
-        let reserve = Reserve { segment: options.segment_size.0, tables: meta.working_room() };
+        let reserve = Reserve { segment: options.segment_size.0, metadata: meta.working_room() };
         let recovered = blocking(&tasks, move || {
-            let recovered = recover(&recovering, &*rows, options.disk, neighbours.as_deref())?;
-            let ledger = Ledger::open(options.disk, rows, &recovered.lengths)?;
-            Ok((recovered, Arc::new(ledger), Arc::new(Headroom::open(recovering, reserve)?)))
+            let recovered = recover(&recovering, &*rows, options.disk, shared_index.as_deref())?;
+            let usage = UsageTracker::open(options.disk, rows, &recovered.lengths)?;
+            Ok((recovered, Arc::new(usage), Arc::new(Headroom::open(recovering, reserve)?)))
         });
-        let (recovered, ledger, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
-        if let Some(neighbours) = &company.neighbours {
-            neighbours.enter(&ledger);
+        let (recovered, usage, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
+        if let Some(shared_index) = &group.shared_index {
+            shared_index.attach(&usage);
         }
-        let fresh = Arc::clone(&company.fresh);
+        let unregistered = Arc::clone(&group.unregistered);
         let writer = Writer::new(
             options,
             Arc::clone(&meta),
             Arc::clone(&files),
             &recovered,
-            Arc::clone(&ledger),
-            company,
+            Arc::clone(&usage),
+            group,
             Arc::clone(&headroom),
         )?;
-        let room_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
-        let shared = Arc::new(Shared {
+        let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
+        let shared = Arc::new(WriteQueue {
             queue: Mutex::new(Queue::default()),
-            room: Arc::new(Semaphore::new(usize::try_from(room_max).unwrap_or(1))),
+            queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
             writer: Mutex::new(writer),
         });
         let task = driver::start("segment writer", &shared, Arc::clone(&tasks));
         let reader = Arc::new(Reader::new(options.disk, meta, Arc::clone(&files)));
-        let compacting = tokio::sync::Mutex::default();
+        let compaction = tokio::sync::Mutex::default();
         let inner = Inner {
             shared,
             reader,
             files,
-            ledger,
-            fresh,
+            usage,
+            unregistered,
             headroom,
-            compacting,
+            compaction,
             tasks,
-            room_max,
+            queue_bytes_max,
             _task: task,
         };
-        Ok((Self { inner: Arc::new(inner), source: Source::Client }, recovered.report))
+        Ok((Self { inner: Arc::new(inner), source: WriteSource::Client }, recovered.report))
     }
 
     /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
-        self.writing_for(Source::Peers)
+        self.with_source(WriteSource::Peers)
     }
 
-    pub(super) fn writing_for(&self, source: Source) -> Self {
+    pub(super) fn with_source(&self, source: WriteSource) -> Self {
         Self { inner: Arc::clone(&self.inner), source }
     }
 
     pub(super) fn disk(&self) -> DiskId {
-        self.inner.ledger.disk()
+        self.inner.usage.disk()
     }
 
     /// Checks that the disk has free space beyond the reserve for compaction and deletion. It then
@@ -165,7 +165,7 @@ impl SegmentLog {
     /// Returns [`StoreError::Full`] if only reserved space is left.
     pub fn check_headroom(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.headroom.check(self.source)?;
-        self.inner.headroom.used(bytes);
+        self.inner.headroom.record_written(bytes);
         Ok(())
     }
 
@@ -195,9 +195,9 @@ impl SegmentLog {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         check_chunk(key, chunk, crc, &payload)?;
-        let room = self.inner.room(payload.len()).await?;
+        let permit = self.inner.queue_capacity(payload.len()).await?;
         let action = Action::Chunk { number: chunk, crc, payload };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(room))
+        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))
     }
 
     /// Makes the extent's chunks `0..chunks` durable together with `record`, which becomes the
@@ -216,11 +216,11 @@ impl SegmentLog {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         check_seal(key, chunks, &record)?;
-        let room = self.inner.room(record.len()).await?;
-        let (reply, answer) = oneshot::channel();
+        let permit = self.inner.queue_capacity(record.len()).await?;
+        let (reply, receiver) = oneshot::channel();
         let action = Action::Seal { chunks, record, reply };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(room))?;
-        answer.await.unwrap_or(Err(StoreError::Stopping))
+        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))?;
+        receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Writes the chunks and the seal of a small extent with one request and one sync.
@@ -240,11 +240,11 @@ impl SegmentLog {
             check_chunk(key, number, *crc, payload)?;
         }
         let bytes = chunks.iter().map(|(_, payload)| payload.len() + HEADER_BYTES).sum::<usize>();
-        let room = self.inner.room(bytes + record.len()).await?;
-        let (reply, answer) = oneshot::channel();
+        let permit = self.inner.queue_capacity(bytes + record.len()).await?;
+        let (reply, receiver) = oneshot::channel();
         let action = Action::Whole { chunks, record, reply };
-        self.inner.shared.send(Work::Extent(key, self.source, action), Some(room))?;
-        answer.await.unwrap_or(Err(StoreError::Stopping))
+        self.inner.shared.send(Work::Extent(key, self.source, action), Some(permit))?;
+        receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Discards an unsealed extent whose writer was cancelled.
@@ -263,7 +263,7 @@ impl SegmentLog {
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         // Replay starts after the seals whose rows were durable before this batch, so it cannot
         // resurrect the extent.
-        self.inner.ledger.forget(FragmentKey { extent, fragment }, batch);
+        self.inner.usage.delete_extent(FragmentKey { extent, fragment }, batch);
     }
 
     /// Deletes the index row of an extent that may have been stored here but has no readable
@@ -277,8 +277,8 @@ impl SegmentLog {
         extent: ExtentId,
         fragment: u8,
     ) -> Result<bool, StoreError> {
-        let ledger = Arc::clone(&self.inner.ledger);
-        let forget = move || ledger.forget_unsealed(FragmentKey { extent, fragment });
+        let usage = Arc::clone(&self.inner.usage);
+        let forget = move || usage.delete_unsealed(FragmentKey { extent, fragment });
         self.inner.blocking(forget).await
     }
 
@@ -334,8 +334,8 @@ impl SegmentLog {
 
     /// Returns size statistics for `/metrics`.
     #[must_use]
-    pub fn figures(&self) -> SegmentFigures {
-        self.inner.ledger.figures()
+    pub fn figures(&self) -> SegmentStats {
+        self.inner.usage.stats()
     }
 
     /// Returns the disk's size and free space, including the reserve.
@@ -358,15 +358,15 @@ impl Inner {
     }
 
     /// Queues a request of size `bytes` and waits for the writer's reply.
-    pub(super) async fn ask<T>(
+    pub(super) async fn submit<T>(
         &self,
         bytes: usize,
         work: impl FnOnce(Reply<T>) -> Work,
     ) -> Result<T, StoreError> {
-        let room = self.room(bytes).await?;
-        let (reply, answer) = oneshot::channel();
-        self.shared.send(work(reply), Some(room))?;
-        answer.await.unwrap_or(Err(StoreError::Stopping))
+        let permit = self.queue_capacity(bytes).await?;
+        let (reply, receiver) = oneshot::channel();
+        self.shared.send(work(reply), Some(permit))?;
+        receiver.await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Stops the log, so that it rejects all further writes.
@@ -374,23 +374,24 @@ impl Inner {
         self.shared.stop(error);
     }
 
-    async fn room(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
+    async fn queue_capacity(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
         // A request that is larger than the queue takes all of the queue's capacity.
-        let bytes = u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.room_max);
-        match Arc::clone(&self.shared.room).acquire_many_owned(bytes).await {
-            Ok(room) => Ok(room),
+        let bytes =
+            u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.queue_bytes_max);
+        match Arc::clone(&self.shared.queue_capacity).acquire_many_owned(bytes).await {
+            Ok(permit) => Ok(permit),
             Err(_closed) => Err(self.shared.stopped()),
         }
     }
 }
 
-impl Shared {
-    fn send(&self, work: Work, room: Option<OwnedSemaphorePermit>) -> Result<(), StoreError> {
+impl WriteQueue {
+    fn send(&self, work: Work, permit: Option<OwnedSemaphorePermit>) -> Result<(), StoreError> {
         let mut queue = self.queue.lock();
         if let Some(stopped) = &queue.stopped {
             return Err(stopped.clone());
         }
-        queue.requests.push_back(Request { work, room });
+        queue.requests.push_back(Request { work, permits: permit });
         if !std::mem::replace(&mut queue.running, true) {
             self.wake.notify_one();
         }
@@ -411,19 +412,19 @@ impl Shared {
     }
 
     fn stop(&self, error: &StoreError) {
-        let refused = {
+        let rejected = {
             let mut queue = self.queue.lock();
             queue.stopped.get_or_insert_with(|| error.clone());
             std::mem::take(&mut queue.requests)
         };
-        self.room.close();
-        for request in refused {
-            request.work.refuse(error);
+        self.queue_capacity.close();
+        for request in rejected {
+            request.work.reject(error);
         }
     }
 }
 
-impl Burst for Shared {
+impl QueuedWriter for WriteQueue {
     fn wake(&self) -> Arc<Notify> {
         Arc::clone(&self.wake)
     }
@@ -440,7 +441,7 @@ impl Burst for Shared {
         }
     }
 
-    fn refuse(&self) {
+    fn reject_all(&self) {
         self.stop(&StoreError::Stopping);
     }
 }
@@ -456,7 +457,7 @@ fn check_chunk(
             "chunk {chunk} ({} bytes) exceeds the limit on chunk number or size",
             payload.len()
         );
-        return Err(refused("append", key, reason));
+        return Err(rejection_error("append", key, reason));
     }
     if !crc.matches(payload) {
         return Err(StoreError::Damaged {
@@ -473,7 +474,7 @@ fn check_seal(key: FragmentKey, chunks: u32, record: &Bytes) -> Result<(), Store
             "the chunk count ({chunks}) or the record size ({} bytes) exceeds its limit",
             record.len()
         );
-        return Err(refused("seal", key, reason));
+        return Err(rejection_error("seal", key, reason));
     }
     Ok(())
 }

@@ -85,35 +85,35 @@
 //! 6. An extent's row in `Family::Fresh` is written together with the rows of a seal, and never by
 //!    compaction.
 
-mod cached;
+mod cache_eviction;
 mod compaction;
 mod disks;
 mod files;
-mod fresh;
 mod headroom;
 mod index;
 mod inventory;
-mod ledger;
 mod log;
-mod neighbours;
 mod reader;
 mod record;
 mod recovery;
-mod renewal;
 mod scan;
+mod shared_index;
+mod tail_rewrite;
+mod unregistered;
+mod usage;
 mod writer;
 
 use std::path::PathBuf;
 
 pub use compaction::{CompactionLimits, CompactionReport, CompactionStep};
 pub use disks::{
-    CapacityUse, DiskCondition, DiskFacts, DiskFolders, DiskRefusal, DiskToEmpty, Disks,
-    DisksParts, lacks_unflagged,
+    CapacityUse, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
+    DisksDependencies, DrainingDisk, has_unflagged_missing_extents,
 };
-pub use inventory::{FreshExtent, HeldExtent, VerifiedExtent};
+pub use inventory::{StoredExtent, UnregisteredExtent, VerifiedExtent};
 pub use log::SegmentLog;
-pub use reader::{CheckedChunk, InMemory};
-pub use recovery::{DamagedSpan, RecoveryReport, TornTail};
+pub use reader::{CachedExtent, CheckedChunk};
+pub use recovery::{CorruptSpan, RecoveryReport, TornTail};
 
 use super::error::StoreError;
 use crate::types::{ByteCount, DiskId, ExtentId};
@@ -167,7 +167,7 @@ pub struct SealedExtent {
 
 /// Size statistics of a segment log, for `/metrics`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SegmentFigures {
+pub struct SegmentStats {
     /// Number of segment files.
     pub segments: u64,
     /// Total size of the segment files in bytes, including dead bytes.
@@ -200,17 +200,21 @@ impl SegmentNumber {
         Self(self.0.saturating_add(1))
     }
 
-    fn damaged(self, reason: impl Into<String>) -> StoreError {
+    fn corruption_error(self, reason: impl Into<String>) -> StoreError {
         StoreError::Damaged { path: PathBuf::from(self.file_name()), reason: reason.into() }
     }
 }
 
-fn refused(action: &'static str, key: FragmentKey, reason: impl Into<String>) -> StoreError {
+fn rejection_error(
+    action: &'static str,
+    key: FragmentKey,
+    reason: impl Into<String>,
+) -> StoreError {
     let path = PathBuf::from(format!("extent {}, fragment {}", key.extent, key.fragment));
     StoreError::Io { action, path, reason: reason.into() }
 }
 
-fn widened(length: usize) -> u64 {
+fn saturating_u64(length: usize) -> u64 {
     u64::try_from(length).unwrap_or(u64::MAX)
 }
 

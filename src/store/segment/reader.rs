@@ -6,15 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::SegmentFiles;
-use super::index::{IndexRow, Located, Runs, chunks_key, extent_key};
-use super::record::{HEADER_BYTES, Kind, PAYLOAD_BYTES_MAX, RecordHeader};
-use super::{FragmentKey, SealedExtent, widened};
+use super::index::{ChunkLocation, IndexRow, Runs, chunks_key, extent_key};
+use super::record::{HEADER_BYTES, PAYLOAD_BYTES_MAX, RecordHeader, RecordKind};
+use super::{FragmentKey, SealedExtent, saturating_u64};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::store::error::StoreError;
-use crate::store::figures::{BYTES_READ, BYTES_READ_CACHED, DAMAGED_READS};
 use crate::store::meta::{Cached, Family, MetaStore};
+use crate::store::metrics::{BYTES_READ, BYTES_READ_CACHED, CORRUPT_READS};
 use crate::types::DiskId;
 
 /// Maximum bytes that one multi-chunk read returns. A single chunk may exceed it.
@@ -25,7 +25,7 @@ const MOVES_FOLLOWED_MAX: u32 = 16;
 
 /// Number of in-flight reads at which a disk counts as busy, because its request queue may soon be
 /// full.
-const BUSY_FROM: usize = 8;
+const BUSY_READS_MIN: usize = 8;
 
 /// A chunk that matched its stored checksum.
 pub type CheckedChunk = (Crc32c, Bytes);
@@ -35,12 +35,12 @@ pub(super) struct Reader {
     meta: Arc<dyn MetaStore>,
     files: Arc<SegmentFiles>,
     /// A counter of in-flight reads. Each multi-chunk read holds a clone while it blocks.
-    under_way: Arc<()>,
+    in_flight: Arc<()>,
 }
 
 impl Reader {
     pub(super) fn new(disk: DiskId, meta: Arc<dyn MetaStore>, files: Arc<SegmentFiles>) -> Self {
-        Self { disk, meta, files, under_way: Arc::default() }
+        Self { disk, meta, files, in_flight: Arc::default() }
     }
 
     pub(super) fn meta(&self) -> &dyn MetaStore {
@@ -63,22 +63,25 @@ impl Reader {
         match IndexRow::decode(&row) {
             Some((IndexRow::Sealed(runs), [])) => Ok(Some(runs)),
             Some((IndexRow::Suspect, [])) => {
-                Err(self.damaged(key, "the extent's seal was in a corrupt part of a segment"))
+                Err(self
+                    .corruption_error(key, "the extent's seal was in a corrupt part of a segment"))
             }
-            _ => Err(self.damaged(key, "cannot decode the extent's row in the chunk index")),
+            _ => {
+                Err(self.corruption_error(key, "cannot decode the extent's row in the chunk index"))
+            }
         }
     }
 
     /// Returns a page cache reader for a sealed extent, provided that its index row is cached and
     /// the disk is not busy.
-    pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<InMemory> {
-        if Arc::strong_count(&self.under_way) > BUSY_FROM {
+    pub(super) fn in_memory(self: &Arc<Self>, key: FragmentKey) -> Option<CachedExtent> {
+        if Arc::strong_count(&self.in_flight) > BUSY_READS_MIN {
             return None;
         }
         let row = self.meta.get_cached(Family::Chunks, &chunks_key(key, self.disk));
         let Ok(Cached::Known(Some(row))) = row else { return None };
         let (IndexRow::Sealed(runs), []) = IndexRow::decode(&row)? else { return None };
-        Some(InMemory { reader: Arc::clone(self), key, runs })
+        Some(CachedExtent { reader: Arc::clone(self), key, runs })
     }
 
     /// Reads one chunk from the location given by `runs`. Blocks.
@@ -94,27 +97,27 @@ impl Reader {
         let mut moved;
         let mut runs = runs;
         for _ in 0..MOVES_FOLLOWED_MAX {
-            let Some(located) = runs.locate(chunk) else { return Ok(None) };
-            let error = match read_checked(&self.files, self.disk, key, chunk, located) {
+            let Some(location) = runs.locate(chunk) else { return Ok(None) };
+            let error = match read_checked(&self.files, self.disk, key, chunk, location) {
                 Ok(checked) => {
-                    BYTES_READ.inc_by(widened(checked.1.len()));
+                    BYTES_READ.inc_by(saturating_u64(checked.1.len()));
                     return Ok(Some(checked));
                 }
                 Err(error @ StoreError::TooManyFiles { .. }) => return Err(error),
                 Err(error) => error,
             };
-            let Some(now) = self.runs(key)? else { return Ok(None) };
-            if now == *runs {
-                DAMAGED_READS.inc();
+            let Some(current) = self.runs(key)? else { return Ok(None) };
+            if current == *runs {
+                CORRUPT_READS.inc();
                 probe::sometimes("a corrupt chunk is detected");
                 tracing::warn!(%error, extent = %key.extent, fragment = key.fragment, chunk,
                     "chunk verification failed");
                 return Err(error);
             }
-            moved = now;
+            moved = current;
             runs = &moved;
         }
-        Err(self.damaged(key, "the extent was moved too many times during the read"))
+        Err(self.corruption_error(key, "the extent was moved too many times during the read"))
     }
 
     /// Reads a prefix of `chunks` in order, up to `READ_BYTES_MAX` and at least one chunk. Stops
@@ -125,43 +128,43 @@ impl Reader {
         runs: &Runs,
         chunks: Range<u32>,
     ) -> Vec<Result<CheckedChunk, StoreError>> {
-        let _under_way = Arc::clone(&self.under_way);
+        let _in_flight = Arc::clone(&self.in_flight);
         let mut read = Vec::new();
-        let mut room = READ_BYTES_MAX;
+        let mut budget = READ_BYTES_MAX;
         let mut next = chunks.start;
         while next < chunks.end {
-            let span = self.span(runs, next..chunks.end, room);
+            let span = self.span(runs, next..chunks.end, budget);
             let Some(last) = span.last() else { break };
-            let bytes = span.iter().map(Located::bytes).sum::<u64>();
-            if bytes > room && !read.is_empty() {
+            let bytes = span.iter().map(ChunkLocation::bytes).sum::<u64>();
+            if bytes > budget && !read.is_empty() {
                 break;
             }
-            tracing::trace!(extent = %key.extent, last = last.place.offset, bytes, "started reading a span of chunks");
+            tracing::trace!(extent = %key.extent, last = last.address.offset, bytes, "started reading a span of chunks");
             let count = self.read_span(key, next, &span, runs, &mut read);
             if count < span.len() {
                 break;
             }
             next = next.saturating_add(u32::try_from(count).unwrap_or(u32::MAX));
-            room = room.saturating_sub(bytes);
+            budget = budget.saturating_sub(bytes);
         }
         read
     }
 
     /// Returns the leading chunks whose records are adjacent, so that one read can fetch them all.
-    fn span(&self, runs: &Runs, chunks: Range<u32>, room: u64) -> Vec<Located> {
-        let mut span: Vec<Located> = Vec::new();
+    fn span(&self, runs: &Runs, chunks: Range<u32>, budget: u64) -> Vec<ChunkLocation> {
+        let mut span: Vec<ChunkLocation> = Vec::new();
         let mut bytes = 0;
-        for located in chunks.map_while(|chunk| runs.locate(chunk)) {
-            let length = located.bytes();
-            let touches = span.last().is_none_or(|last| {
-                let end = last.place.offset.saturating_add(last.bytes());
-                last.place.segment == located.place.segment && end == located.place.offset
+        for location in chunks.map_while(|chunk| runs.locate(chunk)) {
+            let length = location.bytes();
+            let is_adjacent = span.last().is_none_or(|last| {
+                let end = last.address.offset.saturating_add(last.bytes());
+                last.address.segment == location.address.segment && end == location.address.offset
             });
-            if !touches || (bytes + length > room && !span.is_empty()) {
+            if !is_adjacent || (bytes + length > budget && !span.is_empty()) {
                 break;
             }
             bytes += length;
-            span.push(located);
+            span.push(location);
         }
         span
     }
@@ -172,18 +175,18 @@ impl Reader {
         &self,
         key: FragmentKey,
         first: u32,
-        span: &[Located],
+        span: &[ChunkLocation],
         runs: &Runs,
         read: &mut Vec<Result<CheckedChunk, StoreError>>,
     ) -> usize {
         // One bad sector must not fail the adjacent chunks, so each failed chunk is retried
         // separately. The retry also counts and logs the failure.
         let mut records = read_records(&self.files, span).unwrap_or_default().into_iter();
-        for (index, (chunk, located)) in (first..).zip(span).enumerate() {
+        for (index, (chunk, location)) in (first..).zip(span).enumerate() {
             let record = records.next().unwrap_or_default();
-            let checked = match check(self.disk, key, chunk, *located, &record) {
+            let checked = match check(self.disk, key, chunk, *location, &record) {
                 Ok(checked) => {
-                    BYTES_READ.inc_by(u64::from(located.length));
+                    BYTES_READ.inc_by(u64::from(location.length));
                     Ok(Some(checked))
                 }
                 Err(_) => self.read(key, chunk, runs),
@@ -196,32 +199,32 @@ impl Reader {
         span.len()
     }
 
-    fn damaged(&self, key: FragmentKey, reason: &str) -> StoreError {
+    fn corruption_error(&self, key: FragmentKey, reason: &str) -> StoreError {
         let path = std::path::PathBuf::from(format!("extent {} on disk {}", key.extent, self.disk));
         StoreError::Damaged { path, reason: reason.to_owned() }
     }
 }
 
 /// A reader for the chunks of an extent that are in the page cache. It never starts disk I/O.
-pub struct InMemory {
+pub struct CachedExtent {
     reader: Arc<Reader>,
     key: FragmentKey,
     runs: Runs,
 }
 
-impl InMemory {
+impl CachedExtent {
     /// Returns a verified chunk from the page cache. `None` is inconclusive: only a blocking read
     /// can determine whether the chunk is uncached, moved or corrupt.
     #[must_use]
     pub fn chunk(&self, chunk: u32) -> Option<CheckedChunk> {
-        let located = self.runs.locate(chunk)?;
-        let length = usize::try_from(located.bytes()).ok();
+        let location = self.runs.locate(chunk)?;
+        let length = usize::try_from(location.bytes()).ok();
         let length = length.filter(|length| *length <= HEADER_BYTES + PAYLOAD_BYTES_MAX)?;
-        let file = self.reader.files.opened(located.place.segment)?;
-        let record = file.read_cached(located.place.offset, length)?;
-        let checked = check(self.reader.disk, self.key, chunk, located, &record).ok()?;
-        BYTES_READ.inc_by(u64::from(located.length));
-        BYTES_READ_CACHED.inc_by(u64::from(located.length));
+        let file = self.reader.files.get_if_open(location.address.segment)?;
+        let record = file.read_cached(location.address.offset, length)?;
+        let checked = check(self.reader.disk, self.key, chunk, location, &record).ok()?;
+        BYTES_READ.inc_by(u64::from(location.length));
+        BYTES_READ_CACHED.inc_by(u64::from(location.length));
         Some(checked)
     }
 }
@@ -232,55 +235,58 @@ pub(super) fn read_checked(
     disk: DiskId,
     key: FragmentKey,
     chunk: u32,
-    located: Located,
+    location: ChunkLocation,
 ) -> Result<CheckedChunk, StoreError> {
-    let record = read_records(files, &[located])?.pop().unwrap_or_default();
-    check(disk, key, chunk, located, &record)
+    let record = read_records(files, &[location])?.pop().unwrap_or_default();
+    check(disk, key, chunk, location, &record)
 }
 
 fn check(
     disk: DiskId,
     key: FragmentKey,
     chunk: u32,
-    located: Located,
+    location: ChunkLocation,
     record: &Bytes,
 ) -> Result<CheckedChunk, StoreError> {
-    let segment = located.place.segment;
-    let what =
-        || format!("chunk {chunk} of extent {} at offset {}", key.extent, located.place.offset);
-    let header = RecordHeader::decode(record, disk, located.place)
-        .ok_or_else(|| segment.damaged(format!("invalid record header for {}", what())))?;
-    let expected = (Kind::Chunk, key, chunk, located.length);
+    let segment = location.address.segment;
+    let describe =
+        || format!("chunk {chunk} of extent {} at offset {}", key.extent, location.address.offset);
+    let header = RecordHeader::decode(record, disk, location.address).ok_or_else(|| {
+        segment.corruption_error(format!("invalid record header for {}", describe()))
+    })?;
+    let expected = (RecordKind::Chunk, key, chunk, location.length);
     if (header.kind, header.key, header.chunk, header.length) != expected {
-        return Err(segment.damaged(format!("found a different record in place of {}", what())));
+        return Err(segment
+            .corruption_error(format!("found a different record in place of {}", describe())));
     }
     let payload = record.slice(HEADER_BYTES..);
     if !header.payload.matches(&payload) && !is_planted(Mutation::ChunksUnchecked) {
-        return Err(segment.damaged(format!("checksum mismatch in {}", what())));
+        return Err(segment.corruption_error(format!("checksum mismatch in {}", describe())));
     }
     Ok((header.payload, payload))
 }
 
 /// Reads adjacent records into separate buffers, because a slow client may hold one record for a
 /// long time.
-fn read_records(files: &SegmentFiles, span: &[Located]) -> Result<Vec<Bytes>, StoreError> {
-    let Some(place) = span.first().map(|first| first.place) else { return Ok(Vec::new()) };
+fn read_records(files: &SegmentFiles, span: &[ChunkLocation]) -> Result<Vec<Bytes>, StoreError> {
+    let Some(place) = span.first().map(|first| first.address) else { return Ok(Vec::new()) };
     let unreadable = |error: StoreError| match error {
         // The file was never read, so this error does not indicate corruption.
         StoreError::TooManyFiles { .. } => error,
-        error => place.segment.damaged(error.to_string()),
+        error => place.segment.corruption_error(error.to_string()),
     };
-    let length_of = |located: &Located| usize::try_from(located.bytes()).unwrap_or(usize::MAX);
+    let length_of =
+        |location: &ChunkLocation| usize::try_from(location.bytes()).unwrap_or(usize::MAX);
     let lengths: Vec<usize> = span.iter().map(length_of).collect();
     let length = lengths.iter().copied().fold(0, usize::saturating_add);
     if length > HEADER_BYTES + PAYLOAD_BYTES_MAX {
-        return Err(place.segment.damaged("an index row has an invalid chunk length"));
+        return Err(place.segment.corruption_error("an index row has an invalid chunk length"));
     }
-    let file = files.existing(place.segment).map_err(unreadable)?;
+    let file = files.get_or_open(place.segment).map_err(unreadable)?;
     let records = file.read_parts(place.offset, &lengths).map_err(unreadable)?;
     if records.iter().map(Bytes::len).sum::<usize>() < length {
         let reason = format!("the segment ends before offset {} + {length}", place.offset);
-        return Err(place.segment.damaged(reason));
+        return Err(place.segment.corruption_error(reason));
     }
     Ok(records)
 }

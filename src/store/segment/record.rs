@@ -18,11 +18,11 @@ pub(super) const RECORD_MAGIC: [u8; 4] = *b"QREC";
 const FILE_MAGIC: [u8; 8] = *b"QUORSEG\0";
 const FILE_FORMAT: u16 = 1;
 const RECORD_FORMAT: u16 = 1;
-const SUM_AT: usize = HEADER_BYTES - 4;
+const CHECKSUM_OFFSET: usize = HEADER_BYTES - 4;
 
 /// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// One chunk.
     Chunk,
     /// The commit record of an extent, which holds its chunk locations and its extent record.
@@ -33,7 +33,7 @@ pub(super) enum Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordHeader {
-    pub(super) kind: Kind,
+    pub(super) kind: RecordKind,
     pub(super) key: FragmentKey,
     /// The chunk number or, in a seal, the number of chunks in the extent.
     pub(super) chunk: u32,
@@ -43,19 +43,19 @@ pub(super) struct RecordHeader {
 
 /// The address of a record. A header's checksum is valid only at its own address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct RecordAddress {
     pub(super) segment: SegmentNumber,
     pub(super) offset: u64,
 }
 
 impl RecordHeader {
-    pub(super) fn encode(&self, disk: DiskId, place: Place) -> [u8; HEADER_BYTES] {
+    pub(super) fn encode(&self, disk: DiskId, address: RecordAddress) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&RECORD_MAGIC);
         bytes[4] = match self.kind {
-            Kind::Chunk => 1,
-            Kind::Seal => 2,
-            Kind::Moved => 3,
+            RecordKind::Chunk => 1,
+            RecordKind::Seal => 2,
+            RecordKind::Moved => 3,
         };
         bytes[5] = self.key.fragment;
         bytes[6..8].copy_from_slice(&RECORD_FORMAT.to_le_bytes());
@@ -63,35 +63,37 @@ impl RecordHeader {
         bytes[24..28].copy_from_slice(&self.chunk.to_le_bytes());
         bytes[28..32].copy_from_slice(&self.length.to_le_bytes());
         bytes[32..36].copy_from_slice(&self.payload.0.to_le_bytes());
-        let sum = placed_sum(disk, place, &bytes[..SUM_AT]);
-        bytes[SUM_AT..].copy_from_slice(&sum.0.to_le_bytes());
+        let checksum = header_checksum(disk, address, &bytes[..CHECKSUM_OFFSET]);
+        bytes[CHECKSUM_OFFSET..].copy_from_slice(&checksum.0.to_le_bytes());
         bytes
     }
 
     /// Decodes the header at the start of `bytes`. Returns `None` unless it is valid for `disk` and
-    /// `place`.
-    pub(super) fn decode(bytes: &[u8], disk: DiskId, place: Place) -> Option<Self> {
+    /// `address`.
+    pub(super) fn decode(bytes: &[u8], disk: DiskId, address: RecordAddress) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         if bytes[..4] != RECORD_MAGIC || bytes[6..8] != RECORD_FORMAT.to_le_bytes() {
             return None;
         }
-        if placed_sum(disk, place, &bytes[..SUM_AT]).0 != number(bytes, SUM_AT) {
+        if header_checksum(disk, address, &bytes[..CHECKSUM_OFFSET]).0
+            != read_u32(bytes, CHECKSUM_OFFSET)
+        {
             return None;
         }
         let kind = match bytes[4] {
-            1 => Kind::Chunk,
-            2 => Kind::Seal,
-            3 => Kind::Moved,
+            1 => RecordKind::Chunk,
+            2 => RecordKind::Seal,
+            3 => RecordKind::Moved,
             _ => return None,
         };
         let mut extent = [0; 16];
         extent.copy_from_slice(&bytes[8..24]);
         let key = FragmentKey { extent: ExtentId::from_bytes(extent), fragment: bytes[5] };
-        let length = number(bytes, 28);
+        let length = read_u32(bytes, 28);
         if usize::try_from(length).ok()? > PAYLOAD_BYTES_MAX {
             return None;
         }
-        let (chunk, payload) = (number(bytes, 24), Crc32c(number(bytes, 32)));
+        let (chunk, payload) = (read_u32(bytes, 24), Crc32c(read_u32(bytes, 32)));
         Some(Self { kind, key, chunk, length, payload })
     }
 
@@ -119,34 +121,36 @@ pub(super) fn encode_file_header(disk: DiskId, segment: SegmentNumber) -> [u8; H
     bytes[8..10].copy_from_slice(&FILE_FORMAT.to_le_bytes());
     bytes[12..16].copy_from_slice(&segment.0.to_le_bytes());
     bytes[16..32].copy_from_slice(disk.as_bytes());
-    let sum = Crc32c::of(&bytes[..SUM_AT]);
-    bytes[SUM_AT..].copy_from_slice(&sum.0.to_le_bytes());
+    let checksum = Crc32c::of(&bytes[..CHECKSUM_OFFSET]);
+    bytes[CHECKSUM_OFFSET..].copy_from_slice(&checksum.0.to_le_bytes());
     bytes
 }
 
 /// Validates the file header at the start of `bytes`.
-pub(super) fn decode_file_header(bytes: &[u8], disk: DiskId, number_: SegmentNumber) -> FileHeader {
+pub(super) fn decode_file_header(bytes: &[u8], disk: DiskId, segment: SegmentNumber) -> FileHeader {
     let Some(bytes) = bytes.first_chunk::<HEADER_BYTES>() else { return FileHeader::Damaged };
-    if bytes[..8] != FILE_MAGIC || Crc32c::of(&bytes[..SUM_AT]).0 != number(bytes, SUM_AT) {
+    if bytes[..8] != FILE_MAGIC
+        || Crc32c::of(&bytes[..CHECKSUM_OFFSET]).0 != read_u32(bytes, CHECKSUM_OFFSET)
+    {
         return FileHeader::Damaged;
     }
-    if *bytes == encode_file_header(disk, number_) {
+    if *bytes == encode_file_header(disk, segment) {
         FileHeader::Valid
     } else {
         FileHeader::Foreign
     }
 }
 
-fn placed_sum(disk: DiskId, place: Place, header: &[u8]) -> Crc32c {
-    let mut bytes = [0; 16 + 4 + 8 + SUM_AT];
+fn header_checksum(disk: DiskId, address: RecordAddress, header: &[u8]) -> Crc32c {
+    let mut bytes = [0; 16 + 4 + 8 + CHECKSUM_OFFSET];
     bytes[..16].copy_from_slice(disk.as_bytes());
-    bytes[16..20].copy_from_slice(&place.segment.0.to_le_bytes());
-    bytes[20..28].copy_from_slice(&place.offset.to_le_bytes());
+    bytes[16..20].copy_from_slice(&address.segment.0.to_le_bytes());
+    bytes[20..28].copy_from_slice(&address.offset.to_le_bytes());
     bytes[28..].copy_from_slice(header);
     Crc32c::of(&bytes)
 }
 
-fn number(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
+fn read_u32(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
     let mut four = [0; 4];
     four.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(four)
@@ -154,35 +158,41 @@ fn number(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{FragmentKey, Kind, Place, RecordHeader, SegmentNumber};
+    use super::{FragmentKey, RecordAddress, RecordHeader, RecordKind, SegmentNumber};
     use crate::codec::Crc32c;
     use crate::types::{DiskId, ExtentId};
 
     const DISK: DiskId = DiskId::from_bytes([7; 16]);
-    const HERE: Place = Place { segment: SegmentNumber(3), offset: 4096 };
+    const HERE: RecordAddress = RecordAddress { segment: SegmentNumber(3), offset: 4096 };
 
     fn header() -> RecordHeader {
         let key = FragmentKey { extent: ExtentId::from_bytes([9; 16]), fragment: 2 };
-        RecordHeader { kind: Kind::Chunk, key, chunk: 5, length: 3, payload: Crc32c::of(b"abc") }
-    }
-
-    #[test]
-    fn a_header_is_valid_at_its_own_place_only() {
-        let bytes = header().encode(DISK, HERE);
-
-        assert_eq!(RecordHeader::decode(&bytes, DISK, HERE), Some(header()));
-        let elsewhere = [
-            (DISK, Place { offset: 4097, ..HERE }),
-            (DISK, Place { segment: SegmentNumber(4), ..HERE }),
-            (DiskId::from_bytes([8; 16]), HERE),
-        ];
-        for (disk, place) in elsewhere {
-            assert_eq!(RecordHeader::decode(&bytes, disk, place), None);
+        RecordHeader {
+            kind: RecordKind::Chunk,
+            key,
+            chunk: 5,
+            length: 3,
+            payload: Crc32c::of(b"abc"),
         }
     }
 
     #[test]
-    fn every_flipped_bit_of_a_header_is_noticed() {
+    fn header_is_valid_only_at_its_own_address() {
+        let bytes = header().encode(DISK, HERE);
+
+        assert_eq!(RecordHeader::decode(&bytes, DISK, HERE), Some(header()));
+        let elsewhere = [
+            (DISK, RecordAddress { offset: 4097, ..HERE }),
+            (DISK, RecordAddress { segment: SegmentNumber(4), ..HERE }),
+            (DiskId::from_bytes([8; 16]), HERE),
+        ];
+        for (disk, address) in elsewhere {
+            assert_eq!(RecordHeader::decode(&bytes, disk, address), None);
+        }
+    }
+
+    #[test]
+    fn every_flipped_header_bit_is_detected() {
         let bytes = header().encode(DISK, HERE);
 
         for bit in 0..bytes.len() * 8 {

@@ -10,18 +10,18 @@ use super::index::{
     IndexRow, Runs, chunks_key, decode_position, encode_position, extent_key, position_key,
     sealed_runs,
 };
-use super::neighbours::Neighbours;
 use super::reader::read_checked;
-use super::record::{FileHeader, HEADER_LENGTH, Kind, Place};
-use super::renewal::renew;
-use super::scan::{BadSpan, FoundSeal, Hidden, SegmentScan, scan};
+use super::record::{FileHeader, HEADER_LENGTH, RecordAddress, RecordKind};
+use super::scan::{BadSpan, FoundSeal, LostRecords, SegmentScan, scan};
+use super::shared_index::SharedIndex;
+use super::tail_rewrite::rewrite_tail;
 use super::{FragmentKey, SegmentNumber};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::store::disk::Create;
 use crate::store::error::StoreError;
-use crate::store::figures::DAMAGED_SPANS;
 use crate::store::meta::{Batch, Durability, Family, MetaStore};
+use crate::store::metrics::CORRUPT_SPANS;
 use crate::types::{DiskId, ExtentId};
 
 /// Maximum number of corrupt spans, and of suspect extents, listed in a report. Further spans are
@@ -45,7 +45,7 @@ pub struct RecoveryReport {
     /// The torn tail that was truncated, if any.
     pub torn: Option<TornTail>,
     /// The first 1,000 corrupt spans.
-    pub damage: Vec<DamagedSpan>,
+    pub damage: Vec<CorruptSpan>,
     /// Total number of corrupt spans.
     pub damage_count: u64,
     /// The first 1,000 extents whose seal may have been in a corrupt span. Reads return `Damaged`
@@ -66,7 +66,7 @@ pub struct TornTail {
 
 /// A range of previously synced bytes that is now corrupt or missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DamagedSpan {
+pub struct CorruptSpan {
     /// The segment number.
     pub segment: u32,
     /// The offset of the first corrupt byte.
@@ -76,14 +76,14 @@ pub struct DamagedSpan {
 }
 
 /// The recovered state from which the writer resumes.
-pub(super) struct Recovered {
+pub(super) struct RecoveredLog {
     pub(super) report: RecoveryReport,
     /// The end of the last segment, or `None` if the writer must start a new segment.
-    pub(super) active: Option<Place>,
+    pub(super) active: Option<RecordAddress>,
     /// The number of the next segment.
     pub(super) next: SegmentNumber,
     /// The position up to which all rows have been derived.
-    pub(super) position: Option<Place>,
+    pub(super) position: Option<RecordAddress>,
     /// The length of every segment in bytes.
     pub(super) lengths: BTreeMap<SegmentNumber, u64>,
 }
@@ -93,38 +93,43 @@ pub(super) fn recover(
     files: &SegmentFiles,
     meta: &dyn MetaStore,
     disk: DiskId,
-    neighbours: Option<&Neighbours>,
-) -> Result<Recovered, StoreError> {
+    shared_index: Option<&SharedIndex>,
+) -> Result<RecoveredLog, StoreError> {
     let mut numbers: Vec<SegmentNumber> =
         files.disk().list()?.iter().filter_map(|name| SegmentNumber::parse(name)).collect();
-    let known = known_position(meta, disk)?;
-    remove_unused(files, disk, &mut numbers, known)?;
+    let stored_position = read_position(meta, disk)?;
+    remove_unused(files, disk, &mut numbers, stored_position)?;
     let mut recovery = Recovery {
         files,
         disk,
-        neighbours,
+        shared_index,
         last: numbers.last().copied(),
         replay: Replay::default(),
-        report: RecoveryReport { segments: super::widened(numbers.len()), ..Default::default() },
+        report: RecoveryReport {
+            segments: super::saturating_u64(numbers.len()),
+            ..Default::default()
+        },
         tail_is_clean: true,
     };
     let mut lengths = BTreeMap::new();
-    if let Some(known) = known
-        && !numbers.contains(&known.segment)
+    if let Some(stored_position) = stored_position
+        && !numbers.contains(&stored_position.segment)
     {
-        recovery.damage(known.segment, 0, known.offset);
+        recovery.record_corruption(stored_position.segment, 0, stored_position.offset);
     }
     for number in numbers {
-        let from = known.map_or(0, |known| match known.segment.cmp(&number) {
-            std::cmp::Ordering::Less => 0,
-            std::cmp::Ordering::Equal => known.offset,
-            std::cmp::Ordering::Greater => u64::MAX,
+        let from = stored_position.map_or(0, |stored_position| {
+            match stored_position.segment.cmp(&number) {
+                std::cmp::Ordering::Less => 0,
+                std::cmp::Ordering::Equal => stored_position.offset,
+                std::cmp::Ordering::Greater => u64::MAX,
+            }
         });
         lengths.insert(number, recovery.segment(number, from)?);
     }
     // The writer will append to the last segment, whose directory entry may not be durable yet.
     files.disk().sync_folder()?;
-    recovery.finish(meta, known, lengths)
+    recovery.finish(meta, stored_position, lengths)
 }
 
 /// Removes the last segment if it has neither a valid header nor seals, which means that a crash
@@ -133,10 +138,10 @@ fn remove_unused(
     files: &SegmentFiles,
     disk: DiskId,
     numbers: &mut Vec<SegmentNumber>,
-    known: Option<Place>,
+    stored_position: Option<RecordAddress>,
 ) -> Result<(), StoreError> {
     let Some(&last) = numbers.last() else { return Ok(()) };
-    if known.is_some_and(|known| known.segment >= last) {
+    if stored_position.is_some_and(|stored_position| stored_position.segment >= last) {
         return Ok(());
     }
     let found = scan(files.disk().open(&last.file_name(), Create::MustExist)?, disk, last, 0)?;
@@ -149,7 +154,7 @@ fn remove_unused(
     Ok(())
 }
 
-fn known_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<Place>, StoreError> {
+fn read_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<RecordAddress>, StoreError> {
     let Some(row) = meta.get(Family::Local, &position_key(disk))? else { return Ok(None) };
     decode_position(&row).map(Some).ok_or_else(|| StoreError::Damaged {
         path: Family::Local.name().into(),
@@ -161,15 +166,15 @@ fn known_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<Place>, S
 #[derive(Default)]
 struct Replay {
     seals: Vec<(SegmentNumber, FoundSeal)>,
-    seen: BTreeMap<FragmentKey, Place>,
-    damaged: Vec<(Place, Hidden)>,
-    end: Option<Place>,
+    seen: BTreeMap<FragmentKey, RecordAddress>,
+    damaged: Vec<(RecordAddress, LostRecords)>,
+    end: Option<RecordAddress>,
 }
 
 struct Recovery<'a> {
     files: &'a SegmentFiles,
     disk: DiskId,
-    neighbours: Option<&'a Neighbours>,
+    shared_index: Option<&'a SharedIndex>,
     last: Option<SegmentNumber>,
     replay: Replay,
     report: RecoveryReport,
@@ -179,58 +184,62 @@ struct Recovery<'a> {
 impl Recovery<'_> {
     /// Recovers one segment, starting at offset `from`, and returns its length.
     fn segment(&mut self, number: SegmentNumber, from: u64) -> Result<u64, StoreError> {
-        let file = self.files.existing(number)?;
+        let file = self.files.get_or_open(number)?;
         if from == u64::MAX {
             return file.length();
         }
         if Some(number) == self.last {
             // Rewrite the tail before scanning it, so that the scan sees the bytes that are
             // actually on disk.
-            renew(&*file, from)?;
+            rewrite_tail(&*file, from)?;
         }
         let mut found = scan(std::sync::Arc::clone(&file), self.disk, number, from)?;
         if found.header == FileHeader::Foreign {
-            return Err(number.damaged(format!(
+            return Err(number.corruption_error(format!(
                 "the segment does not belong to disk {}, or was written by a newer release; \
                  check that the correct directory is configured",
                 self.disk
             )));
         }
         if found.length < from {
-            self.damage(number, found.length, from);
-            self.replay
-                .damaged
-                .push((Place { segment: number, offset: found.length }, Hidden::Anything));
+            self.record_corruption(number, found.length, from);
+            self.replay.damaged.push((
+                RecordAddress { segment: number, offset: found.length },
+                LostRecords::Anything,
+            ));
         }
         if found.header == FileHeader::Damaged {
-            self.damage(number, 0, HEADER_LENGTH.min(found.length));
+            self.record_corruption(number, 0, HEADER_LENGTH.min(found.length));
         }
-        if let Some(cut) = self.torn(number, &found) {
-            file.truncate(cut)?;
+        if let Some(truncate_at) = self.truncation_offset(number, &found) {
+            file.truncate(truncate_at)?;
             probe::sometimes("a torn tail is truncated");
-            self.report.torn =
-                Some(TornTail { segment: number.0, offset: cut, bytes: found.length - cut });
+            self.report.torn = Some(TornTail {
+                segment: number.0,
+                offset: truncate_at,
+                bytes: found.length - truncate_at,
+            });
             tracing::warn!(
                 segment = number.0,
-                offset = cut,
-                bytes = found.length - cut,
+                offset = truncate_at,
+                bytes = found.length - truncate_at,
                 "truncated the torn tail of the segment log"
             );
-            found.bad.retain(|span| span.start < cut);
-            found.seen.retain(|_, offset| *offset < cut);
-            found.length = cut;
+            found.bad.retain(|span| span.start < truncate_at);
+            found.first_offsets.retain(|_, offset| *offset < truncate_at);
+            found.length = truncate_at;
         }
         // Replayed extents become readable, so they must be durable first.
         file.sync()?;
         self.report.replayed_bytes += found.length.saturating_sub(from);
         let length = found.length;
-        self.take_in(number, from, found);
+        self.add_scan(number, from, found);
         Ok(length)
     }
 
     /// Returns the truncation offset, which is the start of the first invalid span after the last
     /// seal of the last segment.
-    fn torn(&self, number: SegmentNumber, found: &SegmentScan) -> Option<u64> {
+    fn truncation_offset(&self, number: SegmentNumber, found: &SegmentScan) -> Option<u64> {
         if Some(number) != self.last {
             return None;
         }
@@ -238,26 +247,26 @@ impl Recovery<'_> {
         found.bad.iter().map(|span| span.start).find(|start| *start > sealed)
     }
 
-    fn take_in(&mut self, number: SegmentNumber, from: u64, found: SegmentScan) {
-        for BadSpan { start, end, hidden } in found.bad {
-            self.damage(number, start, end);
-            self.replay.damaged.push((Place { segment: number, offset: start }, hidden));
+    fn add_scan(&mut self, number: SegmentNumber, from: u64, found: SegmentScan) {
+        for BadSpan { start, end, lost: hidden } in found.bad {
+            self.record_corruption(number, start, end);
+            self.replay.damaged.push((RecordAddress { segment: number, offset: start }, hidden));
         }
-        for (key, offset) in found.seen {
-            self.replay.seen.entry(key).or_insert(Place { segment: number, offset });
+        for (key, offset) in found.first_offsets {
+            self.replay.seen.entry(key).or_insert(RecordAddress { segment: number, offset });
         }
         self.replay.seals.extend(found.seals.into_iter().map(|seal| (number, seal)));
-        self.replay.end = Some(Place { segment: number, offset: found.length.max(from) });
+        self.replay.end = Some(RecordAddress { segment: number, offset: found.length.max(from) });
     }
 
-    fn damage(&mut self, segment: SegmentNumber, start: u64, end: u64) {
-        DAMAGED_SPANS.inc();
+    fn record_corruption(&mut self, segment: SegmentNumber, start: u64, end: u64) {
+        CORRUPT_SPANS.inc();
         tracing::error!(segment = segment.0, start, end, disk = %self.disk,
             "found corruption in the segment log; the affected data must be repaired from other \
              replicas");
         self.report.damage_count += 1;
         if self.report.damage.len() < REPORTED_MAX {
-            self.report.damage.push(DamagedSpan { segment: segment.0, start, end });
+            self.report.damage.push(CorruptSpan { segment: segment.0, start, end });
         }
         if Some(segment) == self.last {
             self.tail_is_clean = false;
@@ -266,18 +275,18 @@ impl Recovery<'_> {
 
     /// Returns the extents whose seal may have been in a corrupt span.
     fn suspects(&self) -> BTreeSet<FragmentKey> {
-        let seals = self.replay.seals.iter().filter(|(_, seal)| seal.kind == Kind::Seal);
+        let seals = self.replay.seals.iter().filter(|(_, seal)| seal.kind == RecordKind::Seal);
         let sealed: BTreeSet<FragmentKey> = seals.map(|(_, seal)| seal.key).collect();
         let mut suspects = BTreeSet::new();
-        for (damage, hidden) in &self.replay.damaged {
+        for (corrupt_at, hidden) in &self.replay.damaged {
             match hidden {
-                Hidden::Chunk => {}
-                Hidden::Seal(key) => suspects.extend(Some(*key)),
-                Hidden::Anything => suspects.extend(
+                LostRecords::Chunk => {}
+                LostRecords::Seal(key) => suspects.extend(Some(*key)),
+                LostRecords::Anything => suspects.extend(
                     self.replay
                         .seen
                         .iter()
-                        .filter(|(_, first)| *first < damage)
+                        .filter(|(_, first)| *first < corrupt_at)
                         .map(|(key, _)| *key),
                 ),
             }
@@ -289,25 +298,25 @@ impl Recovery<'_> {
     fn finish(
         mut self,
         meta: &dyn MetaStore,
-        known: Option<Place>,
+        stored_position: Option<RecordAddress>,
         lengths: BTreeMap<SegmentNumber, u64>,
-    ) -> Result<Recovered, StoreError> {
+    ) -> Result<RecoveredLog, StoreError> {
         let mut rows =
-            Rows { meta, disk: self.disk, batch: Batch::new(), replayed: BTreeMap::new() };
+            DerivedRows { meta, disk: self.disk, batch: Batch::new(), replayed: BTreeMap::new() };
         if is_planted(Mutation::SkipReplay) {
             self.replay.seals.clear();
         }
         let suspects = self.suspects();
         for (_, seal) in std::mem::take(&mut self.replay.seals) {
             probe::sometimes("a seal is replayed");
-            let absence = match known {
-                Some(_) if !suspects.contains(&seal.key) => Absence::Forgotten,
+            let absence = match stored_position {
+                Some(_) if !suspects.contains(&seal.key) => Absence::Deleted,
                 _ => Absence::Lost,
             };
             self.replay_seal(&mut rows, seal, absence)?;
         }
         for key in suspects {
-            if rows.current(key)?.is_none() && self.elsewhere(key)?.is_none() {
+            if rows.current(key)?.is_none() && self.other_disk(key)?.is_none() {
                 rows.batch.put(
                     Family::Chunks,
                     chunks_key(key, self.disk),
@@ -318,22 +327,22 @@ impl Recovery<'_> {
             }
         }
         self.report.suspects.truncate(REPORTED_MAX);
-        if let Some(end) = self.replay.end.filter(|end| Some(*end) != known) {
+        if let Some(end) = self.replay.end.filter(|end| Some(*end) != stored_position) {
             rows.batch.put(Family::Local, position_key(self.disk), encode_position(end));
         }
         rows.flush(Durability::Synced)?;
-        let newest = self.last.max(known.map(|known| known.segment));
+        let newest = self.last.max(stored_position.map(|stored_position| stored_position.segment));
         let next = newest.map_or(SegmentNumber(1), SegmentNumber::next);
         let clean = self.tail_is_clean && newest == self.last;
         let active = self.replay.end.filter(|end| clean && Some(end.segment) == self.last);
-        let position = self.replay.end.or(known);
-        Ok(Recovered { report: self.report, active, next, position, lengths })
+        let position = self.replay.end.or(stored_position);
+        Ok(RecoveredLog { report: self.report, active, next, position, lengths })
     }
 
     /// Derives the rows of one seal.
     fn replay_seal(
         &mut self,
-        rows: &mut Rows<'_>,
+        rows: &mut DerivedRows<'_>,
         seal: FoundSeal,
         absence: Absence,
     ) -> Result<(), StoreError> {
@@ -349,24 +358,24 @@ impl Recovery<'_> {
                 "retained an extent's older bytes because the newer bytes were lost in a crash");
             return Ok(());
         }
-        let moved = seal.kind == Kind::Moved;
-        if moved && row.is_none() && absence == Absence::Forgotten {
+        let moved = seal.kind == RecordKind::Moved;
+        if moved && row.is_none() && absence == Absence::Deleted {
             return Ok(());
         }
         // It is unknown which of the two disks sealed the extent last, but either copy is
         // acceptable if it is intact.
-        if let Some((neighbours, other)) = self.neighbours.zip(self.elsewhere(seal.key)?) {
+        if let Some((shared_index, other)) = self.shared_index.zip(self.other_disk(seal.key)?) {
             if moved || !self.is_intact(&seal, None)? {
                 return Ok(());
             }
-            neighbours.evict(seal.key, other, &mut rows.batch);
+            shared_index.evict(seal.key, other, &mut rows.batch);
         }
         rows.batch.put(Family::Chunks, chunks_key(seal.key, self.disk), seal.row.clone());
         if !moved || before.is_none() {
-            let is_whole = self.replay.damaged.is_empty() || self.is_intact(&seal, None)?;
+            let is_complete = self.replay.damaged.is_empty() || self.is_intact(&seal, None)?;
             rows.batch.put(Family::Extents, extent_key(seal.key), seal.record);
-            let note = if is_whole { Bytes::new() } else { Bytes::from_static(INCOMPLETE) };
-            rows.batch.put(Family::Fresh, extent_key(seal.key), note);
+            let value = if is_complete { Bytes::new() } else { Bytes::from_static(INCOMPLETE) };
+            rows.batch.put(Family::Fresh, extent_key(seal.key), value);
         }
         rows.replayed.insert(seal.key, seal.row);
         self.report.replayed_seals += 1;
@@ -374,20 +383,20 @@ impl Recovery<'_> {
     }
 
     /// Returns the other disk that stores the extent, if any.
-    fn elsewhere(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
-        let Some(neighbours) = self.neighbours else { return Ok(None) };
-        Ok(neighbours.place(key)?.filter(|disk| *disk != self.disk))
+    fn other_disk(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
+        let Some(shared_index) = self.shared_index else { return Ok(None) };
+        Ok(shared_index.find_disk(key)?.filter(|disk| *disk != self.disk))
     }
 
     /// Returns whether every chunk of `seal` whose location differs from `before` is readable.
     fn is_intact(&self, seal: &FoundSeal, before: Option<&Runs>) -> Result<bool, StoreError> {
         let Some(runs) = sealed_runs(&seal.row) else { return Ok(false) };
         let mut old = before.into_iter().flat_map(Runs::iter);
-        for (chunk, located) in (0..).zip(runs.iter()) {
-            if old.next() == Some(located) {
+        for (chunk, location) in (0..).zip(runs.iter()) {
+            if old.next() == Some(location) {
                 continue;
             }
-            match read_checked(self.files, self.disk, seal.key, chunk, located) {
+            match read_checked(self.files, self.disk, seal.key, chunk, location) {
                 Ok(_) => {}
                 Err(error @ StoreError::TooManyFiles { .. }) => return Err(error),
                 Err(_) => return Ok(false),
@@ -401,13 +410,13 @@ impl Recovery<'_> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Absence {
     /// The rows of its earlier seal were derived, so the extent must have been deleted.
-    Forgotten,
+    Deleted,
     /// The row may have been lost.
     Lost,
 }
 
 /// A buffer of derived rows that have not yet been written.
-struct Rows<'a> {
+struct DerivedRows<'a> {
     meta: &'a dyn MetaStore,
     disk: DiskId,
     batch: Batch,
@@ -415,7 +424,7 @@ struct Rows<'a> {
     replayed: BTreeMap<FragmentKey, Bytes>,
 }
 
-impl Rows<'_> {
+impl DerivedRows<'_> {
     /// Returns the extent's index row, including the changes replayed so far.
     fn current(&self, key: FragmentKey) -> Result<Option<Bytes>, StoreError> {
         match self.replayed.get(&key) {

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::index::{IndexRow, take_u32};
 use super::record::{
-    FileHeader, HEADER_BYTES, HEADER_LENGTH, Kind, Place, RECORD_MAGIC, RecordHeader,
+    FileHeader, HEADER_BYTES, HEADER_LENGTH, RECORD_MAGIC, RecordAddress, RecordHeader, RecordKind,
     decode_file_header,
 };
-use super::{FragmentKey, SegmentNumber, widened};
+use super::{FragmentKey, SegmentNumber, saturating_u64};
 use crate::store::disk::DiskFile;
 use crate::store::error::StoreError;
 use crate::types::DiskId;
@@ -22,8 +22,8 @@ const SECTOR_BYTES: u64 = 4096;
 
 /// A seal whose record is intact.
 pub(super) struct FoundSeal {
-    /// [`Kind::Seal`] or [`Kind::Moved`].
-    pub(super) kind: Kind,
+    /// [`RecordKind::Seal`] or [`RecordKind::Moved`].
+    pub(super) kind: RecordKind,
     pub(super) key: FragmentKey,
     pub(super) offset: u64,
     pub(super) row: Bytes,
@@ -32,7 +32,7 @@ pub(super) struct FoundSeal {
 
 /// The records that an invalid span may have contained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hidden {
+pub(super) enum LostRecords {
     /// Any number of records of any kind.
     Anything,
     /// The payload of a chunk whose header is intact.
@@ -46,7 +46,7 @@ pub(super) enum Hidden {
 pub(super) struct BadSpan {
     pub(super) start: u64,
     pub(super) end: u64,
-    pub(super) hidden: Hidden,
+    pub(super) lost: LostRecords,
 }
 
 /// The result of scanning a segment.
@@ -56,7 +56,7 @@ pub(super) struct SegmentScan {
     pub(super) seals: Vec<FoundSeal>,
     pub(super) bad: Vec<BadSpan>,
     /// The offset of the first record of each extent, whether or not the extent is sealed.
-    pub(super) seen: BTreeMap<FragmentKey, u64>,
+    pub(super) first_offsets: BTreeMap<FragmentKey, u64>,
 }
 
 /// Scans `file`, starting at offset `from`. Blocks.
@@ -67,42 +67,47 @@ pub(super) fn scan(
     from: u64,
 ) -> Result<SegmentScan, StoreError> {
     let length = file.length()?;
-    let mut walk = Walk { window: Window::new(file, length), disk, segment, length };
-    let header = match walk.window.view(0, HEADER_BYTES) {
+    let mut scanner = Scanner { window: Window::new(file, length), disk, segment, length };
+    let header = match scanner.window.view(0, HEADER_BYTES) {
         Ok(bytes) => decode_file_header(bytes, disk, segment),
         Err(_) => FileHeader::Damaged,
     };
-    let mut found =
-        SegmentScan { header, length, seals: Vec::new(), bad: Vec::new(), seen: BTreeMap::new() };
+    let mut found = SegmentScan {
+        header,
+        length,
+        seals: Vec::new(),
+        bad: Vec::new(),
+        first_offsets: BTreeMap::new(),
+    };
     if header == FileHeader::Foreign {
         return Ok(found);
     }
     let mut position = from.max(HEADER_LENGTH);
     while position < length {
-        position = walk.step(position, &mut found);
+        position = scanner.step(position, &mut found);
     }
     Ok(found)
 }
 
-struct Walk {
+struct Scanner {
     window: Window,
     disk: DiskId,
     segment: SegmentNumber,
     length: u64,
 }
 
-impl Walk {
+impl Scanner {
     /// Processes the record at `position` and returns the next position, which is always greater.
     fn step(&mut self, position: u64, found: &mut SegmentScan) -> u64 {
         let Some(header) = self.header(position) else {
             let end = self.resynchronise(position + 1);
-            found.bad.push(BadSpan { start: position, end, hidden: Hidden::Anything });
+            found.bad.push(BadSpan { start: position, end, lost: LostRecords::Anything });
             return end;
         };
-        found.seen.entry(header.key).or_insert(position);
+        found.first_offsets.entry(header.key).or_insert(position);
         let end = position.saturating_add(header.record_length());
         match self.payload(position, &header) {
-            Some(payload) if header.kind != Kind::Chunk => match parse_seal(payload) {
+            Some(payload) if header.kind != RecordKind::Chunk => match parse_seal(payload) {
                 Some((row, record)) => {
                     let (kind, key) = (header.kind, header.key);
                     found.seals.push(FoundSeal { kind, key, offset: position, row, record });
@@ -116,9 +121,9 @@ impl Walk {
     }
 
     fn header(&mut self, position: u64) -> Option<RecordHeader> {
-        let place = Place { segment: self.segment, offset: position };
+        let address = RecordAddress { segment: self.segment, offset: position };
         let bytes = self.window.view(position, HEADER_BYTES).ok()?;
-        RecordHeader::decode(bytes, self.disk, place)
+        RecordHeader::decode(bytes, self.disk, address)
     }
 
     fn payload(&mut self, position: u64, header: &RecordHeader) -> Option<&[u8]> {
@@ -141,18 +146,18 @@ impl Walk {
             if *bytes == RECORD_MAGIC && self.header(position).is_some() {
                 return position;
             }
-            position += 1 + widened(self.window.skip(position + 1, RECORD_MAGIC[0]));
+            position += 1 + saturating_u64(self.window.skip(position + 1, RECORD_MAGIC[0]));
         }
         self.length
     }
 }
 
 fn bad_record(start: u64, end: u64, header: &RecordHeader) -> BadSpan {
-    let hidden = match header.kind {
-        Kind::Chunk => Hidden::Chunk,
-        Kind::Seal | Kind::Moved => Hidden::Seal(header.key),
+    let lost = match header.kind {
+        RecordKind::Chunk => LostRecords::Chunk,
+        RecordKind::Seal | RecordKind::Moved => LostRecords::Seal(header.key),
     };
-    BadSpan { start, end, hidden }
+    BadSpan { start, end, lost }
 }
 
 /// Parses a seal's payload, which consists of the index row's length, the index row and the extent
@@ -183,7 +188,7 @@ impl Window {
 
     /// Returns `length` bytes from `position`, or fewer at the end of the file.
     fn view(&mut self, position: u64, length: usize) -> Result<&[u8], StoreError> {
-        if !self.holds(position, length) {
+        if !self.contains(position, length) {
             self.load(position, length.max(WINDOW_BYTES))
                 .or_else(|_| self.load(position, length))?;
         }
@@ -200,9 +205,9 @@ impl Window {
         rest.iter().position(|&other| other == byte).unwrap_or(rest.len())
     }
 
-    fn holds(&self, position: u64, length: usize) -> bool {
-        let end = position.saturating_add(widened(length)).min(self.file_length);
-        position >= self.start && end <= self.start + widened(self.bytes.len())
+    fn contains(&self, position: u64, length: usize) -> bool {
+        let end = position.saturating_add(saturating_u64(length)).min(self.file_length);
+        position >= self.start && end <= self.start + saturating_u64(self.bytes.len())
     }
 
     fn load(&mut self, position: u64, length: usize) -> Result<(), StoreError> {

@@ -7,44 +7,46 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::cached::{left_after, outdated_by};
+use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
-use super::headroom::{Headroom, Source};
+use super::headroom::{Headroom, WriteSource};
 use super::index::{
-    IndexRow, Located, Runs, chunks_key, encode_position, extent_key, position_key,
+    ChunkLocation, IndexRow, Runs, chunks_key, encode_position, extent_key, position_key,
 };
-use super::ledger::{Ledger, Move};
-use super::neighbours::Company;
-use super::record::{HEADER_BYTES, HEADER_LENGTH, Kind, Place, RecordHeader, encode_file_header};
-use super::recovery::Recovered;
-use super::{FragmentKey, SegmentNumber, SegmentOptions, refused, widened};
+use super::record::{
+    HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, encode_file_header,
+};
+use super::recovery::RecoveredLog;
+use super::shared_index::LogGroup;
+use super::usage::{Move, UsageTracker};
+use super::{FragmentKey, SegmentNumber, SegmentOptions, rejection_error, saturating_u64};
 use crate::codec::Crc32c;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::store::disk::DiskFile;
 use crate::store::error::StoreError;
-use crate::store::figures::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
 use crate::store::meta::{Batch, Durability, Family, MetaStore};
+use crate::store::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
 
 pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, StoreError>>;
 
 /// A queued request with its queue permit, which is released once the request is written.
 pub(super) struct Request {
     pub(super) work: Work,
-    pub(super) room: Option<OwnedSemaphorePermit>,
+    pub(super) permits: Option<OwnedSemaphorePermit>,
 }
 
 pub(super) enum Work {
     /// An operation on an extent, with the origin of the write.
-    Extent(FragmentKey, Source, Action),
+    Extent(FragmentKey, WriteSource, Action),
     /// Copies chunks of a sealed extent and returns their new locations. The copies are dead bytes
     /// until the index row is moved.
-    Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<Located>> },
+    Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<ChunkLocation>> },
     /// Makes copies durable, replaces the index rows and returns the number of moved rows.
     Move { moves: Vec<Move>, reply: Reply<u64> },
     /// Makes all rows and the log position durable. Returns the members of `segments` that cannot
     /// gain new references.
-    Settle { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
+    Checkpoint { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
 }
 
 pub(super) enum Action {
@@ -56,7 +58,7 @@ pub(super) enum Action {
 
 impl Work {
     /// Fails the request with `error`. The reply is discarded if the caller was cancelled.
-    pub(super) fn refuse(self, error: &StoreError) {
+    pub(super) fn reject(self, error: &StoreError) {
         match self {
             Self::Extent(_, _, Action::Seal { reply, .. } | Action::Whole { reply, .. }) => {
                 drop(reply.send(Err(error.clone())));
@@ -64,7 +66,7 @@ impl Work {
             Self::Extent(_, _, Action::Chunk { .. } | Action::Abandon) => {}
             Self::Copy { reply, .. } => drop(reply.send(Err(error.clone()))),
             Self::Move { reply, .. } => drop(reply.send(Err(error.clone()))),
-            Self::Settle { reply, .. } => drop(reply.send(Err(error.clone()))),
+            Self::Checkpoint { reply, .. } => drop(reply.send(Err(error.clone()))),
         }
     }
 }
@@ -72,31 +74,31 @@ impl Work {
 /// An extent that has been appended to but not yet sealed.
 #[derive(Default)]
 struct OpenExtent {
-    chunks: BTreeMap<u32, Located>,
+    chunks: BTreeMap<u32, ChunkLocation>,
     failed: Option<StoreError>,
 }
 
-struct Active {
+struct ActiveSegment {
     number: SegmentNumber,
     file: Arc<dyn DiskFile>,
     /// The end of the file, where the next record is written.
     end: u64,
     /// The previous active segment, if the writer has rolled over since startup.
-    former: Option<SegmentNumber>,
+    previous: Option<SegmentNumber>,
 }
 
 pub(super) struct Writer {
     options: SegmentOptions,
     meta: Arc<dyn MetaStore>,
     files: Arc<SegmentFiles>,
-    active: Option<Active>,
+    active: Option<ActiveSegment>,
     next: SegmentNumber,
     /// The stored log position, up to which all rows have been derived.
-    position: Option<Place>,
+    position: Option<RecordAddress>,
     open: BTreeMap<FragmentKey, OpenExtent>,
     stopped: Option<StoreError>,
-    ledger: Arc<Ledger>,
-    company: Company,
+    usage: Arc<UsageTracker>,
+    log_group: LogGroup,
     headroom: Arc<Headroom>,
 }
 
@@ -107,14 +109,14 @@ struct Group {
     records: Vec<([u8; HEADER_BYTES], Bytes)>,
     length: u64,
     keys: Vec<FragmentKey>,
-    seals: Vec<Sealing>,
+    seals: Vec<PendingSeal>,
     /// Number of entries in `seals` that have been written to the file.
     seals_written: usize,
-    copies: Vec<(Vec<Located>, Reply<Vec<Located>>)>,
-    room: Vec<OwnedSemaphorePermit>,
+    copies: Vec<(Vec<ChunkLocation>, Reply<Vec<ChunkLocation>>)>,
+    permits: Vec<OwnedSemaphorePermit>,
 }
 
-struct Sealing {
+struct PendingSeal {
     key: FragmentKey,
     runs: Runs,
     row: Bytes,
@@ -127,18 +129,18 @@ impl Writer {
         options: SegmentOptions,
         meta: Arc<dyn MetaStore>,
         files: Arc<SegmentFiles>,
-        recovered: &Recovered,
-        ledger: Arc<Ledger>,
-        company: Company,
+        recovered: &RecoveredLog,
+        usage: Arc<UsageTracker>,
+        log_group: LogGroup,
         headroom: Arc<Headroom>,
     ) -> Result<Self, StoreError> {
         let active = match recovered.active {
             None => None,
-            Some(Place { segment, offset }) => Some(Active {
+            Some(RecordAddress { segment, offset }) => Some(ActiveSegment {
                 number: segment,
-                file: files.existing(segment)?,
+                file: files.get_or_open(segment)?,
                 end: offset,
-                former: None,
+                previous: None,
             }),
         };
         Ok(Self {
@@ -150,8 +152,8 @@ impl Writer {
             position: recovered.position,
             open: BTreeMap::new(),
             stopped: None,
-            ledger,
-            company,
+            usage,
+            log_group,
             headroom,
         })
     }
@@ -164,8 +166,8 @@ impl Writer {
     /// Writes a group of requests and replies to its seals. Blocks.
     pub(super) fn write(&mut self, requests: Vec<Request>) {
         let mut group = Group::default();
-        for Request { work, room } in requests {
-            group.room.extend(room);
+        for Request { work, permits: permit } in requests {
+            group.permits.extend(permit);
             match work {
                 Work::Extent(key, source, action) => {
                     self.extent(&mut group, key, source, action);
@@ -177,17 +179,17 @@ impl Writer {
                     self.finish(&mut group);
                     drop(reply.send(self.relocate(&mut group, moves)));
                 }
-                Work::Settle { segments, reply } => {
+                Work::Checkpoint { segments, reply } => {
                     self.finish(&mut group);
-                    drop(reply.send(self.settle(segments)));
+                    drop(reply.send(self.checkpoint(segments)));
                 }
             }
         }
         self.finish(&mut group);
-        self.ledger.set_open_extents(widened(self.open.len()));
+        self.usage.set_open_extents(saturating_u64(self.open.len()));
     }
 
-    fn extent(&mut self, group: &mut Group, key: FragmentKey, source: Source, action: Action) {
+    fn extent(&mut self, group: &mut Group, key: FragmentKey, source: WriteSource, action: Action) {
         match action {
             Action::Chunk { number, crc, payload } => {
                 self.append(group, key, source, number, (crc, payload));
@@ -209,7 +211,7 @@ impl Writer {
 
     fn abandon(&mut self, key: FragmentKey) {
         let extent = self.open.remove(&key).unwrap_or_default();
-        self.ledger.closed(extent.chunks.into_values());
+        self.usage.remove_open_chunks(extent.chunks.into_values());
     }
 
     /// Writes and commits the buffered records.
@@ -218,7 +220,7 @@ impl Writer {
         // continue.
         drop(self.flush(group));
         // Release the permits, so that new requests can queue while this group is synced.
-        group.room.clear();
+        group.permits.clear();
         self.commit(group);
     }
 
@@ -226,7 +228,7 @@ impl Writer {
         &mut self,
         group: &mut Group,
         key: FragmentKey,
-        source: Source,
+        source: WriteSource,
         number: u32,
         (crc, payload): (Crc32c, Bytes),
     ) {
@@ -239,14 +241,15 @@ impl Writer {
             return;
         }
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-        let header = RecordHeader { kind: Kind::Chunk, key, chunk: number, length, payload: crc };
+        let header =
+            RecordHeader { kind: RecordKind::Chunk, key, chunk: number, length, payload: crc };
         let pushed = self.headroom.admit(source).and_then(|()| self.push(group, header, payload));
         match pushed {
-            Ok(place) => {
-                let located = Located { place, length };
+            Ok(address) => {
+                let location = ChunkLocation { address, length };
                 let chunks = &mut self.open.entry(key).or_default().chunks;
-                self.ledger.opened(located);
-                self.ledger.closed(chunks.insert(number, located));
+                self.usage.add_open_chunk(location);
+                self.usage.remove_open_chunks(chunks.insert(number, location));
             }
             Err(error) => self.open.entry(key).or_default().failed = Some(error),
         }
@@ -267,13 +270,13 @@ impl Writer {
             .and_then(|()| runs_of(key, &extent.chunks, chunks))
             .and_then(|runs| {
                 let row = IndexRow::Sealed(runs.clone()).encode();
-                self.push_seal(group, Kind::Seal, key, chunks, &row, &record)?;
+                self.push_seal(group, RecordKind::Seal, key, chunks, &row, &record)?;
                 Ok((runs, row))
             });
         match sealed {
-            Ok((runs, row)) => group.seals.push(Sealing { key, runs, row, record, reply }),
+            Ok((runs, row)) => group.seals.push(PendingSeal { key, runs, row, record, reply }),
             Err(error) => {
-                self.ledger.closed(extent.chunks.into_values());
+                self.usage.remove_open_chunks(extent.chunks.into_values());
                 // The send fails only if the caller was cancelled.
                 drop(reply.send(Err(error)));
             }
@@ -283,7 +286,7 @@ impl Writer {
     fn push_seal(
         &mut self,
         group: &mut Group,
-        kind: Kind,
+        kind: RecordKind,
         key: FragmentKey,
         chunks: u32,
         row: &Bytes,
@@ -302,50 +305,58 @@ impl Writer {
         group: &mut Group,
         key: FragmentKey,
         chunks: Vec<(u32, Crc32c, Bytes)>,
-        reply: Reply<Vec<Located>>,
+        reply: Reply<Vec<ChunkLocation>>,
     ) {
-        let mut places = Vec::with_capacity(chunks.len());
+        let mut locations = Vec::with_capacity(chunks.len());
         for (chunk, payload_sum, payload) in chunks {
             let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
             let header =
-                RecordHeader { kind: Kind::Chunk, key, chunk, length, payload: payload_sum };
+                RecordHeader { kind: RecordKind::Chunk, key, chunk, length, payload: payload_sum };
             match self.push(group, header, payload) {
-                Ok(place) => places.push(Located { place, length }),
+                Ok(address) => locations.push(ChunkLocation { address, length }),
                 Err(error) => {
                     drop(reply.send(Err(error)));
                     return;
                 }
             }
         }
-        group.copies.push((places, reply));
+        group.copies.push((locations, reply));
     }
 
     /// Seals the copies and replaces the index rows of their extents. `group` must be empty.
     fn relocate(&mut self, group: &mut Group, moves: Vec<Move>) -> Result<u64, StoreError> {
         let mut sealed = Vec::new();
-        for of in moves {
-            if !self.ledger.is_current(of.key, &of.expected)? {
+        for relocation in moves {
+            if !self.usage.is_current(relocation.key, &relocation.expected)? {
                 continue;
             }
-            let record = self.meta.get(Family::Extents, &extent_key(of.key))?.unwrap_or_default();
-            self.push_seal(group, Kind::Moved, of.key, of.chunks, &of.row, &record)?;
-            sealed.push(of);
+            let record =
+                self.meta.get(Family::Extents, &extent_key(relocation.key))?.unwrap_or_default();
+            self.push_seal(
+                group,
+                RecordKind::Moved,
+                relocation.key,
+                relocation.chunks,
+                &relocation.row,
+                &record,
+            )?;
+            sealed.push(relocation);
         }
         self.flush(group)?;
         if sealed.is_empty() {
             return Ok(0);
         }
-        let end = self.synced_end()?;
+        let end = self.sync_active()?;
         let mut rows = Batch::new();
         rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
         probe::crash_point("compaction copies synced but index rows not yet moved");
-        let moved = self.ledger.relocate(&sealed, rows)?;
+        let moved = self.usage.relocate(&sealed, rows)?;
         self.position = Some(end);
         Ok(moved)
     }
 
-    /// Implements [`Work::Settle`].
-    fn settle(
+    /// Implements [`Work::Checkpoint`].
+    fn checkpoint(
         &mut self,
         mut segments: BTreeSet<SegmentNumber>,
     ) -> Result<BTreeSet<SegmentNumber>, StoreError> {
@@ -353,7 +364,7 @@ impl Writer {
         if self.active.is_some() {
             // Recovery never replays a seal before this position, regardless of the segments that
             // the seal points to.
-            let end = self.synced_end()?;
+            let end = self.sync_active()?;
             let mut rows = Batch::new();
             rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
             self.meta.write(&[rows], Durability::Synced)?;
@@ -365,7 +376,7 @@ impl Writer {
         segments.retain(|number| position.is_some_and(|position| *number < position.segment));
         for extent in self.open.values() {
             for chunk in extent.chunks.values() {
-                segments.remove(&chunk.place.segment);
+                segments.remove(&chunk.address.segment);
             }
         }
         Ok(segments)
@@ -378,7 +389,7 @@ impl Writer {
         group: &mut Group,
         header: RecordHeader,
         payload: Bytes,
-    ) -> Result<Place, StoreError> {
+    ) -> Result<RecordAddress, StoreError> {
         let length = header.record_length();
         let fits = self.active.as_ref().is_some_and(|active| {
             let end = active.end + group.length;
@@ -391,11 +402,11 @@ impl Writer {
             return Err(stopped.clone());
         }
         let Some(active) = &self.active else { return Err(StoreError::Stopping) };
-        let place = Place { segment: active.number, offset: active.end + group.length };
-        group.records.push((header.encode(self.options.disk, place), payload));
+        let address = RecordAddress { segment: active.number, offset: active.end + group.length };
+        group.records.push((header.encode(self.options.disk, address), payload));
         group.length += length;
         group.keys.push(header.key);
-        Ok(place)
+        Ok(address)
     }
 
     /// Finishes the active segment and starts a new one. The old segment is synced first, so that
@@ -410,26 +421,31 @@ impl Writer {
         let number = self.next;
         // A failure to create the file loses no data, so the log keeps running and the next write
         // retries.
-        let file = self.files.created(number).inspect_err(|error| {
+        let file = self.files.create(number).inspect_err(|error| {
             tracing::error!(%error, segment = number.0, "failed to create a segment");
         })?;
-        match self.begin(&*file, number) {
+        match self.initialize_segment(&*file, number) {
             Ok(()) => {}
             Err(error @ StoreError::Full { .. }) => return Err(error),
             Err(error) => return Err(stop(&mut self.stopped, error)),
         }
-        if let Some(Active { end, former: Some(former), .. }) = self.active {
-            self.files.uncache(former, left_after(end, self.options.segment_size.0));
+        if let Some(ActiveSegment { end, previous: Some(previous), .. }) = self.active {
+            self.files
+                .uncache(previous, remaining_range_to_evict(end, self.options.segment_size.0));
         }
-        let former = self.active.as_ref().map(|active| active.number);
-        self.active = Some(Active { number, file, end: HEADER_LENGTH, former });
+        let previous = self.active.as_ref().map(|active| active.number);
+        self.active = Some(ActiveSegment { number, file, end: HEADER_LENGTH, previous });
         self.next = number.next();
-        self.ledger.begun(number);
+        self.usage.add_segment(number);
         Ok(())
     }
 
     /// Initializes a new file as a durable, empty segment.
-    fn begin(&self, file: &dyn DiskFile, number: SegmentNumber) -> Result<(), StoreError> {
+    fn initialize_segment(
+        &self,
+        file: &dyn DiskFile,
+        number: SegmentNumber,
+    ) -> Result<(), StoreError> {
         // An earlier attempt may have failed partway because the disk was full.
         file.truncate(0)?;
         file.write_at(0, &[&encode_file_header(self.options.disk, number)])?;
@@ -445,32 +461,32 @@ impl Writer {
         let keys = std::mem::take(&mut group.keys);
         let copies = std::mem::take(&mut group.copies);
         if let Some(stopped) = &self.stopped {
-            answer_copies(copies, &Err(stopped.clone()));
+            reply_to_copies(copies, &Err(stopped.clone()));
             return Err(stopped.clone());
         }
         let Some(active) = self.active.as_mut().filter(|_| !records.is_empty()) else {
-            answer_copies(copies, &Ok(()));
+            reply_to_copies(copies, &Ok(()));
             return Ok(());
         };
         let buffers: Vec<&[u8]> =
             records.iter().flat_map(|(header, payload)| [header.as_slice(), payload]).collect();
         let written = active.file.write_at(active.end, &buffers);
         let Err(error) = written else {
-            if let Some(former) = active.former {
-                self.files.uncache(former, outdated_by(active.end..active.end + length));
+            if let Some(previous) = active.previous {
+                self.files.uncache(previous, range_to_evict(active.end..active.end + length));
             }
             active.end += length;
-            self.headroom.used(length);
-            self.ledger.grew(active.number, length);
+            self.headroom.record_written(length);
+            self.usage.record_append(active.number, length);
             group.seals_written = group.seals.len();
-            BYTES_APPENDED.inc_by(length - HEADER_LENGTH * widened(records.len()));
-            answer_copies(copies, &Ok(()));
+            BYTES_APPENDED.inc_by(length - HEADER_LENGTH * saturating_u64(records.len()));
+            reply_to_copies(copies, &Ok(()));
             return Ok(());
         };
         // Without the truncation, recovery would treat complete records in the partial write as
         // acknowledged.
-        let cut = active.file.truncate(active.end);
-        let error = match (error, cut) {
+        let truncated = active.file.truncate(active.end);
+        let error = match (error, truncated) {
             (error @ StoreError::Full { .. }, Ok(())) => error,
             (StoreError::Full { .. }, Err(error)) | (error, _) => stop(&mut self.stopped, error),
         };
@@ -481,10 +497,10 @@ impl Writer {
             }
         }
         for seal in group.seals.drain(group.seals_written..) {
-            self.ledger.closed(seal.runs.iter());
+            self.usage.remove_open_chunks(seal.runs.iter());
             drop(seal.reply.send(Err(error.clone())));
         }
-        answer_copies(copies, &Err(error.clone()));
+        reply_to_copies(copies, &Err(error.clone()));
         Err(error)
     }
 
@@ -498,13 +514,13 @@ impl Writer {
         let committed = self.sync_and_derive(&seals);
         for seal in seals {
             // The extent's bytes are now either live or dead.
-            self.ledger.closed(seal.runs.iter());
+            self.usage.remove_open_chunks(seal.runs.iter());
             drop(seal.reply.send(committed.clone()));
         }
     }
 
-    fn sync_and_derive(&mut self, seals: &[Sealing]) -> Result<(), StoreError> {
-        let end = self.synced_end()?;
+    fn sync_and_derive(&mut self, seals: &[PendingSeal]) -> Result<(), StoreError> {
+        let end = self.sync_active()?;
         probe::crash_point("segment synced but rows not yet derived");
         let disk = self.options.disk;
         let mut rows = Batch::new();
@@ -516,35 +532,35 @@ impl Writer {
         rows.put(Family::Local, position_key(disk), encode_position(end));
         let sealed: Vec<_> = seals.iter().map(|seal| (seal.key, seal.runs.clone())).collect();
         let keys = || seals.iter().map(|seal| seal.key);
-        self.ledger.derive(&sealed, || match &self.company.neighbours {
+        self.usage.derive(&sealed, || match &self.log_group.shared_index {
             None => self.meta.write(&[rows], Durability::Derived),
-            Some(neighbours) => neighbours.take_over(disk, keys(), rows),
+            Some(shared_index) => shared_index.take_over(disk, keys(), rows),
         })?;
         self.position = Some(end);
-        SEALS.inc_by(widened(seals.len()));
-        self.company.fresh.add(keys());
+        SEALS.inc_by(saturating_u64(seals.len()));
+        self.log_group.unregistered.add(keys());
         Ok(())
     }
 
     /// Syncs the active segment and returns its end.
-    fn synced_end(&mut self) -> Result<Place, StoreError> {
+    fn sync_active(&mut self) -> Result<RecordAddress, StoreError> {
         self.stopped.clone().map_or(Ok(()), Err)?;
         let Some(active) = &self.active else { return Err(StoreError::Stopping) };
         SEGMENT_SYNCS.inc();
         if is_planted(Mutation::SkipSegmentSync) {
-            return Ok(Place { segment: active.number, offset: active.end });
+            return Ok(RecordAddress { segment: active.number, offset: active.end });
         }
         active.file.sync().map_err(|error| stop(&mut self.stopped, error))?;
-        Ok(Place { segment: active.number, offset: active.end })
+        Ok(RecordAddress { segment: active.number, offset: active.end })
     }
 }
 
-fn answer_copies(
-    copies: Vec<(Vec<Located>, Reply<Vec<Located>>)>,
+fn reply_to_copies(
+    copies: Vec<(Vec<ChunkLocation>, Reply<Vec<ChunkLocation>>)>,
     written: &Result<(), StoreError>,
 ) {
-    for (places, reply) in copies {
-        drop(reply.send(written.clone().map(|()| places)));
+    for (locations, reply) in copies {
+        drop(reply.send(written.clone().map(|()| locations)));
     }
 }
 
@@ -557,22 +573,26 @@ fn stop(stopped: &mut Option<StoreError>, error: StoreError) -> StoreError {
 
 fn runs_of(
     key: FragmentKey,
-    chunks: &BTreeMap<u32, Located>,
+    chunks: &BTreeMap<u32, ChunkLocation>,
     count: u32,
 ) -> Result<Runs, StoreError> {
     let mut runs = Runs::default();
     for number in 0..count {
-        let Some(located) = chunks.get(&number) else {
-            return Err(refused("seal", key, format!("chunk {number} of {count} is missing")));
+        let Some(location) = chunks.get(&number) else {
+            return Err(rejection_error(
+                "seal",
+                key,
+                format!("chunk {number} of {count} is missing"),
+            ));
         };
-        runs.push(*located);
+        runs.push(*location);
     }
-    if widened(chunks.len()) > u64::from(count) {
+    if saturating_u64(chunks.len()) > u64::from(count) {
         let reason = format!(
             "the number of appended chunks ({}) exceeds the number in the seal ({count})",
             chunks.len()
         );
-        return Err(refused("seal", key, reason));
+        return Err(rejection_error("seal", key, reason));
     }
     Ok(runs)
 }

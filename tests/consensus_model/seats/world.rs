@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use quorate::causality::HybridTime;
 use quorate::consensus::{
-    Accepted, Acceptor, Answer, Asked, Ballot, Cell, Ground, Intent, Lineage, Memory, Opening,
-    Outcome, Proposer, Request, Step, majority,
+    Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Outcome,
+    PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, majority,
 };
 use quorate::seats::{Agreement, Holding, Progress, Seats, Vote, Worth};
 use quorate::types::{NodeId, OperationId};
@@ -76,7 +76,7 @@ struct Client {
 /// An in-flight request of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Sent {
-    asked: Asked<Content>,
+    asked: AcceptorRequest<Content>,
     /// The request's epoch, as an index into [`World::seats`].
     epoch: usize,
     /// A bit mask of the nodes that have not received the request yet.
@@ -194,10 +194,10 @@ impl Plan {
         self.owners[0].iter().any(|name| disk(*name) == at.holding.disk())
     }
 
-    fn ground(&self, at: &Node) -> Ground {
-        let memory = if self.counts(at) { Memory::Whole } else { Memory::Lost };
+    fn ground(&self, at: &Node) -> PartitionVoteState {
+        let memory = if self.counts(at) { VoteMemory::Whole } else { VoteMemory::Lost };
         let electorate = at.holding.seats().number();
-        Ground { electorate, memory, fence: at.fence, purged: at.purged }
+        PartitionVoteState { electorate, memory, fence: at.fence, purged: at.purged }
     }
 
     fn decide(&self, world: &mut World) -> Option<()> {
@@ -281,7 +281,7 @@ impl Plan {
                 }
                 client.tries += 1;
                 let (above, start) = match step {
-                    Step::Again { above, opening: Opening::AsNew } => (above.0, planned.start),
+                    Step::Again { above, opening: RetryMode::AsNew } => (above.0, planned.start),
                     Step::Again { above, .. } => (above.0, Start::Full),
                     _ => (0, Start::Full),
                 };
@@ -319,7 +319,7 @@ impl Plan {
             match self.fault {
                 Some(Fault::OldEpochServed) => {
                     let electorate = asked.electorate;
-                    ground = Ground { electorate, memory: Memory::Whole, ..ground };
+                    ground = PartitionVoteState { electorate, memory: VoteMemory::Whole, ..ground };
                 }
                 // The acceptor rejects the request itself, because the configuration numbers
                 // differ.
@@ -329,7 +329,7 @@ impl Plan {
         }
         // A joining replica stores the value but abstains from voting.
         let answer = at.acceptor.handle(&self.rules(), &ground, asked).into_answer();
-        let refused = matches!(answer, Answer::Refused(_));
+        let refused = matches!(answer, AcceptorResponse::Refused(_));
         if refused && !self.refusals {
             return (at.acceptor != before.acceptor).then_some(());
         }
@@ -387,8 +387,8 @@ impl Plan {
             || self.broken(Fault::PromisesUnproven) && voted;
         if !silent {
             let request = Request::Prepare { ballot: source.acceptor.promised(), inquiry: None };
-            let asked = Asked { electorate: seats.number(), request };
-            let ground = Ground { memory: Memory::Whole, ..self.ground(at) };
+            let asked = AcceptorRequest { electorate: seats.number(), request };
+            let ground = PartitionVoteState { memory: VoteMemory::Whole, ..self.ground(at) };
             at.acceptor.handle(&self.rules(), &ground, asked);
         }
         at.holding.merge(source.holding.node());
@@ -414,7 +414,7 @@ impl Plan {
         let request = Request::Accept { ballot: held.ballot, cell: held.cell.clone() };
         let electorate = at.holding.seats().number();
         let (ground, rules) = (self.ground(at), self.rules());
-        at.acceptor.handle(&rules, &ground, Asked { electorate, request });
+        at.acceptor.handle(&rules, &ground, AcceptorRequest { electorate, request });
         at.accepted() == source.accepted()
     }
 
@@ -795,9 +795,9 @@ impl Model for Plan {
                 if held & bit(usize::from(name) - 1) != 0 {
                     let ballot = ballot(8, 1);
                     let lineage = Lineage::of_blind(OperationId::from_bytes([1; 16]), ballot);
-                    let cell = Cell { content: Some(Content(FIRST)), lineage };
+                    let cell = RegisterValue { content: Some(Content(FIRST)), lineage };
                     let request = Request::Accept { ballot, cell };
-                    let asked = Asked { electorate: seats.number(), request };
+                    let asked = AcceptorRequest { electorate: seats.number(), request };
                     at.acceptor.handle(&self.rules(), &self.ground(&at), asked);
                 }
                 Arc::new(at)

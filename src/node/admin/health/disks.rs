@@ -5,7 +5,7 @@ use crate::membership::{Liveness, PeerState};
 use crate::node::admin::status::name_of;
 use crate::node::disk::FULL_DIRECTORY;
 use crate::node::disks::{EXCEEDS, REACHED, ROOM, WORST_DISK};
-use crate::store::{DiskCondition, DiskFacts};
+use crate::store::{DiskCondition, DiskDetails};
 
 use super::codes::HealthCode;
 
@@ -61,7 +61,7 @@ pub(in crate::node) fn trouble(condition: DiskCondition, folder: &str) -> Option
 }
 
 /// Returns the [`WORST_DISK`] gossip value for `disks`, which is empty if no disk has a problem.
-pub(in crate::node) fn worst(disks: &[DiskFacts]) -> String {
+pub(in crate::node) fn worst(disks: &[DiskDetails]) -> String {
     let troubled = || disks.iter().filter(|disk| trouble(disk.condition, "").is_some());
     let Some(worst) = troubled().max_by_key(|disk| disk.condition) else { return String::new() };
     let folder = if worst.folder.len() > FOLDER_BYTES_MAX { "FOLDER" } else { &worst.folder };
@@ -159,16 +159,16 @@ mod tests {
 
     use super::{WORST_DISK, findings, worst};
     use crate::membership::{Liveness, PeerState};
-    use crate::store::{DiskCondition, DiskFacts};
+    use crate::store::{DiskCondition, DiskDetails};
     use crate::types::NodeId;
 
-    fn disk(folder: &str, condition: DiskCondition) -> DiskFacts {
+    fn disk(folder: &str, condition: DiskCondition) -> DiskDetails {
         let folder = folder.to_owned();
         let (id, reason, space, figures, extents_left) = (None, None, None, None, None);
-        DiskFacts { folder, id, condition, reason, space, figures, extents_left }
+        DiskDetails { folder, id, condition, reason, space, figures, extents_left }
     }
 
-    fn peer(liveness: Liveness, disks: &[DiskFacts]) -> PeerState {
+    fn peer(liveness: Liveness, disks: &[DiskDetails]) -> PeerState {
         let facts = [("name".to_owned(), "n2".to_owned()), (WORST_DISK.to_owned(), worst(disks))];
         PeerState {
             node: NodeId::from_bytes([1; 16]),

@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::causality::HybridTime;
 use crate::codec::{Format, FormatError, decode_format, encode_format};
-use crate::consensus::rules::Binding;
+use crate::consensus::rules::ProductionRules;
 use crate::consensus::{
-    Accepted, Acceptor, Answer, Asked, Ballot, Declined, Effect, ElectorateNumber, Ground, Past,
-    Refusal, Request, Trail, Why,
+    AcceptHistory, Accepted, Acceptor, AcceptorRejection, AcceptorRequest, AcceptorResponse,
+    Ballot, Effect, PartitionVoteState, PriorAcceptance, RejectedRequest, RejectionReason, Request,
+    VoterConfigNumber,
 };
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
@@ -27,7 +28,7 @@ use crate::replication::copy::replica::{Replica, Written};
 use crate::replication::copy::stored::record_in;
 use crate::replication::copy::table::{BytesBeside, Merged, RecordFacts, RowKey, Schema, TableId};
 use crate::ring::{Epoch, Partition};
-use crate::store::{Batch, Decided, Family, StoreError};
+use crate::store::{Batch, Family, RowUpdate, StoreError};
 
 use super::decided::is_told_of;
 use super::message::{Objection, VoteAnswer, VoteAsk};
@@ -39,7 +40,7 @@ pub(super) struct VotesRow {
     #[serde(rename = "p")]
     pub(super) promised: Ballot,
     #[serde(rename = "t")]
-    pub(super) trail: Trail,
+    pub(super) trail: AcceptHistory,
     /// The last record known to be decided, if it differs from the accepted record. It is empty if
     /// no record was decided. Only fully replicated tables use this field.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +74,7 @@ pub(crate) struct Voting<'a> {
     /// The partition epoch that the sender used. It is irrelevant for a replayed value.
     pub(crate) epoch: Option<Epoch>,
     /// The voter configuration of the request, or `None` to use this node's.
-    pub(crate) electorate: Option<ElectorateNumber>,
+    pub(crate) electorate: Option<VoterConfigNumber>,
     pub(crate) ask: &'a VoteAsk,
     /// The inline bytes of the proposed record.
     pub(crate) inline: &'a Bytes,
@@ -95,7 +96,7 @@ pub(crate) struct Vote {
 struct Booth<'a> {
     voting: &'a Voting<'a>,
     schema: &'a dyn Schema,
-    ground: Ground,
+    ground: PartitionVoteState,
     /// The stored key of the row. `votes` is the key of its acceptor state.
     key: &'a Bytes,
     votes: &'a Bytes,
@@ -163,9 +164,9 @@ impl Replica {
         match (cast.await, offer) {
             // No part of the batch is on disk, and no part ever will be.
             (Err(StoreError::Full { path }), Some(facts)) => {
-                let past = if never { Past::Never } else { Past::Perhaps };
-                let of = Declined::Accept { ballot: facts.ballot, past };
-                let refusal = Refusal { of, why: Why::Abstains };
+                let past = if never { PriorAcceptance::Never } else { PriorAcceptance::Perhaps };
+                let of = RejectedRequest::Accept { ballot: facts.ballot, past };
+                let refusal = AcceptorRejection { of, why: RejectionReason::Abstains };
                 let objection = Some(Objection::Full(path.display().to_string()));
                 let answer = VoteAnswer::Refused { refusal, objection };
                 Ok(Vote { answer, inline: Bytes::new(), holds: None, stands: None })
@@ -183,7 +184,11 @@ impl Replica {
 
     /// Decides a vote under the row lock. Sets `never` if this node has never accepted the proposed
     /// ballot.
-    fn cast(&self, booth: &Booth<'_>, never: &mut bool) -> Result<Decided<Vote>, ReplicationError> {
+    fn cast(
+        &self,
+        booth: &Booth<'_>,
+        never: &mut bool,
+    ) -> Result<RowUpdate<Vote>, ReplicationError> {
         let Booth { voting, offer, .. } = *booth;
         self.standings().check_epoch(voting.row.table, voting.partition, voting.epoch)?;
         let stored = self.rows.newest(Family::Votes, booth.votes)?;
@@ -195,10 +200,13 @@ impl Replica {
         let request = request(booth)?;
         let electorate = voting.electorate.unwrap_or(booth.ground.electorate);
         if let Some(facts) = offer.filter(|facts| before != Some(facts.ballot)) {
-            let declined = acceptor.decline(&Binding, &booth.ground, &request);
+            let declined = acceptor.decline(&ProductionRules, &booth.ground, &request);
             *never = matches!(
                 &declined,
-                Answer::Refused(Refusal { of: Declined::Accept { past: Past::Never, .. }, .. })
+                AcceptorResponse::Refused(AcceptorRejection {
+                    of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. },
+                    ..
+                })
             );
             let judged = self
                 .check_room(voting.purpose)
@@ -216,11 +224,14 @@ impl Replica {
                 }
             }
         }
-        let (answer, changed) =
-            match acceptor.handle(&Binding, &booth.ground, Asked { electorate, request }) {
-                Effect::Answer(answer) => (answer, false),
-                Effect::StoreThenAnswer(answer) => (answer, true),
-            };
+        let (answer, changed) = match acceptor.handle(
+            &ProductionRules,
+            &booth.ground,
+            AcceptorRequest { electorate, request },
+        ) {
+            Effect::Answer(answer) => (answer, false),
+            Effect::StoreThenAnswer(answer) => (answer, true),
+        };
         let holds = acceptor.accepted().map(|held| held.ballot);
         let (mut batch, mut stands) = (Batch::new(), None);
         let is_full_copy = voting.row.table.is_full_copy();
@@ -236,19 +247,26 @@ impl Replica {
         // the value could still be accepted.
         let says_never = matches!(
             answer,
-            Answer::Refused(Refusal { of: Declined::Accept { past: Past::Never, .. }, .. })
+            AcceptorResponse::Refused(AcceptorRejection {
+                of: RejectedRequest::Accept { past: PriorAcceptance::Never, .. },
+                ..
+            })
         );
         let rests_on_votes = says_never && stored.is_some();
         // A node that cannot vote still learns decisions.
         let is_told = known != noted;
-        if changed || is_told || rests_on_votes || matches!(answer, Answer::Accepted { .. }) {
+        if changed
+            || is_told
+            || rests_on_votes
+            || matches!(answer, AcceptorResponse::Accepted { .. })
+        {
             keep_votes(&mut batch, booth.votes, acceptor, known, stored.as_ref())?;
         }
         if is_lost_by_a_bug(&answer) {
             batch = Batch::new();
         }
         let (answer, inline) = told(answer, None);
-        Ok(Decided { batch, outcome: Vote { answer, inline, holds, stands } })
+        Ok(RowUpdate { batch, outcome: Vote { answer, inline, holds, stands } })
     }
 
     /// Replaces the value accepted at `before` with the proposed value, and returns the resulting
@@ -277,19 +295,29 @@ impl Replica {
     /// Rejects a request from a client's round that started before the bucket was changed. Accepts
     /// of new values are left to the guards. The rejection never claims that a value was not
     /// accepted, because anti-entropy may still deliver it.
-    fn refuse_former(&self, booth: &Booth<'_>, before: Option<Ballot>) -> Option<Refusal> {
+    fn refuse_former(
+        &self,
+        booth: &Booth<'_>,
+        before: Option<Ballot>,
+    ) -> Option<AcceptorRejection> {
         let voting = booth.voting;
         let (of, ballot) = match (voting.ask, booth.offer) {
-            (VoteAsk::Prepare { ballot, .. }, _) => (Declined::Prepare(*ballot), *ballot),
+            (VoteAsk::Prepare { ballot, .. }, _) => (RejectedRequest::Prepare(*ballot), *ballot),
             (VoteAsk::Accept { .. }, Some(RecordFacts { ballot, origin, .. }))
                 if origin != ballot && before != Some(*ballot) =>
             {
-                (Declined::Accept { ballot: *ballot, past: Past::Perhaps }, *ballot)
+                (
+                    RejectedRequest::Accept { ballot: *ballot, past: PriorAcceptance::Perhaps },
+                    *ballot,
+                )
             }
             (VoteAsk::Accept { .. }, _) => return None,
         };
         let era = self.later_era(voting.row, voting.purpose, ballot.era)?;
-        Some(Refusal { of, why: Why::Overtaken { seen: Ballot { era, ..Ballot::NONE } } })
+        Some(AcceptorRejection {
+            of,
+            why: RejectionReason::Overtaken { seen: Ballot { era, ..Ballot::NONE } },
+        })
     }
 
     /// Loads the acceptor from its stored state. Inline bytes are loaded only for a `Prepare`,
@@ -301,8 +329,9 @@ impl Replica {
     ) -> Result<Acceptor<Value>, ReplicationError> {
         let held = booth.held().map(|record| self.held(booth, record)).transpose()?;
         let votes = votes.map(|votes| decode_format::<VotesRow>(votes)).transpose()?;
-        let (promised, trail) =
-            votes.map_or((Ballot::NONE, Trail::default()), |votes| (votes.promised, votes.trail));
+        let (promised, trail) = votes.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
+            (votes.promised, votes.trail)
+        });
         let is_replay = booth.voting.purpose.begun().is_none();
         let promised = match is_replay && is_planted(Mutation::ReplayIgnoresPromise) {
             true => Ballot::NONE,
@@ -433,8 +462,9 @@ impl Replica {
         let record = Bytes::copy_from_slice(record_in(value));
         let held = accepted(&**self.schema(table)?, record, Bytes::new())?;
         let before = stored.as_ref().map(|stored| decode_format::<VotesRow>(stored)).transpose()?;
-        let (promised, trail) =
-            before.map_or((Ballot::NONE, Trail::default()), |votes| (votes.promised, votes.trail));
+        let (promised, trail) = before.map_or((Ballot::NONE, AcceptHistory::default()), |votes| {
+            (votes.promised, votes.trail)
+        });
         let mut acceptor = Acceptor::from_parts(promised, Some(held), trail);
         acceptor.lose();
         if acceptor.promised().time <= purged {
@@ -497,23 +527,25 @@ fn request(booth: &Booth<'_>) -> Result<Request<Value>, ReplicationError> {
     })
 }
 
-fn unchanged(answer: VoteAnswer, holds: Option<Ballot>) -> Decided<Vote> {
+fn unchanged(answer: VoteAnswer, holds: Option<Ballot>) -> RowUpdate<Vote> {
     let vote = Vote { answer, inline: Bytes::new(), holds, stands: None };
-    Decided { batch: Batch::new(), outcome: vote }
+    RowUpdate { batch: Batch::new(), outcome: vote }
 }
 
 /// Converts an acceptor's answer to its wire form and attachment.
-fn told(answer: Answer<Value>, objection: Option<Objection>) -> (VoteAnswer, Bytes) {
+fn told(answer: AcceptorResponse<Value>, objection: Option<Objection>) -> (VoteAnswer, Bytes) {
     let nothing = Bytes::new();
     match answer {
-        Answer::Promised { ballot, accepted, testimony } => {
+        AcceptorResponse::Promised { ballot, accepted, testimony } => {
             let held = accepted.and_then(|accepted| accepted.cell.content);
             let (record, inline) =
                 held.map_or((None, nothing), |held| (Some(held.record), held.inline));
             (VoteAnswer::Promised { ballot, record, testimony }, inline)
         }
-        Answer::Accepted { ballot } => (VoteAnswer::Accepted { ballot, next: None }, nothing),
-        Answer::Refused(refusal) => (VoteAnswer::Refused { refusal, objection }, nothing),
+        AcceptorResponse::Accepted { ballot } => {
+            (VoteAnswer::Accepted { ballot, next: None }, nothing)
+        }
+        AcceptorResponse::Refused(refusal) => (VoteAnswer::Refused { refusal, objection }, nothing),
     }
 }
 
@@ -544,7 +576,7 @@ fn keep_votes(
 ) -> Result<(), ReplicationError> {
     let (promised, accepted, trail) = acceptor.into_parts();
     let says_all = accepted.is_some_and(|accepted| accepted.ballot == promised);
-    if !says_all || trail != Trail::default() || known.is_some() {
+    if !says_all || trail != AcceptHistory::default() || known.is_some() {
         put_votes(batch, key, &VotesRow { promised, trail, known })?;
     } else if before.is_some() || batch.is_empty() {
         batch.delete(Family::Votes, key.clone());
@@ -553,10 +585,10 @@ fn keep_votes(
 }
 
 /// Returns whether a planted bug discards the state behind this answer.
-fn is_lost_by_a_bug(answer: &Answer<Value>) -> bool {
+fn is_lost_by_a_bug(answer: &AcceptorResponse<Value>) -> bool {
     match answer {
-        Answer::Promised { .. } => is_planted(Mutation::PromiseNotStored),
-        Answer::Accepted { .. } => is_planted(Mutation::AcceptNotStored),
-        Answer::Refused(_) => false,
+        AcceptorResponse::Promised { .. } => is_planted(Mutation::PromiseNotStored),
+        AcceptorResponse::Accepted { .. } => is_planted(Mutation::AcceptNotStored),
+        AcceptorResponse::Refused(_) => false,
     }
 }

@@ -17,7 +17,7 @@ use crate::replication::copy::replica::Replica;
 use crate::replication::copy::stored::record_in;
 use crate::replication::copy::table::{RecordFacts, RowKey, TableId};
 use crate::ring::Partition;
-use crate::store::{Batch, Decided, Family, KeyRange, Rows, Visit};
+use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, Visit};
 
 use super::acceptor::{VotesRow, Voting, put_votes, votes_key};
 
@@ -155,7 +155,7 @@ impl Replica {
                     put_votes(&mut batch, &votes, &VotesRow { known, ..stored })?;
                 }
             }
-            Ok::<_, ReplicationError>(Decided { batch, outcome: () })
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
         });
         noted.await?
     }

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::codec::{Format, decode_format, encode_format};
-use crate::consensus::{ElectorateNumber, Memory};
+use crate::consensus::{VoteMemory, VoterConfigNumber};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Clock, deadline_in, probe, timeout_at};
 use crate::replication::copy::error::ReplicationError;
@@ -38,12 +38,12 @@ const KEY: &[u8] = b"electorate";
 struct VoterRow {
     /// The highest configuration number that this node has learned.
     #[serde(rename = "k")]
-    known: ElectorateNumber,
+    known: VoterConfigNumber,
     /// The configuration number in which this node votes.
     #[serde(rename = "v")]
-    voting: ElectorateNumber,
+    voting: VoterConfigNumber,
     #[serde(rename = "m")]
-    memory: Memory,
+    memory: VoteMemory,
 }
 
 impl Format for VoterRow {
@@ -52,7 +52,7 @@ impl Format for VoterRow {
 }
 
 /// The initial configuration number. It stays in use until a node loses its data directory.
-const FIRST: ElectorateNumber = ElectorateNumber(1);
+const FIRST: VoterConfigNumber = VoterConfigNumber(1);
 
 /// The maximum time that a vote waits for the data directory to be confirmed as current.
 const TRUST_WAIT: Duration = Duration::from_secs(2);
@@ -75,13 +75,13 @@ impl Electorates {
     ///
     /// # Errors
     /// Returns an error if the state cannot be read or stored.
-    pub async fn open(rows: Rows, memory: Memory) -> Result<Self, ReplicationError> {
+    pub async fn open(rows: Rows, memory: VoteMemory) -> Result<Self, ReplicationError> {
         let stored = rows.get(Family::Local, KEY)?;
         let stored = stored.map(|stored| decode_format::<VoterRow>(&stored)).transpose()?;
         let fresh = VoterRow { known: FIRST, voting: FIRST, memory };
         let voter = match (stored, memory) {
-            (Some(stored), Memory::Whole) => stored,
-            (Some(stored), Memory::Lost) => VoterRow { memory, ..stored },
+            (Some(stored), VoteMemory::Whole) => stored,
+            (Some(stored), VoteMemory::Lost) => VoterRow { memory, ..stored },
             (None, _) => fresh,
         };
         let electorates = Self {
@@ -142,34 +142,34 @@ impl Electorates {
 
     /// Returns the configuration number in which this node votes, and whether it still has its past
     /// votes.
-    pub(in crate::replication) fn vote(&self) -> (ElectorateNumber, Memory) {
+    pub(in crate::replication) fn vote(&self) -> (VoterConfigNumber, VoteMemory) {
         let VoterRow { voting, memory, .. } = *self.voter.read();
-        (voting, if is_planted(Mutation::WipedVotes) { Memory::Whole } else { memory })
+        (voting, if is_planted(Mutation::WipedVotes) { VoteMemory::Whole } else { memory })
     }
 
     /// Returns the configuration number in which this node votes.
     #[must_use]
-    pub fn voting(&self) -> ElectorateNumber {
+    pub fn voting(&self) -> VoterConfigNumber {
         self.voter.read().voting
     }
 
     /// Returns the highest configuration number that this node has learned.
     #[must_use]
-    pub fn known(&self) -> ElectorateNumber {
+    pub fn known(&self) -> VoterConfigNumber {
         self.voter.read().known
     }
 
     /// Returns whether this node may vote.
     #[must_use]
     pub fn has_vote(&self) -> bool {
-        self.voter.read().memory == Memory::Whole
+        self.voter.read().memory == VoteMemory::Whole
     }
 
     /// Records that the configuration `number` is about to start.
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
-    pub async fn learn(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
+    pub async fn learn(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         self.change(|now| VoterRow { known: now.known.max(number), ..now }).await
     }
 
@@ -178,7 +178,7 @@ impl Electorates {
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
-    pub async fn follow(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
+    pub async fn follow(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         if number <= self.voting() {
             return Ok(());
         }
@@ -195,9 +195,9 @@ impl Electorates {
     ///
     /// # Errors
     /// Returns an error if the state cannot be stored.
-    pub async fn regain(&self, number: ElectorateNumber) -> Result<(), ReplicationError> {
+    pub async fn regain(&self, number: VoterConfigNumber) -> Result<(), ReplicationError> {
         self.change(|now| match now.voting == number {
-            true => VoterRow { memory: Memory::Whole, ..now },
+            true => VoterRow { memory: VoteMemory::Whole, ..now },
             false => now,
         })
         .await?;
@@ -212,7 +212,7 @@ impl Electorates {
     pub(in crate::replication) async fn obey(
         &self,
         ask: ElectorateAsk,
-    ) -> Result<ElectorateNumber, ReplicationError> {
+    ) -> Result<VoterConfigNumber, ReplicationError> {
         let known = self.known();
         match ask {
             ElectorateAsk::Tell => {}
@@ -254,7 +254,7 @@ mod tests {
     use std::time::Duration;
 
     use super::Electorates;
-    use crate::consensus::Memory;
+    use crate::consensus::VoteMemory;
     use crate::env::{Clock, OsClock, TokioTasks};
     use crate::replication::copy::error::ReplicationError;
     use crate::store::{CommitLimits, MetaOptions, RocksMeta, Rows};
@@ -273,7 +273,7 @@ mod tests {
             Self { rows, clock }
         }
 
-        async fn start(&self, memory: Memory) -> Electorates {
+        async fn start(&self, memory: VoteMemory) -> Electorates {
             Electorates::open(self.rows.clone(), memory).await.unwrap()
         }
     }
@@ -284,17 +284,17 @@ mod tests {
         let voter = Voter::on(&folder);
 
         // The node first started as a new node, and learned of the data loss at its next start.
-        assert!(voter.start(Memory::Whole).await.has_vote());
-        assert!(!voter.start(Memory::Lost).await.has_vote());
+        assert!(voter.start(VoteMemory::Whole).await.has_vote());
+        assert!(!voter.start(VoteMemory::Lost).await.has_vote());
 
-        assert!(!voter.start(Memory::Whole).await.has_vote());
+        assert!(!voter.start(VoteMemory::Whole).await.has_vote());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_vote_waits_for_trust_and_is_refused_without() {
         let folder = tempfile::tempdir().unwrap();
         let voter = Voter::on(&folder);
-        let electorates = voter.start(Memory::Whole).await;
+        let electorates = voter.start(VoteMemory::Whole).await;
         electorates.doubt();
 
         let refused = electorates.trusted(&*voter.clock).await;

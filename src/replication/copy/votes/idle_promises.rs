@@ -12,7 +12,7 @@ use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::replica::Replica;
 use crate::replication::copy::table::TableId;
 use crate::ring::Partition;
-use crate::store::{Batch, Decided, Family, KeyRange, MetaStore, StoreError, Visit};
+use crate::store::{Batch, Family, KeyRange, MetaStore, RowUpdate, StoreError, Visit};
 
 use super::acceptor::VotesRow;
 
@@ -107,7 +107,7 @@ impl Replica {
             if is_idle {
                 batch.delete(Family::Votes, row.votes.clone());
             }
-            Ok::<_, ReplicationError>(Decided { batch, outcome: is_idle })
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: is_idle })
         });
         decided.await?
     }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::{Ballot, ElectorateNumber, Inquiry, Refusal, Testimony};
+use crate::consensus::{AcceptorRejection, AttemptQuery, AttemptReport, Ballot, VoterConfigNumber};
 use crate::replication::copy::error::ReplicationError;
 use crate::store::StoreError;
 use crate::types::FailureCause;
@@ -13,7 +13,7 @@ use crate::types::FailureCause;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum VoteAsk {
     /// Asks the replica to promise to reject lower ballots and to return its accepted value.
-    Prepare { ballot: Ballot, inquiry: Option<Inquiry> },
+    Prepare { ballot: Ballot, inquiry: Option<AttemptQuery> },
     /// Asks the replica to accept this record with the ballot in its version. `next` is always
     /// `None` and remains only for wire compatibility.
     Accept { record: Bytes, next: Option<Ballot> },
@@ -23,11 +23,11 @@ pub(crate) enum VoteAsk {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum VoteAnswer {
     /// The replica made the promise. `record` is its accepted value.
-    Promised { ballot: Ballot, record: Option<Bytes>, testimony: Option<Testimony> },
+    Promised { ballot: Ballot, record: Option<Bytes>, testimony: Option<AttemptReport> },
     /// The record is on the replica's stable storage. `next` is unused, as in [`VoteAsk::Accept`].
     Accepted { ballot: Ballot, next: Option<Ballot> },
     /// The replica rejected the request and changed nothing.
-    Refused { refusal: Refusal, objection: Option<Objection> },
+    Refused { refusal: AcceptorRejection, objection: Option<Objection> },
 }
 
 /// A reason outside the Paxos protocol for which a replica rejects a request.
@@ -95,7 +95,7 @@ pub(crate) enum ElectorateAsk {
     /// Queries the number without changing anything.
     Tell,
     /// Announces that this configuration is about to start.
-    Learn(ElectorateNumber),
+    Learn(VoterConfigNumber),
     /// Tells the member to vote in this configuration, which all members already know.
-    Follow(ElectorateNumber),
+    Follow(VoterConfigNumber),
 }

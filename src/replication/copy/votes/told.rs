@@ -14,7 +14,7 @@ use crate::replication::copy::table::{RowKey, TableId};
 use crate::replication::copy::tenures::EVERYBODY;
 use crate::ring::Partition;
 use crate::seats::Vote;
-use crate::store::{Batch, Decided, Family, KeyRange, Visit};
+use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
 
 use super::acceptor::{VotesRow, put_votes, votes_key};
 
@@ -140,14 +140,14 @@ impl Replica {
                     let n = RowFlags::of(value).n;
                     self.contested.note(&row, Contested { partition, n, tombstone });
                 }
-                return Ok(Decided { batch, outcome: false });
+                return Ok(RowUpdate { batch, outcome: false });
             }
             if told.promised > own.promised {
                 let (trail, known) =
                     stored.map(|votes| (votes.trail, votes.known)).unwrap_or_default();
                 put_votes(&mut batch, &votes, &VotesRow { promised: told.promised, trail, known })?;
             }
-            Ok::<_, ReplicationError>(Decided { batch, outcome: true })
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
         });
         taken.await?
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::FormatError;
-use crate::consensus::{Accepted, Ballot, Cell, Content, Lineage};
+use crate::consensus::{Accepted, Ballot, Content, Lineage, RegisterValue};
 use crate::replication::copy::table::{Presence, RecordFacts, Schema};
 use crate::replication::copy::version::Version;
 
@@ -65,5 +65,5 @@ pub(crate) fn accepted_as(facts: RecordFacts, record: Bytes, inline: Bytes) -> A
     // A record from before the bucket became strong has no lineage, because no Paxos operation
     // produced it.
     let lineage = facts.lineage.unwrap_or(Lineage::EMPTY);
-    Accepted { ballot: facts.ballot, cell: Cell { content: Some(content), lineage } }
+    Accepted { ballot: facts.ballot, cell: RegisterValue { content: Some(content), lineage } }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::env::probe;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::message::ReplicaStanding;
-use crate::ring::{Layout, Partition, Tenure};
+use crate::ring::{Layout, LayoutAssignment, Partition};
 use crate::seats::{Seat, Seats, has_merged_enough};
 use crate::types::NodeId;
 
@@ -52,7 +52,7 @@ impl Repair {
         // Weaker than the model: data that only abandoned nodes held is lost, so merging all other
         // previous replicas is enough.
         let lost = &layout.course().lost;
-        let is_had = |tenure: &Tenure| {
+        let is_had = |tenure: &LayoutAssignment| {
             let is_lost = lost.contains(&tenure.node) && !self.is_up(tenure.node);
             tenure.node == me || merged.contains(&tenure.node) || is_lost
         };

@@ -13,7 +13,9 @@ use crate::replication::copy::stored::{
 };
 use crate::replication::copy::table::{Presence, RowKey, TableId};
 use crate::ring::Partition;
-use crate::store::{Family, KeyRange, MetaStore, StoreError, Visit, lacks_unflagged, next_prefix};
+use crate::store::{
+    Family, KeyRange, MetaStore, StoreError, Visit, has_unflagged_missing_extents, next_prefix,
+};
 
 use super::exchange::{RowDigest, RowPage};
 use super::message::TreeName;
@@ -44,7 +46,8 @@ fn counted(sum: u128) -> u64 {
 
 /// Reads the Merkle trees of a partition.
 pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<Trees, StoreError> {
-    let mut trees = Trees { missing: lacks_unflagged(meta)?.into(), ..Trees::default() };
+    let mut trees =
+        Trees { missing: has_unflagged_missing_extents(meta)?.into(), ..Trees::default() };
     let everything = KeyRange { start: Vec::new(), end: None };
     meta.scan(Family::Leaves, &everything, &mut |key, value| {
         let Some((table, n, found, sum)) = parse_sum_key(key) else { return Visit::Next };
@@ -73,7 +76,7 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
 
 /// Returns the number of rows in a partition whose data is missing on this node.
 pub(super) fn read_missing(meta: &dyn MetaStore, partition: Partition) -> Result<u64, StoreError> {
-    let mut missing = u64::from(lacks_unflagged(meta)?);
+    let mut missing = u64::from(has_unflagged_missing_extents(meta)?);
     for n in 1..=COPIES_MAX {
         let key = sum_key(TableId::Extents, n, partition, Sum::Count(Count::Missing));
         let sum = meta.get(Family::Leaves, &key)?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use crate::causality::HybridTime;
-use crate::env::{Next, Step, Worker};
+use crate::env::{NextStep, Step, Worker};
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::keepers::Keepers;
 use crate::ring::{Layout, LayoutVersion, Partition};
@@ -55,25 +55,25 @@ impl Repair {
                 let counted = repair.upgrade()?.count_all().await;
                 let error = counted.as_ref().err()?;
                 tracing::error!(%error, "failed to compute the Merkle leaves");
-                Some(Next::after(COUNT_AGAIN).telling(&counted))
+                Some(NextStep::after(COUNT_AGAIN).telling(&counted))
             }
             .boxed()
         };
         let this = || Arc::downgrade(self);
         [
-            Worker::new("repair", Next::now(), (this(), Seen::default()), tours)
+            Worker::new("repair", NextStep::now(), (this(), Seen::default()), tours)
                 .counting("rounds", || figures::TOURS.with_label_values(&["proven"]).get()),
-            Worker::new("count of leaves", Next::now(), this(), count),
+            Worker::new("count of leaves", NextStep::now(), this(), count),
         ]
     }
 
-    fn begin_what_is_due(self: &Arc<Self>, seen: &mut Seen) -> Next {
+    fn begin_what_is_due(self: &Arc<Self>, seen: &mut Seen) -> NextStep {
         self.look_around(seen);
         if let Some(pause) = self.begin_next() {
-            return Next::after(pause);
+            return NextStep::after(pause);
         }
         self.show();
-        Next::called(&self.wake).within(LOOK_AGAIN)
+        NextStep::called(&self.wake).within(LOOK_AGAIN)
     }
 
     /// Returns the partitions whose repair rounds this node drives, which are those where it is the

@@ -16,7 +16,7 @@ use crate::replication::copy::keepers::Keepers;
 use crate::replication::copy::message::{HandedRow, ReplicaStanding, RowName, Want};
 use crate::replication::copy::table::{RowKey, TableId};
 use crate::ring::{Epoch, Partition};
-use crate::store::lacks_unflagged;
+use crate::store::has_unflagged_missing_extents;
 use crate::types::NodeId;
 
 use super::inventory::{Known, KnownPartition};
@@ -258,7 +258,7 @@ impl Repair {
         };
         let partition = scope.partition;
         let page = self.rows().scan_with(move |meta| {
-            let unflagged = tree.table == TableId::Extents && lacks_unflagged(meta)?;
+            let unflagged = tree.table == TableId::Extents && has_unflagged_missing_extents(meta)?;
             Ok((local::read_page(meta, partition, tree, &leaves, &from)?, unflagged))
         });
         let (page, unflagged) = page.await?;

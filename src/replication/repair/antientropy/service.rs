@@ -13,7 +13,7 @@ use crate::causality::HybridTime;
 use crate::codec::{decode_message, encode_message};
 use crate::env::{Monotonic, deadline_in};
 use crate::membership::Liveness;
-use crate::net::{Message, PeerError, call_at_length};
+use crate::net::{Message, PeerError, call_large};
 use crate::replication::ballots::Coordinator;
 use crate::replication::copy::error::{Outcome as RequestOutcome, ReplicationError};
 use crate::replication::copy::keepers::Keepers;
@@ -337,7 +337,7 @@ impl Repair {
             unavailable(format!("{}: {error}", self.coordinator.peers().name_of(peer)))
         };
         let service = (peer, REPAIR_SERVICE);
-        let answer = call_at_length(transport, clock, service, message, deadline).await;
+        let answer = call_large(transport, clock, service, message, deadline).await;
         let answer = answer.map_err(failed)?;
         match decode_message::<RepairReply>(&answer.body) {
             Ok(RepairReply::Refused { reason }) => Err(unavailable(reason)),

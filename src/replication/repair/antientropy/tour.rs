@@ -11,7 +11,7 @@ use crate::env::mutation::{Mutation, is_planted};
 use crate::env::probe;
 use crate::replication::copy::error::ReplicationError;
 use crate::replication::copy::site::CLOCK_DRIFT_MAX;
-use crate::ring::{Partition, Shift};
+use crate::ring::{Partition, Reassignment};
 use crate::types::NodeId;
 
 use super::agenda::Outcome;
@@ -292,7 +292,7 @@ impl Repair {
         partition: Partition,
     ) -> Result<Option<HybridTime>, ReplicationError> {
         let layout = self.coordinator.layout()?;
-        let is_moving = !layout.shift(partition).is_none_or(Shift::is_over);
+        let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
         if is_moving {
             // An outgoing or incoming replica may not have received the deletes.
             return Ok(None);

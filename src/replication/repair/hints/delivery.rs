@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::causality::HybridTime;
 use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Next, Step, Worker, metrics, probe};
+use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
 use crate::replication::ballots::Coordinator;
 use crate::replication::copy::digest::digest_of;
@@ -136,11 +136,11 @@ impl Hints {
                 }
                 hints.look();
                 *round = round.wrapping_add(1);
-                Some(Next::after(LOOK_AGAIN).telling(&counted))
+                Some(NextStep::after(LOOK_AGAIN).telling(&counted))
             }
             .boxed()
         };
-        Worker::new("hints", Next::now(), (Arc::downgrade(self), 0), step)
+        Worker::new("hints", NextStep::now(), (Arc::downgrade(self), 0), step)
             .counting("rows", || DELIVERED.get())
     }
 

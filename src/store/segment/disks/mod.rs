@@ -24,14 +24,14 @@
 //! 2. A disk is retired only when no row points to it and no row can do so later. Its files are
 //!    removed only after the retirement is durable.
 
-mod changes;
-mod emptying;
-mod limit;
-mod reading;
+mod capacity;
+mod discovery;
+mod drain;
+mod operations;
+mod read;
 mod roster;
 mod slot;
-mod survey;
-mod writing;
+mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,30 +40,30 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
-pub use changes::DiskRefusal;
-pub use emptying::{DiskToEmpty, lacks_unflagged};
-pub use limit::CapacityUse;
-pub use slot::{DiskCondition, DiskFacts};
+pub use capacity::CapacityUse;
+pub use drain::{DrainingDisk, has_unflagged_missing_extents};
+pub use operations::DiskChangeError;
+pub use slot::{DiskCondition, DiskDetails};
 
 use super::files::SegmentFiles;
-use super::headroom::{Headroom, Reserve, Source};
+use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
-use super::neighbours::{Company, Neighbours};
-use super::{FragmentKey, SegmentFigures, SegmentOptions};
+use super::shared_index::{LogGroup, SharedIndex};
+use super::{FragmentKey, SegmentOptions, SegmentStats};
 use crate::env::{Entropy, Tasks, blocking};
 use crate::store::disk::{Disk, DiskSpace, Mounts};
 use crate::store::error::StoreError;
 use crate::store::meta::MetaStore;
 use crate::types::{ByteCount, DiskId};
-use limit::Limit;
+use capacity::CapacityLimit;
+use discovery::{DiscoveredDisk, Discovery};
 use roster::{Entry, Role};
 use slot::{Fault, Slot};
-use survey::{Survey, Surveyed};
-use writing::Route;
+use write::Route;
 
 /// The directories in which a node is configured to store extents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskFolders {
+pub struct DiskDirectories {
     /// The path of the data directory.
     pub home: String,
     /// The directories that receive new extents, which may include the data directory. If the list
@@ -71,8 +71,8 @@ pub struct DiskFolders {
     pub named: Vec<String>,
 }
 
-impl DiskFolders {
-    fn takes_bytes(&self, name: &str) -> bool {
+impl DiskDirectories {
+    fn accepts_extents(&self, name: &str) -> bool {
         self.named.iter().any(|named| named == name) || (self.named.is_empty() && name == self.home)
     }
 
@@ -83,9 +83,9 @@ impl DiskFolders {
 }
 
 /// The dependencies and configuration for opening a node's disks.
-pub struct DisksParts {
+pub struct DisksDependencies {
     /// The configured directories.
-    pub folders: DiskFolders,
+    pub folders: DiskDirectories,
     /// The segment directory inside the data directory.
     pub home: Arc<dyn Disk>,
     /// The data directory's disk id.
@@ -107,13 +107,13 @@ pub struct DisksParts {
 pub struct Disks {
     inner: Arc<Inner>,
     /// The origin of the writes made through this handle.
-    source: Source,
+    source: WriteSource,
 }
 
 struct Inner {
-    parts: Arc<DisksParts>,
-    company: Company,
-    spread: Spread,
+    parts: Arc<DisksDependencies>,
+    log_group: LogGroup,
+    topology: DiskTopology,
     slots: RwLock<Vec<Slot>>,
     /// Configured directories that are not in use, with the reason for each.
     unused: Mutex<BTreeMap<String, String>>,
@@ -122,22 +122,22 @@ struct Inner {
     /// Per-disk limits on concurrent reads.
     reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
     /// The free space of the disk that holds the metadata store.
-    tables: Arc<Headroom>,
-    limit: Limit,
+    metadata_headroom: Arc<Headroom>,
+    limit: CapacityLimit,
     /// Whether any node in the cluster is full.
     is_reclaim_urgent: AtomicBool,
     /// A lock that serializes roster changes.
-    changing: tokio::sync::Mutex<()>,
+    roster_lock: tokio::sync::Mutex<()>,
     /// Notified when a write fails, so that the disks are probed immediately.
     troubled: Arc<Notify>,
 }
 
 /// The method for finding the disk that stores an extent.
-enum Spread {
+enum DiskTopology {
     /// The node has only ever had this one log.
     One(SegmentLog),
     /// The shared index records the disk of each extent.
-    Several(Arc<Neighbours>),
+    Several(Arc<SharedIndex>),
 }
 
 impl Disks {
@@ -147,80 +147,86 @@ impl Disks {
     /// # Errors
     /// Returns an error if the data directory or the metadata store fails, or if two directories
     /// hold the same disk.
-    pub async fn open(parts: DisksParts) -> Result<Self, StoreError> {
+    pub async fn open(parts: DisksDependencies) -> Result<Self, StoreError> {
         let parts = Arc::new(parts);
         let roster = roster::read(&*parts.meta)?;
         if roster.is_empty() && parts.folders.others().next().is_none() {
-            return Self::open_alone(parts).await;
+            return Self::open_single(parts).await;
         }
-        let surveying = Arc::clone(&parts);
-        let survey = blocking(&parts.tasks, move || survey::survey(&surveying, roster));
-        let Survey { disks, unused } = survey.await.unwrap_or(Err(StoreError::Stopping))?;
-        let neighbours = Arc::new(Neighbours::new(Arc::clone(&parts.meta)));
+        let dependencies = Arc::clone(&parts);
+        let survey = blocking(&parts.tasks, move || discovery::discover(&dependencies, roster));
+        let Discovery { disks, unused } = survey.await.unwrap_or(Err(StoreError::Stopping))?;
+        let shared_index = Arc::new(SharedIndex::new(Arc::clone(&parts.meta)));
         let logs = parts.folders.others().count() + 1;
-        let company =
-            Company { neighbours: Some(Arc::clone(&neighbours)), logs, ..Company::none() };
+        let log_group =
+            LogGroup { shared_index: Some(Arc::clone(&shared_index)), logs, ..LogGroup::single() };
         let mut slots = Vec::new();
         for disk in disks {
-            slots.push(parts.open_slot(disk, &company).await?);
+            slots.push(parts.open_slot(disk, &log_group).await?);
         }
-        for (folder, reason) in &unused {
-            tracing::error!(folder, reason, "skipped a directory listed in node.disks");
+        for (directory, reason) in &unused {
+            tracing::error!(directory, reason, "skipped a directory listed in node.disks");
         }
         let segment = (parts.segment_size)(parts.home.space()?.total).0;
-        let reserve = Reserve { segment, tables: parts.meta.working_room() };
+        let reserve = Reserve { segment, metadata: parts.meta.working_room() };
         let files = Arc::new(SegmentFiles::new(Arc::clone(&parts.home), logs));
-        let tables = Arc::new(Headroom::open(files, reserve)?);
-        let disks = Self::of(parts, company, Spread::Several(neighbours), slots, tables);
+        let metadata_headroom = Arc::new(Headroom::open(files, reserve)?);
+        let disks = Self::assemble(
+            parts,
+            log_group,
+            DiskTopology::Several(shared_index),
+            slots,
+            metadata_headroom,
+        );
         *disks.inner.unused.lock() = unused;
         disks.note_unflagged(disks.to_empty().iter().filter(|disk| disk.is_out).count()).await?;
         Ok(disks)
     }
 
-    async fn open_alone(parts: Arc<DisksParts>) -> Result<Self, StoreError> {
-        let company = Company::none();
-        let log = parts.open_log(parts.home_id, Arc::clone(&parts.home), &company).await?;
-        let entry = Entry { folder: parts.folders.home.clone(), role: Role::InUse };
+    async fn open_single(parts: Arc<DisksDependencies>) -> Result<Self, StoreError> {
+        let log_group = LogGroup::single();
+        let log = parts.open_log(parts.home_id, Arc::clone(&parts.home), &log_group).await?;
+        let entry = Entry { directory: parts.folders.home.clone(), role: Role::InUse };
         let slot = Slot { log: Some(log.clone()), ..Slot::closed(parts.home_id, entry) };
-        let tables = Arc::clone(&log.inner.headroom);
-        Ok(Self::of(parts, company, Spread::One(log), vec![slot], tables))
+        let metadata_headroom = Arc::clone(&log.inner.headroom);
+        Ok(Self::assemble(parts, log_group, DiskTopology::One(log), vec![slot], metadata_headroom))
     }
 
-    fn of(
-        parts: Arc<DisksParts>,
-        company: Company,
-        spread: Spread,
+    fn assemble(
+        parts: Arc<DisksDependencies>,
+        log_group: LogGroup,
+        topology: DiskTopology,
         slots: Vec<Slot>,
-        tables: Arc<Headroom>,
+        metadata_headroom: Arc<Headroom>,
     ) -> Self {
         let inner = Inner {
             parts,
-            company,
-            spread,
+            log_group,
+            topology,
             slots: RwLock::new(slots),
             unused: Mutex::default(),
             routes: Mutex::default(),
             reads: Mutex::default(),
-            tables,
-            limit: Limit::default(),
+            metadata_headroom,
+            limit: CapacityLimit::default(),
             is_reclaim_urgent: AtomicBool::new(false),
-            changing: tokio::sync::Mutex::default(),
+            roster_lock: tokio::sync::Mutex::default(),
             troubled: Arc::default(),
         };
-        Self { inner: Arc::new(inner), source: Source::Client }
+        Self { inner: Arc::new(inner), source: WriteSource::Client }
     }
 
     /// Returns a handle for repair writes, which may use part of the free space reserve.
     #[must_use]
     pub fn for_repairs(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), source: Source::Peers }
+        Self { inner: Arc::clone(&self.inner), source: WriteSource::Peers }
     }
 
     /// Returns whether the node has disks besides the data directory. Only then can a disk go
     /// offline.
     #[must_use]
     pub fn are_several(&self) -> bool {
-        matches!(self.inner.spread, Spread::Several(_))
+        matches!(self.inner.topology, DiskTopology::Several(_))
     }
 
     /// Returns the logs of the online disks that are not retiring, for compaction. Do not retain
@@ -228,17 +234,19 @@ impl Disks {
     #[must_use]
     pub fn logs(&self) -> Vec<SegmentLog> {
         let slots = self.inner.slots.read();
-        let staying = slots.iter().filter(|slot| slot.entry.role == Role::InUse);
-        staying.filter_map(Slot::working).cloned().collect()
+        let in_use = slots.iter().filter(|slot| slot.entry.role == Role::InUse);
+        in_use.filter_map(Slot::online_log).cloned().collect()
     }
 
     /// Returns an error if no disk can accept writes. A disk that is merely full does not count as
     /// stopped.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
-        match &self.inner.spread {
-            Spread::One(log) => log.stopped(),
-            Spread::Several(_) => self.takers().is_empty().then(|| self.no_disk()),
+        match &self.inner.topology {
+            DiskTopology::One(log) => log.stopped(),
+            DiskTopology::Several(_) => {
+                self.writable_logs().is_empty().then(|| self.no_usable_disk_error())
+            }
         }
     }
 
@@ -252,9 +260,9 @@ impl Disks {
 
     /// Returns the combined size statistics of all online disks.
     #[must_use]
-    pub fn figures(&self) -> SegmentFigures {
-        let mut all = SegmentFigures::default();
-        for one in self.working().iter().map(SegmentLog::figures) {
+    pub fn figures(&self) -> SegmentStats {
+        let mut all = SegmentStats::default();
+        for one in self.online_logs().iter().map(SegmentLog::figures) {
             all.segments += one.segments;
             all.bytes = all.bytes.saturating_add(one.bytes);
             all.live_bytes = all.live_bytes.saturating_add(one.live_bytes);
@@ -270,11 +278,12 @@ impl Disks {
     /// # Errors
     /// Returns an error if the node has one disk and the system call fails.
     pub fn space(&self) -> Result<DiskSpace, StoreError> {
-        if let Spread::One(log) = &self.inner.spread {
+        if let DiskTopology::One(log) = &self.inner.topology {
             return log.inner.files.disk().space();
         }
         let mut all = DiskSpace { free: 0, total: 0 };
-        for one in self.takers().iter().filter_map(|log| log.inner.files.disk().space().ok()) {
+        for one in self.writable_logs().iter().filter_map(|log| log.inner.files.disk().space().ok())
+        {
             all.free = all.free.saturating_add(one.free);
             all.total = all.total.saturating_add(one.total);
         }
@@ -282,26 +291,26 @@ impl Disks {
     }
 
     /// Returns the logs of the online disks.
-    fn working(&self) -> Vec<SegmentLog> {
-        match &self.inner.spread {
-            Spread::One(log) => vec![log.clone()],
-            Spread::Several(_) => {
-                self.inner.slots.read().iter().filter_map(Slot::working).cloned().collect()
+    fn online_logs(&self) -> Vec<SegmentLog> {
+        match &self.inner.topology {
+            DiskTopology::One(log) => vec![log.clone()],
+            DiskTopology::Several(_) => {
+                self.inner.slots.read().iter().filter_map(Slot::online_log).cloned().collect()
             }
         }
     }
 
     /// Returns the logs that accept new extents.
-    fn takers(&self) -> Vec<SegmentLog> {
-        let (slots, folders) = (self.inner.slots.read(), &self.inner.parts.folders);
-        let takes = |slot: &&Slot| {
-            slot.entry.role == Role::InUse && folders.takes_bytes(&slot.entry.folder)
+    fn writable_logs(&self) -> Vec<SegmentLog> {
+        let (slots, directories) = (self.inner.slots.read(), &self.inner.parts.folders);
+        let is_writable = |slot: &&Slot| {
+            slot.entry.role == Role::InUse && directories.accepts_extents(&slot.entry.directory)
         };
-        let logs = slots.iter().filter(takes).filter_map(Slot::working);
-        logs.map(|log| log.writing_for(self.source)).collect()
+        let logs = slots.iter().filter(is_writable).filter_map(Slot::online_log);
+        logs.map(|log| log.with_source(self.source)).collect()
     }
 
-    fn no_disk(&self) -> StoreError {
+    fn no_usable_disk_error(&self) -> StoreError {
         let reason =
             "no disk in node.disks is usable; run quorate disk list for details".to_owned();
         StoreError::Stopped { path: self.inner.parts.folders.home.clone().into(), reason }
@@ -311,14 +320,14 @@ impl Disks {
         &*self.inner.parts.meta
     }
 
-    /// Calls `look` with the slot of `disk`, if the disk exists.
-    fn look<T>(&self, disk: DiskId, look: impl FnOnce(&Slot) -> T) -> Option<T> {
-        self.inner.slots.read().iter().find(|slot| slot.id == disk).map(look)
+    /// Calls `read` with the slot of `disk`, if the disk exists.
+    fn with_slot<T>(&self, disk: DiskId, read: impl FnOnce(&Slot) -> T) -> Option<T> {
+        self.inner.slots.read().iter().find(|slot| slot.id == disk).map(read)
     }
 
-    /// Calls `change` with the mutable slot of `disk`, if the disk exists.
-    fn change<T>(&self, disk: DiskId, change: impl FnOnce(&mut Slot) -> T) -> Option<T> {
-        self.inner.slots.write().iter_mut().find(|slot| slot.id == disk).map(change)
+    /// Calls `update` with the mutable slot of `disk`, if the disk exists.
+    fn with_slot_mut<T>(&self, disk: DiskId, update: impl FnOnce(&mut Slot) -> T) -> Option<T> {
+        self.inner.slots.write().iter_mut().find(|slot| slot.id == disk).map(update)
     }
 
     /// Runs `work` on a blocking thread.
@@ -332,25 +341,29 @@ impl Disks {
     }
 }
 
-impl DisksParts {
+impl DisksDependencies {
     /// Opens the log of a discovered disk. A failure is fatal only for the data directory.
-    async fn open_slot(&self, disk: Surveyed, company: &Company) -> Result<Slot, StoreError> {
-        let Surveyed { id, entry, found } = disk;
+    async fn open_slot(
+        &self,
+        disk: DiscoveredDisk,
+        log_group: &LogGroup,
+    ) -> Result<Slot, StoreError> {
+        let DiscoveredDisk { id, entry, found } = disk;
         let mut slot = Slot::closed(id, entry);
         if slot.entry.role == Role::Retired {
             return Ok(slot);
         }
         match found {
             Err(reason) => slot.fault = Some(Fault::Missing(reason)),
-            Ok(folder) => match self.open_log(id, folder, company).await {
+            Ok(directory) => match self.open_log(id, directory, log_group).await {
                 Ok(log) => slot.log = Some(log),
                 Err(error) if id == self.home_id => return Err(error),
                 Err(error) => slot.fault = Some(Fault::Failed(error.to_string())),
             },
         }
         if let Some(Fault::Missing(reason) | Fault::Failed(reason)) = &slot.fault {
-            let folder = &slot.entry.folder;
-            tracing::error!(folder, disk = %id, reason, "took a disk offline; its extents will be fetched again");
+            let directory = &slot.entry.directory;
+            tracing::error!(directory, disk = %id, reason, "took a disk offline; its extents will be fetched again");
         }
         Ok(slot)
     }
@@ -358,14 +371,14 @@ impl DisksParts {
     async fn open_log(
         &self,
         id: DiskId,
-        folder: Arc<dyn Disk>,
-        company: &Company,
+        directory: Arc<dyn Disk>,
+        log_group: &LogGroup,
     ) -> Result<SegmentLog, StoreError> {
-        let segment_size = (self.segment_size)(folder.space()?.total);
+        let segment_size = (self.segment_size)(directory.space()?.total);
         let options = SegmentOptions { segment_size, ..SegmentOptions::new(id) };
         let (meta, tasks) = (Arc::clone(&self.meta), Arc::clone(&self.tasks));
         let (log, report) =
-            SegmentLog::open_among(folder, meta, tasks, options, company.clone()).await?;
+            SegmentLog::open_in_group(directory, meta, tasks, options, log_group.clone()).await?;
         tracing::info!(disk = %id, ?report, "recovered the segment log");
         Ok(log)
     }

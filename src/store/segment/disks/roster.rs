@@ -20,7 +20,7 @@ pub(super) type Roster = BTreeMap<DiskId, Entry>;
 pub(super) struct Entry {
     /// The directory in which the disk was last found.
     #[serde(rename = "f")]
-    pub(super) folder: String,
+    pub(super) directory: String,
     #[serde(rename = "r")]
     pub(super) role: Role,
 }
@@ -46,7 +46,7 @@ fn key(disk: DiskId) -> Vec<u8> {
     [PREFIX, disk.as_bytes()].concat()
 }
 
-fn damaged(reason: String) -> StoreError {
+fn corruption_error(reason: String) -> StoreError {
     StoreError::Damaged { path: Family::Local.name().into(), reason }
 }
 
@@ -58,17 +58,17 @@ pub(super) fn read(meta: &dyn MetaStore) -> Result<Roster, StoreError> {
         rows.extend(id.map(|id| decode_format(value).map(|entry| (id, entry))));
         Visit::Next
     })?;
-    rows.into_iter().collect::<Result<_, _>>().map_err(|error| damaged(error.to_string()))
+    rows.into_iter().collect::<Result<_, _>>().map_err(|error| corruption_error(error.to_string()))
 }
 
 /// Adds a write of the disk's entry to `batch`.
 pub(super) fn put(disk: DiskId, entry: &Entry, batch: &mut Batch) -> Result<(), StoreError> {
-    let value = encode_format(entry).map_err(|error| damaged(error.to_string()))?;
+    let value = encode_format(entry).map_err(|error| corruption_error(error.to_string()))?;
     batch.put(Family::Local, key(disk), value);
     Ok(())
 }
 
 /// Adds the removal of the disk's entry to `batch`.
-pub(super) fn strike(disk: DiskId, batch: &mut Batch) {
+pub(super) fn remove(disk: DiskId, batch: &mut Batch) {
     batch.delete(Family::Local, key(disk));
 }

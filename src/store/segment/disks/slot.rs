@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::roster::{Entry, Role};
-use super::{DiskFolders, Disks};
+use super::{DiskDirectories, Disks};
 use crate::store::disk::DiskSpace;
 use crate::store::error::StoreError;
-use crate::store::segment::headroom::Source;
-use crate::store::segment::{SegmentFigures, SegmentLog};
+use crate::store::segment::headroom::WriteSource;
+use crate::store::segment::{SegmentLog, SegmentStats};
 use crate::types::DiskId;
 
 /// The reported state of a disk.
@@ -64,7 +64,7 @@ impl DiskCondition {
 
 /// The status of one disk, or of a configured directory that holds no disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DiskFacts {
+pub struct DiskDetails {
     /// The disk's current or last known directory.
     pub folder: String,
     /// The disk id, or `None` for an unused directory.
@@ -76,7 +76,7 @@ pub struct DiskFacts {
     /// The size and free space, if the disk is online.
     pub space: Option<DiskSpace>,
     /// The segment statistics, if the disk is online.
-    pub figures: Option<SegmentFigures>,
+    pub figures: Option<SegmentStats>,
     /// Number of extents that must still be transferred to other disks, as of the last count.
     pub extents_left: Option<u64>,
 }
@@ -97,23 +97,23 @@ pub(super) struct Slot {
     pub(super) log: Option<SegmentLog>,
     pub(super) fault: Option<Fault>,
     /// Number of extents at the last count, if the disk is draining.
-    pub(super) left: Option<u64>,
+    pub(super) extents_left: Option<u64>,
     /// Number of consecutive counts that found no extents.
-    pub(super) empty_looks: u32,
+    pub(super) empty_checks: u32,
 }
 
 impl Slot {
     pub(super) const fn closed(id: DiskId, entry: Entry) -> Self {
-        Self { id, entry, log: None, fault: None, left: None, empty_looks: 0 }
+        Self { id, entry, log: None, fault: None, extents_left: None, empty_checks: 0 }
     }
 
     /// Returns the disk's log, or `None` if the disk is offline.
-    pub(super) fn working(&self) -> Option<&SegmentLog> {
+    pub(super) fn online_log(&self) -> Option<&SegmentLog> {
         self.log.as_ref().filter(|log| matches!(log.stopped(), None | Some(StoreError::Stopping)))
     }
 
     /// Returns the reason why the disk is offline, if it is.
-    pub(super) fn trouble(&self) -> Option<Fault> {
+    pub(super) fn current_fault(&self) -> Option<Fault> {
         match self.log.as_ref().and_then(SegmentLog::stopped) {
             None | Some(StoreError::Stopping) => self.fault.clone(),
             Some(StoreError::Stopped { reason, .. }) => Some(Fault::Failed(reason)),
@@ -121,26 +121,27 @@ impl Slot {
         }
     }
 
-    fn facts(&self, folders: &DiskFolders) -> DiskFacts {
-        let (trouble, log) = (self.trouble(), self.working());
-        let is_full = || log.is_some_and(|log| log.inner.headroom.room(Source::Client) == 0);
-        let condition = match (self.entry.role, &trouble) {
+    fn facts(&self, directories: &DiskDirectories) -> DiskDetails {
+        let (fault, log) = (self.current_fault(), self.online_log());
+        let is_full =
+            || log.is_some_and(|log| log.inner.headroom.available(WriteSource::Client) == 0);
+        let condition = match (self.entry.role, &fault) {
             (Role::InUse, Some(Fault::Missing(_))) => DiskCondition::Missing,
             (Role::InUse, Some(Fault::Failed(_))) => DiskCondition::Failed,
             (Role::Retiring, _) => DiskCondition::Retiring,
-            _ if !folders.takes_bytes(&self.entry.folder) => DiskCondition::Tables,
+            _ if !directories.accepts_extents(&self.entry.directory) => DiskCondition::Tables,
             (Role::Retired, _) => DiskCondition::Retired,
             _ if is_full() => DiskCondition::Full,
             _ => DiskCondition::Ok,
         };
-        DiskFacts {
-            folder: self.entry.folder.clone(),
+        DiskDetails {
+            folder: self.entry.directory.clone(),
             id: Some(self.id),
             condition,
-            reason: trouble.map(|(Fault::Missing(reason) | Fault::Failed(reason))| reason),
+            reason: fault.map(|(Fault::Missing(reason) | Fault::Failed(reason))| reason),
             space: log.and_then(|log| log.inner.files.disk().space().ok()),
             figures: log.map(SegmentLog::figures),
-            extents_left: self.left.filter(|_| self.entry.role != Role::Retired),
+            extents_left: self.extents_left.filter(|_| self.entry.role != Role::Retired),
         }
     }
 }
@@ -149,25 +150,26 @@ impl Disks {
     /// Returns the status of every disk and configured directory, including the data directory,
     /// sorted by path.
     #[must_use]
-    pub fn facts(&self) -> Vec<DiskFacts> {
+    pub fn facts(&self) -> Vec<DiskDetails> {
         let (slots, parts) = (self.inner.slots.read().clone(), &self.inner.parts);
         let is_replaced = |old: &Slot| {
-            let there = |slot: &&Slot| slot.entry.folder == old.entry.folder;
-            slots.iter().filter(there).any(|slot| slot.entry.role != Role::Retired)
+            let same_directory = |slot: &&Slot| slot.entry.directory == old.entry.directory;
+            slots.iter().filter(same_directory).any(|slot| slot.entry.role != Role::Retired)
         };
-        let is_of_interest = |slot: &&Slot| {
-            let is_named = parts.folders.takes_bytes(&slot.entry.folder) && !is_replaced(slot);
-            slot.entry.role != Role::Retired || slot.id == parts.home_id || is_named
+        let is_reported = |slot: &&Slot| {
+            let is_configured =
+                parts.folders.accepts_extents(&slot.entry.directory) && !is_replaced(slot);
+            slot.entry.role != Role::Retired || slot.id == parts.home_id || is_configured
         };
-        let mut all: Vec<DiskFacts> =
-            slots.iter().filter(is_of_interest).map(|slot| slot.facts(&parts.folders)).collect();
+        let mut all: Vec<DiskDetails> =
+            slots.iter().filter(is_reported).map(|slot| slot.facts(&parts.folders)).collect();
         for home in all.iter_mut().filter(|facts| facts.id == Some(parts.home_id)) {
             // The metadata store is on this disk, so its space is reported even if its log has
             // stopped.
             home.space = parts.home.space().ok();
         }
-        all.extend(self.inner.unused.lock().iter().map(|(folder, reason)| DiskFacts {
-            folder: folder.clone(),
+        all.extend(self.inner.unused.lock().iter().map(|(directory, reason)| DiskDetails {
+            folder: directory.clone(),
             id: None,
             condition: DiskCondition::Unused,
             reason: Some(reason.clone()),

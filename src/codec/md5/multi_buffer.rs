@@ -1,0 +1,383 @@
+//! Multi-buffer MD5, which reduces CPU cost by hashing concurrent inputs together in SIMD lanes.
+//!
+//! Input is buffered until the buffer fills or the digest is requested. The thread that then has to
+//! hash also processes the buffered data of up to seven other inputs, in lanes that would otherwise
+//! be idle. No extra thread or timer is needed. Data is hashed immediately if there is only one
+//! input, or if the CPU lacks AVX2.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::Md5;
+use super::compression::{BLOCK, CompressLanes, LANES, simd_compressor};
+
+/// Number of bytes that an input must exceed before it joins a group.
+const GROUP_THRESHOLD_BYTES: u64 = 16 << 10;
+
+/// Maximum amount of buffered data per input. The number of pieces is limited too, because each
+/// piece may retain a larger allocation.
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
+const BUFFERED_PIECES_MAX: usize = 64;
+
+/// Buffer budget of a group. After an update, an input buffers at most an equal share of it.
+const GROUP_BUDGET_BYTES: usize = 16 << 20;
+
+/// Maximum number of blocks per input in one batch. A batch takes about 0.5 ms, during which other
+/// threads cannot hash these inputs.
+const BATCH_BLOCKS: usize = 4096;
+
+/// The process-wide group of active inputs. A digest does not depend on the other inputs in its
+/// group.
+static GROUP: HashGroup = HashGroup::new();
+/// Separate group for the low-priority bulk threads. The OS may deschedule such a thread, which
+/// blocks every thread that needs one of the inputs it has locked.
+static BULK_GROUP: HashGroup = HashGroup::new();
+
+#[derive(Debug)]
+struct HashGroup(Mutex<VecDeque<Arc<HashInput>>>);
+
+#[derive(Debug, Default)]
+struct HashInput {
+    /// Locked by the thread that hashes this input. A thread never blocks on this lock while
+    /// holding the lock of another input.
+    md5: Mutex<Md5>,
+    pending: Mutex<PendingData>,
+}
+
+/// Buffered pieces that have not been hashed yet, in input order.
+#[derive(Debug, Default)]
+struct PendingData {
+    pieces: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+/// MD5 hasher whose input may be hashed by other threads, together with their own inputs. It
+/// buffers up to 1 MiB.
+#[derive(Debug)]
+pub struct SharedMd5 {
+    input: Arc<HashInput>,
+    length: u64,
+    lane_group: &'static HashGroup,
+    /// The SIMD compression function. It is set when the input joins its group.
+    lanes: Option<CompressLanes>,
+}
+
+impl Default for SharedMd5 {
+    fn default() -> Self {
+        Self::in_group(&GROUP)
+    }
+}
+
+impl SharedMd5 {
+    /// Creates a hasher for use on the bulk threads, which do not share work with other threads.
+    #[must_use]
+    pub fn of_bulk() -> Self {
+        Self::in_group(&BULK_GROUP)
+    }
+
+    fn in_group(lane_group: &'static HashGroup) -> Self {
+        Self { input: Arc::default(), length: 0, lane_group, lanes: None }
+    }
+
+    /// Appends `piece` to the input.
+    pub fn update(&mut self, piece: &Bytes) {
+        self.length += piece.len() as u64;
+        if self.lanes.is_none() && self.length > GROUP_THRESHOLD_BYTES {
+            self.lanes = simd_compressor();
+            self.lane_group.0.lock().extend(self.lanes.map(|_| Arc::clone(&self.input)));
+        }
+        if self.lanes.is_none() {
+            return self.input.md5.lock().update(piece);
+        }
+        self.input.pending.lock().push_back(piece.clone());
+        let share = self.lane_group.share();
+        while self.input.pending.lock().exceeds(share) && self.hash_batch() {}
+    }
+
+    /// Returns the digest of the input. Calling it later gives other threads more time to hash the
+    /// buffered data.
+    #[must_use]
+    pub fn digest(&self) -> [u8; 16] {
+        while self.lanes.is_some() && self.hash_batch() {}
+        self.input.md5.lock().clone().finish()
+    }
+
+    /// Hashes one batch of this input and of other inputs. Returns false when this input has no
+    /// buffered data left.
+    fn hash_batch(&self) -> bool {
+        let others = self.lane_group.select_others(&self.input);
+        let mut own = Lane::of(&self.input, self.input.md5.lock());
+        let others = others.iter().filter_map(|input| Some(Lane::of(input, input.md5.try_lock()?)));
+        let mut others: Vec<Lane<'_>> = others.collect();
+        let (mut remaining, was_alone) = (BATCH_BLOCKS, others.is_empty());
+        while remaining > 0 {
+            if !own.has_block() {
+                return false;
+            }
+            others.retain_mut(Lane::has_block);
+            if others.is_empty() && !was_alone && remaining < BATCH_BLOCKS {
+                // End the batch, because the next one may find other inputs.
+                break;
+            }
+            let blocks = others.iter().chain([&own]).map(Lane::blocks).fold(remaining, Ord::min);
+            match self.lanes.filter(|_| !others.is_empty()) {
+                Some(compressor) => {
+                    hash_together(compressor, others.iter_mut().chain([&mut own]), blocks)
+                }
+                None => own.hash_alone(blocks * BLOCK),
+            }
+            remaining -= blocks;
+        }
+        true
+    }
+}
+
+impl Drop for SharedMd5 {
+    fn drop(&mut self) {
+        if self.lanes.is_some() {
+            self.lane_group.0.lock().retain(|input| !Arc::ptr_eq(input, &self.input));
+        }
+    }
+}
+
+impl HashGroup {
+    const fn new() -> Self {
+        Self(Mutex::new(VecDeque::new()))
+    }
+
+    /// Returns the buffer limit per input, in bytes. A single input gains nothing from buffering.
+    fn share(&self) -> usize {
+        match self.0.lock().len() {
+            0 | 1 => 0,
+            inputs => BUFFERED_BYTES_MAX.min(GROUP_BUDGET_BYTES / inputs),
+        }
+    }
+
+    /// Selects unlocked inputs with buffered data for the lanes that `own` does not use. The
+    /// selection is round-robin.
+    fn select_others(&self, own: &Arc<HashInput>) -> Vec<Arc<HashInput>> {
+        let (mut inputs, mut found) = (self.0.lock(), Vec::new());
+        for _ in 0..inputs.len() {
+            inputs.rotate_left(1);
+            let is_ready = |input: &&Arc<HashInput>| {
+                !Arc::ptr_eq(input, own) && !input.md5.is_locked() && input.pending.lock().bytes > 0
+            };
+            found.extend(inputs.back().filter(is_ready).cloned());
+            if found.len() == LANES - 1 {
+                break;
+            }
+        }
+        found
+    }
+}
+
+impl PendingData {
+    fn exceeds(&self, bytes: usize) -> bool {
+        self.bytes > bytes || self.pieces.len() > BUFFERED_PIECES_MAX
+    }
+
+    fn push_back(&mut self, piece: Bytes) {
+        self.bytes += piece.len();
+        self.pieces.push_back(piece);
+    }
+
+    fn push_front(&mut self, piece: Bytes) {
+        self.bytes += piece.len();
+        self.pieces.push_front(piece);
+    }
+
+    fn pop_front(&mut self) -> Option<Bytes> {
+        self.pieces.pop_front().inspect(|piece| self.bytes -= piece.len())
+    }
+}
+
+/// An input that is locked for hashing.
+struct Lane<'a> {
+    input: &'a HashInput,
+    md5: MutexGuard<'a, Md5>,
+    /// The piece being hashed. Its remainder is returned to the buffer before the lock is released.
+    piece: Bytes,
+}
+
+impl<'a> Lane<'a> {
+    const fn of(input: &'a HashInput, md5: MutexGuard<'a, Md5>) -> Self {
+        Self { input, md5, piece: Bytes::new() }
+    }
+
+    /// Hashes unaligned bytes until a full block is available. Returns false if the buffered data
+    /// runs out first.
+    fn has_block(&mut self) -> bool {
+        loop {
+            self.hash_alone(self.md5.bytes_to_boundary().min(self.piece.len()));
+            if self.blocks() > 0 {
+                return true;
+            }
+            self.hash_alone(self.piece.len());
+            let Some(next) = self.input.pending.lock().pop_front() else { return false };
+            self.piece = next;
+        }
+    }
+
+    const fn blocks(&self) -> usize {
+        self.piece.len() / BLOCK
+    }
+
+    fn hash_alone(&mut self, bytes: usize) {
+        self.md5.update(&self.piece[..bytes]);
+        self.piece.advance(bytes);
+    }
+}
+
+impl Drop for Lane<'_> {
+    fn drop(&mut self) {
+        if !self.piece.is_empty() {
+            self.input.pending.lock().push_front(std::mem::take(&mut self.piece));
+        }
+    }
+}
+
+/// Hashes the next `blocks` blocks of each input. Unused lanes duplicate an input, and their
+/// results are discarded.
+fn hash_together<'a, 'b: 'a>(
+    compressor: CompressLanes,
+    lanes: impl Iterator<Item = &'a mut Lane<'b>>,
+    blocks: usize,
+) {
+    let lanes: Vec<&mut Lane<'b>> = lanes.collect();
+    let at = |index: usize| &lanes[index % lanes.len()];
+    let mut words = std::array::from_fn(|index| at(index).md5.state);
+    compressor(&mut words, std::array::from_fn(|index| &at(index).piece.as_chunks().0[..blocks]));
+    for (lane, words) in lanes.into_iter().zip(words) {
+        lane.md5.state = words;
+        lane.md5.length += (blocks * BLOCK) as u64;
+        lane.piece.advance(blocks * BLOCK);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use md5::Digest as _;
+    use proptest::collection::vec;
+    use proptest::prelude::{ProptestConfig, prop_assert_eq, prop_oneof, proptest};
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, RngCore as _, SeedableRng as _};
+
+    use super::{
+        BUFFERED_BYTES_MAX, BUFFERED_PIECES_MAX, GROUP_BUDGET_BYTES, HashGroup, SharedMd5,
+        simd_compressor,
+    };
+
+    fn lane_group() -> &'static HashGroup {
+        Box::leak(Box::new(HashGroup::new()))
+    }
+
+    fn noise(seed: u64) -> Bytes {
+        let mut bytes = vec![0; 1 << 19];
+        StdRng::seed_from_u64(seed).fill_bytes(&mut bytes);
+        bytes.into()
+    }
+
+    /// A multi-buffer hasher and a reference hasher for the same input.
+    struct HasherPair(SharedMd5, md5::Md5);
+
+    impl HasherPair {
+        fn in_group(lane_group: &'static HashGroup) -> Self {
+            Self(SharedMd5::in_group(lane_group), md5::Md5::new())
+        }
+
+        fn update(&mut self, piece: &Bytes) {
+            self.0.update(piece);
+            self.1.update(piece);
+        }
+
+        fn digests(self) -> ([u8; 16], [u8; 16]) {
+            (self.0.digest(), self.1.finalize().into())
+        }
+
+        fn pending(&self) -> usize {
+            self.0.input.pending.lock().bytes
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn interleaved_inputs_have_correct_digests(
+            steps in vec((0..11_usize, prop_oneof![0..130_usize, 0..150_000_usize], 0..12_u8), 0..80),
+        ) {
+            let (crowd, noise) = (lane_group(), noise(1));
+            let mut inputs: Vec<HasherPair> = (0..11).map(|_| HasherPair::in_group(crowd)).collect();
+
+            for (from, (which, length, ends)) in steps.into_iter().enumerate() {
+                inputs[which].update(&noise.slice(from..from + length));
+                if ends == 0 {
+                    let (shared, plain) =
+                        std::mem::replace(&mut inputs[which], HasherPair::in_group(crowd)).digests();
+                    prop_assert_eq!(shared, plain);
+                }
+            }
+
+            for (shared, plain) in inputs.into_iter().map(HasherPair::digests) {
+                prop_assert_eq!(shared, plain);
+            }
+            prop_assert_eq!(crowd.0.lock().len(), 0);
+        }
+    }
+
+    #[test]
+    fn concurrent_threads_compute_correct_digests() {
+        let lane_group = lane_group();
+        let hash_some = move |seed: u64| {
+            let (mut random, noise) = (StdRng::seed_from_u64(seed), noise(seed));
+            for _ in 0..12 {
+                let mut input = HasherPair::in_group(lane_group);
+                for _ in 0..random.random_range(1..40) {
+                    input.update(&noise.slice(..random.random_range(0..30_000)));
+                }
+                let (shared, plain) = input.digests();
+                assert_eq!(shared, plain);
+            }
+        };
+
+        std::thread::scope(|scope| {
+            (0..6).for_each(|seed| drop(scope.spawn(move || hash_some(seed))))
+        });
+    }
+
+    #[test]
+    fn hashing_drains_other_inputs_and_buffers_are_bounded() {
+        let (lane_group, noise) = (lane_group(), noise(2));
+        let [mut first, mut second, mut third] = [(); 3].map(|()| HasherPair::in_group(lane_group));
+        first.update(&noise);
+        assert_eq!(first.pending(), 0, "a single input must not be buffered");
+
+        [&mut first, &mut second, &mut third].into_iter().for_each(|input| input.update(&noise));
+        assert_eq!(third.pending(), simd_compressor().map_or(0, |_| noise.len()));
+        second.digests();
+        assert_eq!(third.pending(), 0);
+
+        (0..2 * BUFFERED_PIECES_MAX).for_each(|_| first.update(&noise.slice(..1)));
+        assert!(first.pending() <= BUFFERED_PIECES_MAX);
+        (0..5).for_each(|_| first.update(&noise));
+        assert!(first.pending() <= BUFFERED_BYTES_MAX);
+    }
+
+    #[test]
+    fn large_group_respects_buffer_budget() {
+        let (lane_group, noise) = (lane_group(), noise(3));
+        let mut inputs: Vec<SharedMd5> =
+            (0..128).map(|_| SharedMd5::in_group(lane_group)).collect();
+        inputs.iter_mut().for_each(|input| input.update(&noise.slice(..20_000)));
+
+        inputs.iter_mut().for_each(|input| input.update(&noise.slice(..200_000)));
+
+        assert!(
+            inputs.iter().all(|input| input.input.pending.lock().bytes <= GROUP_BUDGET_BYTES / 128)
+        );
+    }
+}

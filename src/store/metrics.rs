@@ -1,0 +1,115 @@
+//! Prometheus metrics of the local storage engine.
+
+use std::sync::LazyLock;
+
+use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge};
+
+use crate::env::metrics;
+
+pub(super) static COMMITS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_store_commits_total", "Number of row commits that were made durable.")
+});
+
+pub(super) static COMMIT_GROUPS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_commit_groups_total",
+        "Number of group commits, each of which is one synced write. Divide row commits by this \
+         value for the mean group size.",
+    )
+});
+
+pub(super) static COMMIT_QUEUE: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_store_commit_queue", "Number of row commits waiting to become durable.")
+});
+
+static WRITE_LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
+    metrics::latencies(
+        "quorate_store_write_seconds",
+        "Time in seconds to write and sync one group. The label `what` is `rows` for the \
+         metadata store or `segments` for the segment log.",
+        &["what"],
+    )
+});
+
+/// Latency of one group commit of rows.
+pub(super) static COMMIT_LATENCY: LazyLock<Histogram> =
+    LazyLock::new(|| WRITE_LATENCY.with_label_values(&["rows"]));
+
+/// Latency of one group of segment writes.
+pub(super) static SEGMENT_LATENCY: LazyLock<Histogram> =
+    LazyLock::new(|| WRITE_LATENCY.with_label_values(&["segments"]));
+
+pub(super) static SEGMENT_SYNCS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_store_segment_syncs_total", "Number of segment file syncs.")
+});
+
+pub(super) static SEALS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_extents_sealed_total",
+        "Number of extents that were sealed (made durable).",
+    )
+});
+
+pub(super) static BYTES_APPENDED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segment_bytes_written_total",
+        "Chunk bytes written to segment files.",
+    )
+});
+
+pub(super) static BYTES_READ: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segment_bytes_read_total",
+        "Chunk bytes read from segment files and verified.",
+    )
+});
+
+/// The part of `BYTES_READ` that was read without switching to a blocking thread.
+pub(super) static BYTES_READ_CACHED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segment_bytes_read_cached_total",
+        "Chunk bytes read directly from the page cache and verified.",
+    )
+});
+
+pub(super) static CORRUPT_READS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_damaged_reads_total",
+        "Number of chunk reads that failed with an I/O error or a checksum mismatch.",
+    )
+});
+
+pub(super) static CORRUPT_ROWS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_damaged_rows_total",
+        "Number of row reads that failed because the metadata store is corrupt.",
+    )
+});
+
+pub(super) static CORRUPT_SPANS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_damaged_spans_total",
+        "Number of corrupt byte ranges found in segment files at startup.",
+    )
+});
+
+pub(super) static BYTES_COMPACTED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_compaction_bytes_written_total",
+        "Chunk bytes rewritten by segment compaction.",
+    )
+});
+
+pub(super) static BYTES_FREED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_compaction_bytes_freed_total",
+        "Total size in bytes of the segment files removed by compaction.",
+    )
+});
+
+pub(super) static SEGMENTS_REMOVED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segments_removed_total",
+        "Number of segment files removed by compaction.",
+    )
+});

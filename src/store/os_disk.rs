@@ -1,0 +1,338 @@
+//! The real [`Disk`] implementation: a flat directory of files that this process has locked.
+
+use std::fs::{File, OpenOptions};
+use std::io::{ErrorKind, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rustix::buffer::spare_capacity;
+use rustix::fs::{Access, Advice, FlockOperation};
+use rustix::io::ReadWriteFlags;
+
+use super::direct_io::DirectFile;
+use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
+use super::error::StoreError;
+use super::page_cache::{self, DiskActivity};
+use super::scratch::Scratch;
+
+/// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
+const BUFFERS_PER_CALL: usize = 1024;
+/// Minimum size in bytes of a write that bypasses the page cache. Smaller writes gain nothing from
+/// direct I/O.
+const DIRECT_BYTES_MIN: usize = 256 << 10;
+/// Number of retries for a lock that another process holds.
+const LOCK_ATTEMPTS: u32 = 10;
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// A [`Disk`] backed by a directory. The directory stays locked until the last handle is dropped.
+pub struct OsDisk {
+    path: PathBuf,
+    directory: File,
+    activity: Arc<DiskActivity>,
+}
+
+impl OsDisk {
+    /// Opens the directory `path`, creating it if it is missing.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Io`] if the directory cannot be created, is not writable or is locked
+    /// by another process.
+    pub fn open(path: &Path) -> Result<Self, StoreError> {
+        std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
+        Self::open_existing(path)
+    }
+
+    fn open_existing(path: &Path) -> Result<Self, StoreError> {
+        let directory = File::open(path).map_err(|error| StoreError::io("open", path, &error))?;
+        rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
+            .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
+        retry_while_locked(|| lock(&directory, path))?;
+        Ok(Self { path: path.to_owned(), directory, activity: Arc::default() })
+    }
+
+    fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
+        if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
+            return Err(StoreError::Io {
+                action: "use",
+                path: self.path.join(name),
+                reason: "a file name in a data directory must be a single path component"
+                    .to_owned(),
+            });
+        }
+        Ok(self.path.join(name))
+    }
+
+    fn file_names(&self) -> std::io::Result<Vec<String>> {
+        let mut file_names = Vec::new();
+        for entry in std::fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if !entry.file_type()?.is_file() {
+                continue;
+            }
+            // The store creates only ASCII names, so a name that is not UTF-8 belongs to another
+            // program.
+            file_names.extend(entry.file_name().into_string().ok());
+        }
+        file_names.sort_unstable();
+        Ok(file_names)
+    }
+}
+
+impl Disk for OsDisk {
+    fn location(&self) -> PathBuf {
+        self.path.clone()
+    }
+
+    fn open(&self, name: &str, create: Create) -> Result<Arc<dyn DiskFile>, StoreError> {
+        let path = self.file_path(name)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(create == Create::IfMissing)
+            .truncate(false)
+            .open(&path)
+            .map_err(|error| StoreError::io("open", &path, &error))?;
+        page_cache::disable_implicit_io(&file);
+        Ok(Arc::new(OsFile { file, path, activity: Arc::clone(&self.activity) }))
+    }
+
+    fn list(&self) -> Result<Vec<String>, StoreError> {
+        self.file_names().map_err(|error| StoreError::io("list", &self.path, &error))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), StoreError> {
+        let path = self.file_path(name)?;
+        std::fs::remove_file(&path).map_err(|error| StoreError::io("remove", &path, &error))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        let path = self.file_path(from)?;
+        std::fs::rename(&path, self.file_path(to)?)
+            .map_err(|error| StoreError::io("rename", &path, &error))
+    }
+
+    fn sync_folder(&self) -> Result<(), StoreError> {
+        self.directory.sync_all().map_err(|error| stopped(&self.path, &error))
+    }
+
+    fn space(&self) -> Result<DiskSpace, StoreError> {
+        let stats = rustix::fs::fstatvfs(&self.directory)
+            .map_err(|error| StoreError::io("measure", &self.path, &error.into()))?;
+        Ok(DiskSpace {
+            free: stats.f_bavail.saturating_mul(stats.f_frsize),
+            total: stats.f_blocks.saturating_mul(stats.f_frsize),
+        })
+    }
+}
+
+/// The [`Mounts`] implementation that opens local directories by path.
+pub struct OsMounts;
+
+impl Mounts for OsMounts {
+    fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError> {
+        Ok(Arc::new(OsDisk::open_existing(Path::new(name))?))
+    }
+}
+
+struct OsFile {
+    file: File,
+    path: PathBuf,
+    activity: Arc<DiskActivity>,
+}
+
+impl OsFile {
+    fn write_all(&self, mut position: u64, buffers: &[&[u8]]) -> std::io::Result<()> {
+        for group in buffers.chunks(BUFFERS_PER_CALL) {
+            let mut slices: Vec<IoSlice<'_>> =
+                group.iter().map(|bytes| IoSlice::new(bytes)).collect();
+            let mut rest = slices.as_mut_slice();
+            IoSlice::advance_slices(&mut rest, 0);
+            while !rest.is_empty() {
+                let written = match rustix::io::pwritev(&self.file, rest, position) {
+                    Ok(0) => return Err(ErrorKind::WriteZero.into()),
+                    Ok(written) => written,
+                    Err(rustix::io::Errno::INTR) => continue,
+                    Err(error) => return Err(error.into()),
+                };
+                position += u64::try_from(written).unwrap_or_default();
+                IoSlice::advance_slices(&mut rest, written);
+            }
+        }
+        Ok(())
+    }
+
+    fn read_some(&self, position: u64, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            let at = position + u64::try_from(filled).unwrap_or_default();
+            match self.file.read_at(&mut buffer[filled..], at) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+}
+
+impl DiskFile for OsFile {
+    fn write_at(&self, position: u64, buffers: &[&[u8]]) -> Result<(), StoreError> {
+        let _operation = self.activity.begin();
+        let is_large = buffers.iter().map(|buffer| buffer.len()).sum::<usize>() >= DIRECT_BYTES_MIN;
+        let written = match is_large.then(|| DirectFile::reopen(&self.file)).flatten() {
+            Some(direct) => direct.write_at(position, buffers),
+            None => self.write_all(position, buffers),
+        };
+        written.map_err(|error| StoreError::io("write to", &self.path, &error))
+    }
+
+    fn read_at(&self, position: u64, buffer: &mut [u8]) -> Result<usize, StoreError> {
+        let _operation = self.activity.begin();
+        page_cache::read_ahead_of_scan(&self.file, position, buffer.len());
+        self.read_some(position, buffer).map_err(|error| StoreError::io("read", &self.path, &error))
+    }
+
+    /// Reads into uninitialized memory, because zeroing the buffer first would touch every page
+    /// twice.
+    fn read_new(&self, position: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        let _operation = self.activity.begin();
+        let mut buffer = Vec::with_capacity(length);
+        while buffer.len() < length {
+            let at = position + u64::try_from(buffer.len()).unwrap_or_default();
+            match rustix::io::pread(&self.file, spare_capacity(&mut buffer), at) {
+                Ok(0) => break,
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(StoreError::io("read", &self.path, &error.into())),
+            }
+        }
+        // The buffer's capacity may exceed the requested length.
+        buffer.truncate(length);
+        Ok(buffer)
+    }
+
+    fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
+        if lengths.len() > 1 {
+            let _operation = self.activity.begin();
+            // Request all parts from the disk at once. If the file system ignores the advice, each
+            // part is read separately.
+            let all = NonZeroU64::new(lengths.iter().sum::<usize>() as u64);
+            let _advised = rustix::fs::fadvise(&self.file, position, all, Advice::WillNeed);
+        }
+        let read = |length: &usize| {
+            let part = self.read_new(position, *length);
+            position += *length as u64;
+            part.map(Bytes::from)
+        };
+        lengths.iter().map(read).collect()
+    }
+
+    /// Reads with `RWF_NOWAIT` (see preadv2(2)). A rejected flag or a short read counts as a cache
+    /// miss. `page_cache.rs` explains why the flag alone does not prevent blocking.
+    fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
+        if self.activity.is_stalled() || !page_cache::is_resident(&self.file, position, length) {
+            return None;
+        }
+        let mut buffer = Scratch::new(length);
+        let into = &mut [IoSliceMut::new(buffer.as_mut())];
+        let read = rustix::io::preadv2(&self.file, into, position, ReadWriteFlags::NOWAIT);
+        (read == Ok(length)).then(|| buffer.into())
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        let _operation = self.activity.begin();
+        self.file.sync_data().map_err(|error| stopped(&self.path, &error))
+    }
+
+    fn uncache(&self, bytes: Range<u64>) {
+        let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
+        // If the file system ignores the advice, the pages stay cached.
+        let _advised = rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
+    }
+
+    fn length(&self) -> Result<u64, StoreError> {
+        let metadata =
+            self.file.metadata().map_err(|error| StoreError::io("measure", &self.path, &error))?;
+        Ok(metadata.len())
+    }
+
+    fn truncate(&self, length: u64) -> Result<(), StoreError> {
+        self.file.set_len(length).map_err(|error| StoreError::io("cut", &self.path, &error))
+    }
+}
+
+fn stopped(path: &Path, error: &std::io::Error) -> StoreError {
+    StoreError::Stopped { path: path.to_owned(), reason: error.to_string() }
+}
+
+fn lock(directory: &File, path: &Path) -> Result<(), StoreError> {
+    rustix::fs::flock(directory, FlockOperation::NonBlockingLockExclusive)
+        .map_err(|error| lock_error(path, error))
+}
+
+/// Retries `attempt` while it fails to take a lock, because a stopping process needs a moment to
+/// release its locks.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "this is the real disk implementation, and the node has not started yet"
+)]
+pub(super) fn retry_while_locked<T>(
+    mut attempt: impl FnMut() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    for _ in 0..LOCK_ATTEMPTS {
+        match attempt() {
+            Err(StoreError::Io { action: "lock", .. }) => std::thread::sleep(LOCK_RETRY_DELAY),
+            other => return other,
+        }
+    }
+    attempt()
+}
+
+fn lock_error(path: &Path, error: rustix::io::Errno) -> StoreError {
+    if error == rustix::io::Errno::WOULDBLOCK {
+        let reason = "another process holds the lock; stop that node first, or give this node its own \
+             directory";
+        return StoreError::Io { action: "lock", path: path.to_owned(), reason: reason.to_owned() };
+    }
+    StoreError::io("lock", path, &error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Create, Disk, OsDisk};
+
+    #[test]
+    fn read_stops_at_the_requested_length_or_end_of_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = OsDisk::open(directory.path()).unwrap().open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[b"0123456789"]).unwrap();
+
+        assert_eq!(file.read_new(2, 3).unwrap(), b"234");
+        assert_eq!(file.read_new(7, 9).unwrap(), b"789");
+        assert_eq!(file.read_new(10, 9).unwrap(), b"");
+        assert_eq!(file.read_new(0, 0).unwrap(), b"");
+        let parts = file.read_parts(1, &[2, 4, 5, 1]).unwrap();
+        assert_eq!(parts, ["12", "3456", "789", ""]);
+        assert!(
+            parts[..3].iter().all(bytes::Bytes::is_unique),
+            "each part must have its own allocation"
+        );
+    }
+
+    #[test]
+    fn cached_read_returns_all_bytes_or_none() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = OsDisk::open(directory.path()).unwrap().open("a", Create::IfMissing).unwrap();
+        file.write_at(0, &[b"0123456789"]).unwrap();
+
+        // Some file systems do not support cached reads. `tests/e2e/test_disks.py` checks that they
+        // are used where supported.
+        assert!(file.read_cached(2, 3).is_none_or(|bytes| bytes == "234"));
+        assert_eq!(file.read_cached(7, 4), None);
+    }
+}

@@ -1,0 +1,248 @@
+//! Disk discovery. It determines which disk each configured directory holds.
+//!
+//! A disk is identified by the *label* file in its directory, so it is recognized at any mount
+//! point. An unmounted disk leaves an empty directory behind. An empty directory is therefore
+//! initialized as a new disk only if it has never held a disk and no disk is missing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::DisksDependencies;
+use super::drain::UNFLAGGED_KEY;
+use super::roster::{self, Entry, Role, Roster};
+use crate::store::disk::{Create, Disk};
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Durability, Family};
+use crate::store::segment::SegmentNumber;
+use crate::types::DiskId;
+
+pub(super) const LABEL_FILE: &str = "disk.json";
+const LABEL_TEMP_FILE: &str = "disk.json.new";
+/// A file that is created and removed to check that the directory is writable.
+pub(super) const PROBE_FILE: &str = "probe";
+
+const FORMAT: u16 = 1;
+/// Maximum bytes read from a label file. A valid label is much smaller.
+const LABEL_BYTES_MAX: usize = 4096;
+
+/// The label that identifies a disk. It is stored as JSON so that operators can read it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Label {
+    format: u16,
+    pub(super) disk: DiskId,
+    /// The id of the data directory whose metadata store holds this disk's index.
+    data_folder: DiskId,
+}
+
+/// The contents of a configured directory.
+pub(super) enum DirectoryContents {
+    /// A disk that is in the roster.
+    Known(DiskId, Arc<dyn Disk>),
+    /// The directory is empty.
+    Blank(Arc<dyn Disk>),
+    /// The directory is unusable for the given reason.
+    Unusable(String),
+}
+
+/// A disk in the roster, with the result of looking for it.
+pub(super) struct DiscoveredDisk {
+    pub(super) id: DiskId,
+    pub(super) entry: Entry,
+    /// The disk's open directory, or the reason why the disk was not found.
+    pub(super) found: Result<Arc<dyn Disk>, String>,
+}
+
+/// The result of disk discovery at startup.
+pub(super) struct Discovery {
+    pub(super) disks: Vec<DiscoveredDisk>,
+    /// Directories that neither hold a disk nor belong to a missing one, with the reason why each
+    /// is unused.
+    pub(super) unused: BTreeMap<String, String>,
+}
+
+/// Examines every configured directory, initializes new disks and updates the roster. Blocks.
+pub(super) fn discover(
+    parts: &DisksDependencies,
+    mut roster: Roster,
+) -> Result<Discovery, StoreError> {
+    let mut changes = Batch::new();
+    // If the roster is empty after this start, no later step would clear this flag.
+    changes.delete(Family::Local, UNFLAGGED_KEY);
+    let home = home(parts, roster.remove(&parts.home_id), &mut changes)?;
+    let (mut disks, mut others) = (vec![home], BTreeMap::new());
+    for name in parts.folders.others() {
+        match examine(parts, name, &roster) {
+            DirectoryContents::Known(id, directory) => {
+                if let Some(duplicate) = disks.iter().find(|disk| disk.id == id) {
+                    return Err(duplicate_disk_error(&duplicate.entry.directory, name));
+                }
+                let role = roster.get(&id).map_or(Role::InUse, |entry| entry.role);
+                let entry = Entry { directory: name.clone(), role };
+                roster::put(id, &entry, &mut changes)?;
+                disks.push(DiscoveredDisk { id, entry, found: Ok(directory) });
+            }
+            other => drop(others.insert(name.clone(), other)),
+        }
+    }
+    roster.retain(|id, _| disks.iter().all(|disk| disk.id != *id));
+    disks.extend(missing_disks(parts, roster, &mut others, &mut changes));
+    let is_missing = |disk: &&DiscoveredDisk| disk.found.is_err() && disk.entry.role == Role::InUse;
+    let missing = disks.iter().find(is_missing).map(|disk| disk.entry.directory.clone());
+    let mut unused = BTreeMap::new();
+    for (name, found) in others {
+        let initialized = match (found, &missing) {
+            (DirectoryContents::Blank(directory), None) => {
+                initialize_disk(parts, &name, directory, &mut changes)
+                    .map_err(|error| error.to_string())
+            }
+            (DirectoryContents::Unusable(reason), _) => Err(reason),
+            (_, missing) => Err(format!(
+                "the directory is empty and may be the mount point of the missing disk {}",
+                missing.as_deref().unwrap_or_default()
+            )),
+        };
+        match initialized {
+            Ok(disk) => disks.push(disk),
+            Err(reason) => drop(unused.insert(name, reason)),
+        }
+    }
+    parts.meta.write(&[changes], Durability::Synced)?;
+    Ok(Discovery { disks, unused })
+}
+
+/// Returns the disk of the data directory, which is never missing.
+fn home(
+    parts: &DisksDependencies,
+    known: Option<Entry>,
+    changes: &mut Batch,
+) -> Result<DiscoveredDisk, StoreError> {
+    let (id, directories) = (parts.home_id, &parts.folders);
+    let mut role = known.map_or(Role::InUse, |entry| entry.role);
+    if role == Role::Retired {
+        // A crash may have interrupted the retirement before the segments were removed.
+        remove_segments(&*parts.home)?;
+    }
+    let is_only_disk = directories.others().next().is_none();
+    if is_only_disk || (role == Role::Retired && !directories.accepts_extents(&directories.home)) {
+        role = Role::InUse;
+        roster::remove(id, changes);
+    }
+    let entry = Entry { directory: directories.home.clone(), role };
+    Ok(DiscoveredDisk { id, entry, found: Ok(Arc::clone(&parts.home)) })
+}
+
+/// Returns the disks that were not found in any directory, and removes their last known directories
+/// from `others`.
+fn missing_disks(
+    parts: &DisksDependencies,
+    roster: Roster,
+    others: &mut BTreeMap<String, DirectoryContents>,
+    changes: &mut Batch,
+) -> Vec<DiscoveredDisk> {
+    let mut entries: Vec<(DiskId, Entry)> = roster.into_iter().collect();
+    // If two disks shared a directory, the one in use is the more recent, so it is matched first.
+    entries.sort_by_key(|(_, entry)| entry.role);
+    let mut disks = Vec::new();
+    for (id, entry) in entries {
+        let reason = match others.remove(&entry.directory) {
+            Some(DirectoryContents::Unusable(reason)) => reason,
+            Some(_) => "the disk's directory is empty; check that the disk is mounted".to_owned(),
+            None if entry.role == Role::Retired => {
+                roster::remove(id, changes);
+                continue;
+            }
+            None if parts.folders.accepts_extents(&entry.directory) => {
+                "the directory now holds a different disk".to_owned()
+            }
+            None => "the disk was not found in any directory of node.disks".to_owned(),
+        };
+        disks.push(DiscoveredDisk { id, entry, found: Err(reason) });
+    }
+    disks
+}
+
+fn duplicate_disk_error(one: &str, other: &str) -> StoreError {
+    let reason = format!(
+        "it holds the same disk as {one}, or a copy of that disk; list only one of them in \
+         node.disks"
+    );
+    StoreError::Io { action: "use", path: other.into(), reason }
+}
+
+/// Determines the contents of the directory `name` without writing to it. Blocks.
+pub(super) fn examine(parts: &DisksDependencies, name: &str, roster: &Roster) -> DirectoryContents {
+    let examined = parts.mounts.open(name).and_then(|directory| {
+        let files = directory.list()?;
+        let is_labelled = files.iter().any(|file| file == LABEL_FILE);
+        let label = is_labelled.then(|| read_label(&*directory)).transpose()?;
+        let is_bookkeeping_file =
+            |file: &&String| [LABEL_FILE, LABEL_TEMP_FILE, PROBE_FILE].contains(&file.as_str());
+        Ok(match (label, files.iter().find(|file| !is_bookkeeping_file(file))) {
+            (Some(label), _) if label.data_folder != parts.home_id => DirectoryContents::Unusable(
+                "the directory holds a disk of another node, or of a data directory that has \
+                 since been emptied"
+                    .into(),
+            ),
+            (Some(label), _) if roster.contains_key(&label.disk) => {
+                DirectoryContents::Known(label.disk, directory)
+            }
+            (Some(_), Some(_)) => DirectoryContents::Unusable(
+                "the directory holds a disk that this node no longer uses".into(),
+            ),
+            (None, Some(file)) => DirectoryContents::Unusable(format!(
+                "the directory has no {LABEL_FILE} but contains other files, such as {file}"
+            )),
+            (_, None) => DirectoryContents::Blank(directory),
+        })
+    });
+    examined.unwrap_or_else(|error| DirectoryContents::Unusable(error.to_string()))
+}
+
+/// Reads the label file of a directory. Blocks.
+pub(super) fn read_label(directory: &dyn Disk) -> Result<Label, StoreError> {
+    let bytes = directory.open(LABEL_FILE, Create::MustExist)?.read_new(0, LABEL_BYTES_MAX)?;
+    let label: Label = serde_json::from_slice(&bytes).map_err(|error| corruption_error(&error))?;
+    match label.format {
+        FORMAT => Ok(label),
+        other => Err(corruption_error(&format!(
+            "label format {other} was written by a newer release; upgrade this node"
+        ))),
+    }
+}
+
+fn corruption_error(reason: &dyn std::fmt::Display) -> StoreError {
+    StoreError::Damaged { path: LABEL_FILE.into(), reason: reason.to_string() }
+}
+
+/// Initializes a directory without segments as a new disk. The disk joins the roster when `changes`
+/// is written, and until then the directory still counts as empty. Blocks.
+pub(super) fn initialize_disk(
+    parts: &DisksDependencies,
+    name: &str,
+    directory: Arc<dyn Disk>,
+    changes: &mut Batch,
+) -> Result<DiscoveredDisk, StoreError> {
+    let id = DiskId::from_bytes(parts.entropy.next_id());
+    let label = Label { format: FORMAT, disk: id, data_folder: parts.home_id };
+    let json = serde_json::to_vec_pretty(&label).map_err(|error| corruption_error(&error))?;
+    let file = directory.open(LABEL_TEMP_FILE, Create::IfMissing)?;
+    file.truncate(0)?;
+    file.write_at(0, &[&json, b"\n"])?;
+    file.sync()?;
+    directory.rename(LABEL_TEMP_FILE, LABEL_FILE)?;
+    directory.sync_folder()?;
+    let entry = Entry { directory: name.to_owned(), role: Role::InUse };
+    roster::put(id, &entry, changes)?;
+    tracing::info!(folder = name, disk = %id, "initialized an empty directory as a new disk");
+    Ok(DiscoveredDisk { id, entry, found: Ok(directory) })
+}
+
+/// Removes the segments of a retired disk. Blocks.
+pub(super) fn remove_segments(directory: &dyn Disk) -> Result<(), StoreError> {
+    for file in directory.list()?.iter().filter(|file| SegmentNumber::parse(file).is_some()) {
+        directory.remove(file)?;
+    }
+    directory.sync_folder()
+}

@@ -1,0 +1,297 @@
+//! Disk failure detection and draining. This module probes disks, moves extents off a retiring disk
+//! and releases a disk once it is empty.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::discovery::{LABEL_FILE, PROBE_FILE, read_label, remove_segments};
+use super::roster::{self, Entry, Role};
+use super::slot::Slot;
+use super::write::{Route, placement_hash};
+use super::{DiskTopology, Disks};
+use crate::store::disk::{Create, Disk};
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use crate::store::segment::index::{disk_in_chunks_key, position_key};
+use crate::store::segment::inventory::list_stored_extents;
+use crate::store::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
+use crate::types::{DiskId, ExtentId};
+
+/// Maximum number of chunks that a move holds in memory.
+const MOVE_BATCH_CHUNKS: u32 = 4;
+
+/// Number of consecutive checks that must find an online disk empty before it is released. The
+/// minimum allows for seals in flight. The maximum applies while writes that started on the disk
+/// are unfinished.
+const EMPTY_CHECKS_MIN: u32 = 2;
+const EMPTY_CHECKS_MAX: u32 = 300;
+
+/// A key in `Family::Local` that exists while a disk is offline and some of its extents are not yet
+/// flagged as missing.
+pub(super) const UNFLAGGED_KEY: &[u8] = b"disks|unflagged";
+
+/// Returns whether this node may be missing extents that are not yet flagged as missing. They could
+/// belong to any partition.
+///
+/// # Errors
+/// Returns an error if the metadata store cannot be read.
+pub fn has_unflagged_missing_extents(meta: &dyn MetaStore) -> Result<bool, StoreError> {
+    Ok(meta.get(Family::Local, UNFLAGGED_KEY)?.is_some())
+}
+
+/// A disk whose extents must be transferred to the other disks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DrainingDisk {
+    /// The disk id.
+    pub disk: DiskId,
+    /// Whether the disk is offline, so that its extents must be fetched. Otherwise they can be
+    /// [moved](Disks::relocate) locally.
+    pub is_out: bool,
+}
+
+/// A guard that excludes other writers from an extent while it is being moved.
+struct MoveGuard<'a> {
+    disks: &'a Disks,
+    key: FragmentKey,
+    to: SegmentLog,
+}
+
+impl Drop for MoveGuard<'_> {
+    fn drop(&mut self) {
+        self.to.abandon(self.key.extent, self.key.fragment);
+        self.disks.inner.routes.lock().remove(&self.key);
+    }
+}
+
+impl Disks {
+    /// Returns the online disks that have a label. The data directory has no label, because its
+    /// loss makes the metadata store fail.
+    #[must_use]
+    pub fn to_probe(&self) -> Vec<DiskId> {
+        let disks = self.online_logs().into_iter().map(|log| log.disk());
+        disks.filter(|disk| *disk != self.inner.parts.home_id).collect()
+    }
+
+    /// Returns a signal that is notified when a write fails in a way that a probe may explain.
+    #[must_use]
+    pub fn troubled(&self) -> Arc<Notify> {
+        Arc::clone(&self.inner.troubled)
+    }
+
+    /// Probes a disk, and stops it unless it is still mounted, can sync and can create a file.
+    /// Ordinary writes do not detect these failures, because writes to an open file succeed even
+    /// after it is removed or unmounted. This call does not return if the disk hangs.
+    pub async fn probe(&self, disk: DiskId) {
+        let Ok(log) = self.online_log(disk) else { return };
+        match self.blocking(move |_| probe(log.inner.files.disk(), disk)).await {
+            Ok(())
+            | Err(
+                StoreError::Full { .. } | StoreError::TooManyFiles { .. } | StoreError::Stopping,
+            ) => {}
+            Err(StoreError::Stopped { reason, .. }) => self.fail(disk, reason),
+            Err(error) => self.fail(disk, error.to_string()),
+        }
+    }
+
+    /// Stops a disk until the node restarts.
+    pub fn fail(&self, disk: DiskId, reason: String) {
+        let Ok(log) = self.online_log(disk) else { return };
+        let directory =
+            self.with_slot(disk, |slot| slot.entry.directory.clone()).unwrap_or_default();
+        tracing::error!(directory, %disk, reason, "stopped a disk");
+        log.inner.stop(&StoreError::Stopped { path: directory.into(), reason });
+    }
+
+    /// Returns the offline and retiring disks that have not yet been released.
+    #[must_use]
+    pub fn to_empty(&self) -> Vec<DrainingDisk> {
+        let is_due = |slot: &&Slot| match slot.entry.role {
+            Role::InUse if slot.online_log().is_some() => false,
+            Role::InUse => {
+                self.are_several() && (slot.log.is_some() || slot.extents_left != Some(0))
+            }
+            Role::Retiring => true,
+            Role::Retired => false,
+        };
+        let due = |slot: &Slot| DrainingDisk { disk: slot.id, is_out: slot.online_log().is_none() };
+        self.inner.slots.read().iter().filter(is_due).map(due).collect()
+    }
+
+    /// Records the number of offline disks that still have unflagged extents. [`has_unflagged_missing_extents`]
+    /// reports whether that number is nonzero. The write is not synced, because startup recomputes
+    /// it.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store fails.
+    pub async fn note_unflagged(&self, disks: usize) -> Result<(), StoreError> {
+        let has_unflagged = disks > 0;
+        if has_unflagged_missing_extents(self.meta())? == has_unflagged {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        match has_unflagged {
+            true => batch.put(Family::Local, UNFLAGGED_KEY, Bytes::new()),
+            false => batch.delete(Family::Local, UNFLAGGED_KEY),
+        }
+        self.blocking(move |disks| disks.meta().write(&[batch], Durability::Derived)).await
+    }
+
+    /// Behaves like [`Disks::held`] for a single disk.
+    ///
+    /// # Errors
+    /// Returns an error if the index cannot be read.
+    pub async fn held_on(
+        &self,
+        disk: DiskId,
+        after: Option<(ExtentId, u8)>,
+        max: usize,
+    ) -> Result<Vec<StoredExtent>, StoreError> {
+        self.blocking(move |disks| list_stored_extents(disks.meta(), Some(disk), after, max)).await
+    }
+
+    /// Copies an extent to a writable disk and seals it there with `record`. Returns false if the
+    /// extent is being written or no longer matches `found`.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Damaged`] if a chunk is corrupt, or any error of a seal. The extent
+    /// then stays on its current disk.
+    pub async fn relocate(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        found: &SealedExtent,
+        record: Bytes,
+    ) -> Result<bool, StoreError> {
+        let key = FragmentKey { extent, fragment };
+        let to = self.for_repairs().choose_log(placement_hash(extent), None)?;
+        to.check_headroom(0)?;
+        let Some(guard) = self.begin_move(key, to) else { return Ok(false) };
+        let mut next = 0;
+        while next < found.chunks {
+            let until = found.chunks.min(next.saturating_add(MOVE_BATCH_CHUNKS));
+            let read = self.read_many(extent, fragment, next..until).await?.unwrap_or_default();
+            if read.is_empty() {
+                return Ok(false);
+            }
+            for chunk in read {
+                let (crc, payload) = chunk?;
+                guard.to.append(extent, fragment, next, crc, payload).await?;
+                next += 1;
+            }
+        }
+        // The record identifies the fragment, so it must still describe the bytes that were read.
+        if self.find(extent, fragment)?.as_ref() != Some(found) {
+            return Ok(false);
+        }
+        guard.to.seal(extent, fragment, found.chunks, record).await?;
+        Ok(true)
+    }
+
+    fn begin_move(&self, key: FragmentKey, to: SegmentLog) -> Option<MoveGuard<'_>> {
+        let mut routes = self.inner.routes.lock();
+        if routes.contains_key(&key) {
+            return None;
+        }
+        routes.insert(key, Route::Moving);
+        Some(MoveGuard { disks: self, key, to })
+    }
+
+    /// Counts the extents left on a draining disk, which scans the whole index. If none are left,
+    /// closes the disk's files and completes its retirement if it is retiring.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store fails.
+    pub async fn settle(&self, disk: DiskId) -> Result<(), StoreError> {
+        let remaining = self.blocking(move |disks| disks.count_extents(disk)).await?;
+        let _roster_guard = self.inner.roster_lock.lock().await;
+        let is_written_to = (self.inner.routes.lock().values())
+            .any(|route| matches!(route, Route::To(to) if *to == disk));
+        let required_checks = if is_written_to { EMPTY_CHECKS_MAX } else { EMPTY_CHECKS_MIN };
+        let is_due = self.with_slot_mut(disk, |slot| {
+            slot.extents_left = Some(remaining);
+            slot.empty_checks =
+                if remaining == 0 { slot.empty_checks.saturating_add(1) } else { 0 };
+            let has_retired =
+                slot.entry.role == Role::Retiring && slot.empty_checks >= required_checks;
+            remaining == 0 && (slot.online_log().is_none() || has_retired)
+        });
+        match is_due {
+            Some(true) => self.blocking(move |disks| disks.release_disk(disk)).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts the extents on `disk`. Blocks.
+    fn count_extents(&self, disk: DiskId) -> Result<u64, StoreError> {
+        let mut extents = 0;
+        self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, _| {
+            extents += u64::from(disk_in_chunks_key(key) == Some(disk));
+            Visit::Next
+        })?;
+        Ok(extents)
+    }
+
+    /// Fences a disk. After this returns, no new row can point to the disk, but its log remains
+    /// readable. Blocks.
+    pub(super) fn fence(&self, slot: &Slot) {
+        if let Some(log) = &slot.log {
+            let (path, reason) =
+                (slot.entry.directory.clone().into(), "the disk was released".to_owned());
+            log.inner.stop(&StoreError::Stopped { path, reason });
+        }
+        if let DiskTopology::Several(shared_index) = &self.inner.topology {
+            shared_index.detach(slot.id);
+        }
+    }
+
+    /// Closes the files of a fenced disk, so that it can be unmounted.
+    pub(super) fn close(&self, disk: DiskId) {
+        let log = self.with_slot_mut(disk, |slot| {
+            slot.fault = slot.current_fault();
+            slot.log.take()
+        });
+        // The log is dropped outside the lock, because closing its files may block on the disk.
+        drop(log);
+    }
+
+    /// Fences and closes an empty disk, and completes its retirement if it is retiring. Blocks.
+    fn release_disk(&self, disk: DiskId) -> Result<(), StoreError> {
+        let Some(slot) = self.with_slot(disk, Slot::clone) else { return Ok(()) };
+        let working = slot.online_log().cloned();
+        self.fence(&slot);
+        if self.count_extents(disk)? > 0 {
+            // A seal completed before the fence. The disk is now offline, so repair fetches that
+            // extent, from this disk if it is readable.
+            return Ok(());
+        }
+        self.close(disk);
+        if slot.entry.role != Role::Retiring {
+            return Ok(());
+        }
+        let (entry, mut batch) = (Entry { role: Role::Retired, ..slot.entry }, Batch::new());
+        roster::put(disk, &entry, &mut batch)?;
+        batch.delete(Family::Local, position_key(disk));
+        self.meta().write(&[batch], Durability::Synced)?;
+        if let Some(Err(error)) = working.map(|log| remove_segments(log.inner.files.disk())) {
+            tracing::warn!(%error, "failed to remove the segments of a retired disk");
+        }
+        drop(slot.log);
+        tracing::info!(folder = entry.directory, %disk, "retired a disk");
+        self.with_slot_mut(disk, |slot| *slot = Slot::closed(disk, entry));
+        Ok(())
+    }
+}
+
+/// Checks that `directory` holds `disk`, can sync and can create a file. Blocks.
+fn probe(directory: &dyn Disk, disk: DiskId) -> Result<(), StoreError> {
+    if read_label(directory)?.disk != disk {
+        let reason = "the directory now holds a different disk".to_owned();
+        return Err(StoreError::Stopped { path: LABEL_FILE.into(), reason });
+    }
+    // The sync reaches the device even though there is nothing to write.
+    directory.open(LABEL_FILE, Create::MustExist)?.sync()?;
+    drop(directory.open(PROBE_FILE, Create::IfMissing)?);
+    directory.remove(PROBE_FILE)
+}

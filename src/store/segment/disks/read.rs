@@ -1,0 +1,226 @@
+//! The read path of the disk set. It finds the disk that stores an extent and reads from it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use super::slot::Slot;
+use super::{DiskTopology, Disks};
+use crate::store::error::StoreError;
+use crate::store::meta::{Batch, Family};
+use crate::store::segment::index::extent_key;
+use crate::store::segment::inventory::{incomplete_rows, list_stored_extents};
+use crate::store::segment::shared_index::SharedIndex;
+use crate::store::segment::{
+    CachedExtent, CheckedChunk, FragmentKey, SealedExtent, SegmentLog, StoredExtent,
+    UnregisteredExtent, VerifiedExtent,
+};
+use crate::types::{DiskId, ExtentId};
+
+/// Maximum number of times that a read follows an extent to another disk.
+const MOVES_FOLLOWED_MAX: u32 = 8;
+
+/// Maximum number of concurrent reads per disk. Each read occupies a thread for as long as its disk
+/// hangs.
+const CONCURRENT_READS_MAX: usize = 32;
+
+impl Disks {
+    /// Looks up a sealed extent.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Damaged`] if the extent's seal is unreadable or its disk is offline.
+    pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
+        let key = FragmentKey { extent, fragment };
+        match &self.inner.topology {
+            DiskTopology::One(log) => log.find(extent, fragment),
+            DiskTopology::Several(shared_index) => with_current_disk(shared_index, key, |disk| {
+                self.online_log(disk)?.find(extent, fragment)
+            }),
+        }
+    }
+
+    /// Returns whether an extent is stored on an offline disk.
+    #[must_use]
+    pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
+        let DiskTopology::Several(shared_index) = &self.inner.topology else { return false };
+        let disk = shared_index.find_disk(FragmentKey { extent, fragment });
+        disk.ok().flatten().is_some_and(|disk| self.online_log(disk).is_err())
+    }
+
+    /// Returns a page cache reader for an extent, which async code may use directly.
+    ///
+    /// Returns `None` while many reads are waiting for the disk, and on a node with several disks.
+    #[must_use]
+    pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<CachedExtent> {
+        let DiskTopology::One(log) = &self.inner.topology else { return None };
+        log.inner.reader.in_memory(FragmentKey { extent, fragment })
+    }
+
+    /// Reads the first chunks of a range, like [`SegmentLog::read_many`]. If the first chunk is [in
+    /// the page cache](Disks::in_memory), returns only that chunk. A stopped disk is still read,
+    /// because it may hold the last replica.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`SegmentLog::read_many`].
+    pub async fn read_many(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunks: Range<u32>,
+    ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+        let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
+        if let Some(chunk) = self.in_memory(extent, fragment).and_then(first) {
+            return Ok(Some(vec![Ok(chunk)]));
+        }
+        let shared_index = match &self.inner.topology {
+            DiskTopology::One(log) => return log.read_many(extent, fragment, chunks).await,
+            DiskTopology::Several(shared_index) => Arc::clone(shared_index),
+        };
+        let key = FragmentKey { extent, fragment };
+        let read = move |disks: &Self, disk| {
+            let log = disks.with_slot(disk, |slot| slot.log.clone()).flatten();
+            let reader = Arc::clone(&log.ok_or_else(|| disks.offline_error(disk))?.inner.reader);
+            let Some(runs) = reader.runs(key)? else { return Ok(None) };
+            let read = reader.read_many(key, &runs, chunks.clone());
+            let was_moved = read.is_empty() && reader.runs(key)?.is_none();
+            Ok((!was_moved).then_some(read))
+        };
+        let Some(disk) = shared_index.find_disk(key)? else { return Ok(None) };
+        let permit = self.acquire_read_permit(disk).await?;
+        self.blocking(move |disks| {
+            let _permit = permit;
+            with_current_disk(&shared_index, key, |disk| read(disks, disk))
+        })
+        .await
+    }
+
+    /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
+    /// instead of waiting.
+    async fn acquire_read_permit(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
+        let all = || Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        let permits = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
+        match self.online_log(disk) {
+            Ok(_) => permits.acquire_owned().await.map_err(|_closed| StoreError::Stopping),
+            Err(error) => permits.try_acquire_owned().map_err(|_taken| error),
+        }
+    }
+
+    /// Reads and verifies every chunk of an extent, like [`SegmentLog::verify`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`SegmentLog::verify`], and [`StoreError::Damaged`] if the extent's
+    /// disk is offline.
+    pub async fn verify(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+    ) -> Result<Option<VerifiedExtent>, StoreError> {
+        let shared_index = match &self.inner.topology {
+            DiskTopology::One(log) => return log.verify(extent, fragment).await,
+            DiskTopology::Several(shared_index) => shared_index,
+        };
+        let key = FragmentKey { extent, fragment };
+        for _ in 0..MOVES_FOLLOWED_MAX {
+            let Some(disk) = shared_index.find_disk(key)? else { return Ok(None) };
+            let verified = self.online_log(disk)?.verify(extent, fragment).await?;
+            if verified.is_some() || shared_index.find_disk(key)? == Some(disk) {
+                return Ok(verified);
+            }
+        }
+        Err(too_many_moves_error(key))
+    }
+
+    /// Lists the extents on all disks, including offline disks, with the paging of
+    /// [`SegmentLog::held`].
+    ///
+    /// # Errors
+    /// Returns an error if the index cannot be read.
+    pub async fn held(
+        &self,
+        after: Option<(ExtentId, u8)>,
+        max: usize,
+    ) -> Result<Vec<StoredExtent>, StoreError> {
+        match &self.inner.topology {
+            DiskTopology::One(log) => log.held(after, max).await,
+            DiskTopology::Several(_) => {
+                self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max))
+                    .await
+            }
+        }
+    }
+
+    /// Returns up to `max` sealed extents from all disks that are waiting to be
+    /// [registered](Self::registered).
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read.
+    pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
+        if let DiskTopology::One(log) = &self.inner.topology {
+            return log.fresh(max).await;
+        }
+        self.blocking(move |disks| {
+            let mut fresh = Vec::new();
+            for key in disks.inner.log_group.unregistered.next_batch(disks.meta(), max)? {
+                let FragmentKey { extent, fragment } = key;
+                let record = disks.meta().get(Family::Extents, &extent_key(key))?;
+                fresh.extend(record.map(|record| UnregisteredExtent { extent, fragment, record }));
+            }
+            Ok(fresh)
+        })
+        .await
+    }
+
+    /// Behaves like [`SegmentLog::incomplete`] for all disks.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read.
+    pub fn incomplete(&self) -> Result<Vec<ExtentId>, StoreError> {
+        incomplete_rows(self.meta())
+    }
+
+    /// Marks an extent as registered in the replicated extent table. Once `batch` is committed,
+    /// [`Disks::fresh`] no longer returns the extent.
+    pub fn registered(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
+        batch.delete(Family::Fresh, extent_key(FragmentKey { extent, fragment }));
+    }
+
+    /// Returns a signal that is notified once at startup and whenever extents are sealed.
+    #[must_use]
+    pub fn freshened(&self) -> Arc<Notify> {
+        self.inner.log_group.unregistered.signal()
+    }
+
+    pub(super) fn online_log(&self, disk: DiskId) -> Result<SegmentLog, StoreError> {
+        let log = self.with_slot(disk, |slot: &Slot| slot.online_log().cloned());
+        log.flatten().ok_or_else(|| self.offline_error(disk))
+    }
+
+    fn offline_error(&self, disk: DiskId) -> StoreError {
+        let directory = self.with_slot(disk, |slot| slot.entry.directory.clone());
+        let path = directory.unwrap_or_else(|| format!("disk {disk}")).into();
+        StoreError::Damaged { path, reason: "the disk is offline".to_owned() }
+    }
+}
+
+/// Calls `query` with the disk that stores an extent, and retries if the extent has moved to another
+/// disk in the meantime.
+fn with_current_disk<T>(
+    shared_index: &SharedIndex,
+    key: FragmentKey,
+    query: impl Fn(DiskId) -> Result<Option<T>, StoreError>,
+) -> Result<Option<T>, StoreError> {
+    for _ in 0..MOVES_FOLLOWED_MAX {
+        let Some(disk) = shared_index.find_disk(key)? else { return Ok(None) };
+        let result = query(disk);
+        if matches!(result, Ok(Some(_))) || shared_index.find_disk(key)? == Some(disk) {
+            return result;
+        }
+    }
+    Err(too_many_moves_error(key))
+}
+
+fn too_many_moves_error(key: FragmentKey) -> StoreError {
+    let reason = "the extent was moved between disks too many times during the read".to_owned();
+    StoreError::Damaged { path: format!("extent {}", key.extent).into(), reason }
+}

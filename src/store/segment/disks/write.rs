@@ -1,0 +1,263 @@
+//! The write path of the disk set. It selects the disk for each new extent.
+//!
+//! Each disk receives extents in proportion to its free space. All disks therefore share the load
+//! and fill up at the same time, regardless of their size or when they were added.
+
+use bytes::Bytes;
+
+use super::roster::Role;
+use super::{DiskTopology, Disks};
+use crate::codec::Crc32c;
+use crate::store::error::StoreError;
+use crate::store::meta::Batch;
+use crate::store::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
+use crate::types::{DiskId, ExtentId};
+
+/// Maximum number of extents that are being written concurrently.
+const ROUTES_MAX: usize = 16_384;
+
+/// The destination of an extent's chunks, from its first chunk until its seal.
+#[derive(Clone)]
+pub(super) enum Route {
+    To(DiskId),
+    /// The chunks are discarded and the seal returns this error, which is also how a full log
+    /// behaves.
+    Rejected(StoreError),
+    /// The extent is being moved. Other writers are rejected, because their chunks would be mixed
+    /// into the copy.
+    Moving,
+}
+
+/// Returns a stable, uniformly distributed hash of an extent id.
+pub(super) fn placement_hash(extent: ExtentId) -> u32 {
+    Crc32c::of(extent.as_bytes()).0
+}
+
+/// Maps the hash `hash` to an index of `free_bytes`, with a probability proportional to each entry's free
+/// space.
+fn weighted_index(free_bytes: &[u64], hash: u32) -> usize {
+    let all: u128 = free_bytes.iter().map(|free| u128::from(*free)).sum();
+    let (point, mut passed) = ((all * u128::from(hash)) >> u32::BITS, 0);
+    let reaches = |free: &u64| {
+        passed += u128::from(*free);
+        passed > point
+    };
+    free_bytes.iter().position(reaches).unwrap_or(0)
+}
+
+impl Disks {
+    /// Queues one chunk of an extent, like [`SegmentLog::append`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`SegmentLog::append`], or an error if the extent is being moved.
+    pub async fn append(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunk: u32,
+        crc: Crc32c,
+        payload: Bytes,
+    ) -> Result<(), StoreError> {
+        let key = FragmentKey { extent, fragment };
+        match self.route(key)? {
+            Route::Rejected(_) => Ok(()),
+            route => {
+                self.inner.limit.add(saturating_u64(payload.len()));
+                self.log_of(key, route)?.append(extent, fragment, chunk, crc, payload).await
+            }
+        }
+    }
+
+    /// Makes an extent durable, like [`SegmentLog::seal`]. Any copy of the extent on another disk
+    /// becomes dead.
+    ///
+    /// # Errors
+    /// Returns the errors of [`SegmentLog::seal`], and [`StoreError::Full`] if the node is at its
+    /// capacity.
+    pub async fn seal(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunks: u32,
+        record: Bytes,
+    ) -> Result<(), StoreError> {
+        let key = FragmentKey { extent, fragment };
+        let route = self.end_route(key).map_or_else(|| self.new_route(key), Ok)?;
+        let sealed = self.log_of(key, route)?.seal(extent, fragment, chunks, record).await;
+        sealed.inspect_err(|error| self.trigger_probe(error))
+    }
+
+    /// Writes a small extent with one request, and retries on another disk if the first disk fails.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Disks::append`] and [`Disks::seal`].
+    pub async fn put_whole(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunks: Vec<(Crc32c, Bytes)>,
+        record: Bytes,
+    ) -> Result<(), StoreError> {
+        let key = FragmentKey { extent, fragment };
+        if matches!(self.inner.routes.lock().get(&key), Some(Route::Moving)) {
+            return Err(being_moved_error(key));
+        }
+        self.inner.limit.check(self.source)?;
+        self.inner.limit.add(chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum());
+        if let DiskTopology::One(log) = &self.inner.topology {
+            return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
+        }
+        let first = self.choose_log(placement_hash(extent), None)?;
+        match first.put_whole(extent, fragment, chunks.clone(), record.clone()).await {
+            // These errors are not caused by the disk, so another disk would not help.
+            done @ (Ok(()) | Err(StoreError::Damaged { .. } | StoreError::Stopping)) => done,
+            Err(error) => {
+                self.trigger_probe(&error);
+                let other = self
+                    .choose_log(placement_hash(extent), Some(first.disk()))
+                    .map_err(|_| error)?;
+                other.put_whole(extent, fragment, chunks, record).await
+            }
+        }
+    }
+
+    /// Discards an unsealed extent whose writer was cancelled.
+    pub fn abandon(&self, extent: ExtentId, fragment: u8) {
+        let key = FragmentKey { extent, fragment };
+        if let Some(Ok(log)) = self.end_route(key).map(|route| self.log_of(key, route)) {
+            log.abandon(extent, fragment);
+        }
+    }
+
+    /// Adds the local deletion of a sealed extent to `batch`, like [`SegmentLog::forget`].
+    pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
+        let shared_index = match &self.inner.topology {
+            DiskTopology::One(log) => return log.forget(extent, fragment, batch),
+            DiskTopology::Several(shared_index) => shared_index,
+        };
+        // Delete the extent from every disk, because it may move before the batch is written.
+        let slots = self.inner.slots.read();
+        for slot in slots.iter().filter(|slot| slot.entry.role != Role::Retired) {
+            shared_index.evict(FragmentKey { extent, fragment }, slot.id, batch);
+        }
+    }
+
+    /// Behaves like [`SegmentLog::forget_unsealed`] for all disks.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read or written.
+    pub async fn forget_unsealed(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+    ) -> Result<bool, StoreError> {
+        let shared_index = match &self.inner.topology {
+            DiskTopology::One(log) => return log.forget_unsealed(extent, fragment).await,
+            DiskTopology::Several(shared_index) => shared_index.clone(),
+        };
+        self.blocking(move |_| shared_index.delete_unsealed(FragmentKey { extent, fragment })).await
+    }
+
+    /// Selects a log for the hash `hash`, excluding the disk `excluded`. If all disks are full,
+    /// returns a log that will report that error.
+    pub(super) fn choose_log(
+        &self,
+        hash: u32,
+        excluded: Option<DiskId>,
+    ) -> Result<SegmentLog, StoreError> {
+        if let DiskTopology::One(log) = &self.inner.topology {
+            return Ok(log.with_source(self.source));
+        }
+        let mut logs = self.writable_logs();
+        logs.retain(|log| Some(log.disk()) != excluded);
+        let free_bytes: Vec<u64> =
+            logs.iter().map(|log| log.inner.headroom.available(self.source)).collect();
+        logs.into_iter()
+            .nth(weighted_index(&free_bytes, hash))
+            .ok_or_else(|| self.no_usable_disk_error())
+    }
+
+    /// Returns the route of an extent, and creates it for the first chunk.
+    fn route(&self, key: FragmentKey) -> Result<Route, StoreError> {
+        if let Some(route) = self.inner.routes.lock().get(&key) {
+            return Ok(route.clone());
+        }
+        let new = self.new_route(key)?;
+        let mut routes = self.inner.routes.lock();
+        if routes.len() >= ROUTES_MAX {
+            return Err(rejection_error("append", key, "too many extents are being written"));
+        }
+        Ok(routes.entry(key).or_insert(new).clone())
+    }
+
+    fn new_route(&self, key: FragmentKey) -> Result<Route, StoreError> {
+        Ok(match self.inner.limit.check(self.source) {
+            Ok(()) => Route::To(self.choose_log(placement_hash(key.extent), None)?.disk()),
+            Err(error) => Route::Rejected(error),
+        })
+    }
+
+    /// Removes and returns the route of an extent. The route of a move is left in place.
+    fn end_route(&self, key: FragmentKey) -> Option<Route> {
+        let mut routes = self.inner.routes.lock();
+        match routes.get(&key) {
+            Some(Route::Moving) => Some(Route::Moving),
+            _ => routes.remove(&key),
+        }
+    }
+
+    fn log_of(&self, key: FragmentKey, route: Route) -> Result<SegmentLog, StoreError> {
+        match route {
+            Route::To(disk) => {
+                let log =
+                    self.with_slot(disk, |slot| Some(slot.log.as_ref()?.with_source(self.source)));
+                log.flatten()
+                    .ok_or_else(|| rejection_error("write", key, "the extent's disk is offline"))
+            }
+            Route::Rejected(error) => Err(error),
+            Route::Moving => Err(being_moved_error(key)),
+        }
+    }
+
+    /// Triggers a probe after an I/O error, because a failure to create a file does not stop the
+    /// log by itself.
+    fn trigger_probe(&self, error: &StoreError) {
+        if matches!(error, StoreError::Io { .. }) {
+            self.inner.troubled.notify_one();
+        }
+    }
+}
+
+fn being_moved_error(key: FragmentKey) -> StoreError {
+    rejection_error(
+        "write",
+        key,
+        "the extent is already stored here and is being moved to another disk",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ExtentId, placement_hash, weighted_index};
+
+    #[test]
+    fn disks_receive_extents_in_proportion_to_free_space() {
+        let mut got = [0_u32; 4];
+        for number in 0..8_000_u128 {
+            let hash = placement_hash(ExtentId::from_bytes(number.to_le_bytes()));
+            got[weighted_index(&[1 << 40, 0, 3 << 40, 4 << 40], hash)] += 1;
+        }
+
+        assert_eq!(got[1], 0);
+        for (got, expected) in got.into_iter().zip([1_000, 0, 3_000, 4_000]) {
+            assert!(got.abs_diff(expected) <= 150, "got {got} extents, expected about {expected}");
+        }
+    }
+
+    #[test]
+    fn disk_is_selected_for_any_free_space() {
+        assert_eq!(weighted_index(&[0, 0], 77), 0);
+        assert_eq!(weighted_index(&[u64::MAX, u64::MAX], u32::MAX), 1);
+        assert_eq!(weighted_index(&[0, 1], 0), 1);
+    }
+}
