@@ -22,7 +22,7 @@ pub mod store;
 
 pub mod client;
 pub mod membership;
-pub mod seats;
+pub mod reconfiguration;
 
 pub mod replication;
 

@@ -98,11 +98,12 @@ const DOORS: &[&str] = &[
     "main.rs",
 ];
 
-/// Ways to ask the ring who owns a partition, for [`ANSWERS`] only: everybody else asks `Keepers`.
+/// Ways to ask the ring who owns a partition, for [`ANSWERS`] only: everybody else asks `ReplicaSet`.
 const OWNERSHIP: &[&str] = &["preference_list", "owned_by"];
 
 /// Files that may ask the ring, by path or its beginning: what answers, and what changes owners.
-const ANSWERS: &[&str] = &["ring/", "seats/steps.rs", "replication/copy/keepers.rs"];
+const ANSWERS: &[&str] =
+    &["ring/", "reconfiguration/steps.rs", "replication/replica/replica_set.rs"];
 
 /// Names that say nothing: a helper lives with its one user or names its concept.
 const GRAB_BAGS: &[&str] = &["utils.rs", "helpers.rs", "common.rs", "misc.rs", "manager.rs"];
@@ -664,7 +665,7 @@ mod checker {
             "use crate::replication::stamps::Level;",
             &["of the layer stamps"],
         );
-        check("replication/copy/mod.rs", "use super::repair::Hints;", &["of the layer repair"]);
+        check("replication/replica/mod.rs", "use super::repair::Hints;", &["of the layer repair"]);
         check(
             "replication/ballots/a.rs",
             "use crate::replication::{copy::Row, stamps::Level};",
@@ -734,7 +735,7 @@ mod checker {
     #[test]
     fn who_owns_a_partition_is_asked_of_seats_alone() {
         check("node/a.rs", "fn f() { layout.preference_list(p) }", &["preference_list outside"]);
-        check("replication/copy/keepers.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
+        check("replication/replica/replica_set.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
     }
 
     #[test]

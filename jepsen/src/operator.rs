@@ -7,7 +7,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use futures_util::future::join_all;
 use quorate::env::{Clock, OsClock};
-use quorate::topology::{Dangers, LayoutInfo, PlanReport, StageRequest, Transfers, Wish};
+use quorate::topology::{
+    DangerPolicy, LayoutInfo, PlanReport, StageRequest, StagedChange, Transfers,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -107,7 +109,11 @@ impl Operator {
     ///
     /// # Errors
     /// Returns the error message of the failed request.
-    pub async fn stage(&self, node: usize, wishes: Vec<Wish>) -> Result<PlanReport, String> {
+    pub async fn stage(
+        &self,
+        node: usize,
+        wishes: Vec<StagedChange>,
+    ) -> Result<PlanReport, String> {
         let standing: LayoutInfo = self.look(node, "/v1/layout").await?;
         if !standing.staged.is_empty() {
             self.order::<LayoutInfo>(node, "/v1/layout/clear", &json!({})).await?;
@@ -121,8 +127,8 @@ impl Operator {
     ///
     /// # Errors
     /// Returns the error message of the failed request.
-    pub async fn commit(&self, node: usize, dangers: Dangers) -> Result<LayoutInfo, String> {
-        let force = dangers != Dangers::Refused;
+    pub async fn commit(&self, node: usize, dangers: DangerPolicy) -> Result<LayoutInfo, String> {
+        let force = dangers != DangerPolicy::Refused;
         self.order(node, "/v1/layout/commit", &json!({ "force": force })).await
     }
 

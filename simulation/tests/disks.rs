@@ -16,7 +16,7 @@ use quorate::catalog::{NewObject, WriteCondition};
 use quorate::codec::Crc32c;
 use quorate::directory::{CreateBucket, OwnerId};
 use quorate::env::{TaskHandle, Tasks, TokioTasks};
-use quorate::replication::{Command, Level};
+use quorate::replication::{Level, OperatorCommand};
 use quorate::store::{
     Batch, Disk, DiskChangeError, DiskCondition, DiskDirectories, Disks, DisksDependencies,
     Durability, Family, MetaStore, StoreError, has_unflagged_missing_extents,
@@ -422,7 +422,7 @@ fn what_a_lost_disk_had_counts_as_missing_until_it_is_on_the_other_disks() {
             let lost = count_on(node.blobs.segments(), A).await;
             assert!(lost > 0);
             let missing = async || {
-                let inventory = node.repair.inventory(Command::Tell).await.unwrap();
+                let inventory = node.repair.inventory(OperatorCommand::Tell).await.unwrap();
                 inventory.partitions.iter().map(|of| of.rows_missing).sum::<u64>()
             };
 

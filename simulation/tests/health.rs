@@ -14,7 +14,7 @@ use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
 use quorate::object_health::{Evidence, ListCursor, ListQuery};
 use quorate::replication::Level;
-use quorate::topology::{Dangers, StageRequest, Wish};
+use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{Key, NodeId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -173,10 +173,10 @@ impl Lab {
     }
 
     /// Commits a membership change and waits up to two minutes for it to complete.
-    async fn change_members(&self, wish: Wish) {
+    async fn change_members(&self, wish: StagedChange) {
         let topology = self.node(1).topology.clone();
         topology.stage(&StageRequest { wishes: vec![wish] }).await.unwrap();
-        topology.commit(Dangers::Accepted).await.unwrap();
+        topology.commit(DangerPolicy::Accepted).await.unwrap();
         for _ in 0..120 {
             if topology.layout().unwrap().course().goal.is_none() {
                 return;
@@ -322,7 +322,7 @@ fn removing_the_only_replica_while_it_is_down_is_reported_as_a_loss() {
         lab.stop(&[4]).await;
         assert!(!codes(&lab.status().await).contains("DATA_LOST"));
 
-        lab.change_members(Wish::Remove { node: World::node_id(4).to_string() }).await;
+        lab.change_members(StagedChange::Remove { node: World::node_id(4).to_string() }).await;
         lab.sleep(30).await;
 
         let (failures, _) = lab.check("removed").await;
@@ -352,7 +352,7 @@ fn fragments_that_no_object_refers_to_raise_no_alarm_and_delay_no_plan() {
         assert_eq!(lab.status().await.health.findings, []);
         lab.cluster.start(World::node_id(6));
         lab.sleep(10).await;
-        lab.change_members(Wish::Add { node: World::node_id(6).to_string() }).await;
+        lab.change_members(StagedChange::Add { node: World::node_id(6).to_string() }).await;
         assert!(lab.check("grown").await.0.is_empty());
         lab.end();
     }))

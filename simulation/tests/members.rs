@@ -14,7 +14,7 @@ use quorate::node::Node;
 use quorate::replication::Level;
 use quorate::ring::{Partition, PartitionCount};
 use quorate::store::Family;
-use quorate::topology::{Dangers, StageRequest, Wish};
+use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{ByteCount, Key, NodeId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -124,7 +124,7 @@ impl Lab {
     }
 
     /// Stages and commits membership changes, and returns the duration of the rebalance in seconds.
-    async fn change(&self, via: u8, wishes: Vec<Wish>) -> u64 {
+    async fn change(&self, via: u8, wishes: Vec<StagedChange>) -> u64 {
         let topology = self.node(via).topology.clone();
         let request = StageRequest { wishes };
         for attempt in 0.. {
@@ -134,7 +134,7 @@ impl Lab {
             }
             self.sleep(1_000).await;
         }
-        topology.commit(Dangers::Accepted).await.unwrap();
+        topology.commit(DangerPolicy::Accepted).await.unwrap();
         for second in 0..300 {
             if !topology.layout().is_ok_and(|layout| layout.course().goal.is_some()) {
                 return second;
@@ -191,7 +191,7 @@ fn a_fourth_node_takes_its_share() {
         }
         lab.start(4).await;
 
-        let seconds = lab.change(1, vec![Wish::Add { node: id(4) }]).await;
+        let seconds = lab.change(1, vec![StagedChange::Add { node: id(4) }]).await;
 
         assert!(seconds < 60, "{seconds} s");
         assert_eq!(lab.members(4).len(), 4);
@@ -218,10 +218,10 @@ fn a_cluster_of_one_grows_to_three() {
             lab.put(1, number).await;
         }
         lab.start(2).await;
-        lab.change(1, vec![Wish::Add { node: id(2) }]).await;
+        lab.change(1, vec![StagedChange::Add { node: id(2) }]).await;
         lab.put(2, 20).await;
         lab.start(3).await;
-        lab.change(1, vec![Wish::Add { node: id(3) }]).await;
+        lab.change(1, vec![StagedChange::Add { node: id(3) }]).await;
         lab.put(3, 21).await;
 
         lab.cluster.crash(World::node_id(1));
@@ -249,7 +249,7 @@ fn a_plan_ends_when_the_newcomer_has_the_bytes_and_not_only_their_names() {
             lab.node(number).membership.gossip().publish("traffic", ["0"; 21].join(" "));
         }
 
-        let seconds = lab.change(1, vec![Wish::Add { node: id(2) }]).await;
+        let seconds = lab.change(1, vec![StagedChange::Add { node: id(2) }]).await;
 
         assert!(
             seconds > 20,
@@ -276,9 +276,9 @@ fn a_newcomer_whose_plan_is_cancelled_while_it_copies_keeps_nothing() {
             let (network, topology) = (lab.cluster.world().network(), lab.node(1).topology.clone());
             let slow = network.usual_quality().slow(Duration::from_millis(100));
             network.set_quality(World::node_id(2), World::node_id(1), slow);
-            let request = StageRequest { wishes: vec![Wish::Add { node: id(2) }] };
+            let request = StageRequest { wishes: vec![StagedChange::Add { node: id(2) }] };
             topology.stage(&request).await.unwrap();
-            topology.commit(Dangers::Accepted).await.unwrap();
+            topology.commit(DangerPolicy::Accepted).await.unwrap();
 
             lab.sleep(cancelled_after).await;
             topology.cancel().await.unwrap();
@@ -303,7 +303,7 @@ fn a_killed_node_is_replaced() {
         lab.start(4).await;
         lab.sleep(20_000).await;
 
-        lab.change(1, vec![Wish::Replace { node: id(2), by: id(4) }]).await;
+        lab.change(1, vec![StagedChange::Replace { node: id(2), by: id(4) }]).await;
         lab.cluster.crash(World::node_id(1));
 
         assert_eq!(lab.members(4), [1, 3, 4].map(World::node_id).into());
@@ -326,11 +326,11 @@ fn founders_leave_and_others_go_on() {
         for number in 4..=6 {
             lab.start(number).await;
         }
-        let all = (4..=6).map(|number| Wish::Add { node: id(number) });
+        let all = (4..=6).map(|number| StagedChange::Add { node: id(number) });
         lab.change(1, all.collect()).await;
         lab.put(5, 40).await;
 
-        let founders = (1..=3).map(|number| Wish::Remove { node: id(number) });
+        let founders = (1..=3).map(|number| StagedChange::Remove { node: id(number) });
         lab.change(4, founders.collect()).await;
         for number in 1..=3 {
             assert_eq!(lab.heads(number), 0, "rows on {number}");

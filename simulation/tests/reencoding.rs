@@ -14,7 +14,7 @@ use quorate::catalog::{CatalogError, Deletion, NewObject, WriteCondition};
 use quorate::directory::{BucketRecord, CreateBucket, OwnerId};
 use quorate::node::Node;
 use quorate::replication::Level;
-use quorate::topology::{Dangers, StageRequest, Wish};
+use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
 use quorate::types::{ByteCount, Key};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
@@ -148,9 +148,10 @@ async fn shrink_under_load(seed: u64) {
         lab.cluster.coverage().arm(Armed { node, point: CRASH_POINT });
     }
     let topology = lab.node().topology.clone();
-    let wishes = [4, 5].map(|number| Wish::Remove { node: World::node_id(number).to_string() });
+    let wishes =
+        [4, 5].map(|number| StagedChange::Remove { node: World::node_id(number).to_string() });
     topology.stage(&StageRequest { wishes: wishes.into() }).await.unwrap();
-    topology.commit(Dangers::Refused).await.unwrap();
+    topology.commit(DangerPolicy::Refused).await.unwrap();
 
     // Each object is written at most once here, so that a later write cannot hide a re-encoding
     // that undid an earlier write.

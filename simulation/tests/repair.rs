@@ -21,8 +21,8 @@ use quorate::env::{deadline_in, timeout_at};
 use quorate::merkle::Leaf;
 use quorate::node::Node;
 use quorate::replication::{
-    Command, Inventory, Level, Purpose, RedundancySummary, RepairSettings, ReplicationError,
-    RowKey, RowWrite, TableId, leaf_key,
+    Inventory, Level, OperatorCommand, RedundancySummary, RepairSettings, ReplicationError, RowKey,
+    RowWrite, TableId, WritePurpose, leaf_key,
 };
 use quorate::ring::Partition;
 use quorate::store::{Batch, Family};
@@ -168,14 +168,14 @@ impl Lab {
             .count()
     }
 
-    async fn inventory(&self, command: Command) -> Inventory {
+    async fn inventory(&self, command: OperatorCommand) -> Inventory {
         self.node(1).repair.inventory(command).await.unwrap()
     }
 
     async fn summary(&self) -> RedundancySummary {
         let node = self.node(1);
         let now = node.seams.clock.wall().0;
-        self.inventory(Command::Tell).await.summary(now, node.repair.settings().fresh())
+        self.inventory(OperatorCommand::Tell).await.summary(now, node.repair.settings().fresh())
     }
 
     /// Waits up to `seconds` simulated seconds for a condition.
@@ -233,19 +233,19 @@ impl Lab {
     /// Repairs all partitions and returns the time until they were verified in sync, in seconds.
     async fn prove_again(&self) -> u64 {
         let now = self.node(1).coordinator.site().now();
-        self.inventory(Command::Start { partition: None, since: now }).await;
+        self.inventory(OperatorCommand::Start { partition: None, since: now }).await;
         for second in 0..120 {
-            let inventory = self.inventory(Command::Tell).await;
+            let inventory = self.inventory(OperatorCommand::Tell).await;
             if inventory.partitions.iter().all(|p| p.fully_proven_at.is_some_and(|at| at > now)) {
                 return second;
             }
             self.sleep(1).await;
         }
-        panic!("{:?}", self.inventory(Command::Tell).await);
+        panic!("{:?}", self.inventory(OperatorCommand::Tell).await);
     }
 
     async fn bytes_sent(&self) -> u64 {
-        self.inventory(Command::Tell).await.nodes.values().map(|node| node.bytes_sent).sum()
+        self.inventory(OperatorCommand::Tell).await.nodes.values().map(|node| node.bytes_sent).sum()
     }
 
     /// Writes 20 objects, deletes the first 10, and waits until their tombstones are purged.
@@ -356,7 +356,7 @@ fn an_owner_that_missed_writes_gets_them_soon_and_little_else() {
         })
         .await;
 
-        let nodes = lab.inventory(Command::Tell).await.nodes;
+        let nodes = lab.inventory(OperatorCommand::Tell).await.nodes;
         let moved = nodes[&Lab::id(3)].rows_pulled;
         assert!((50..=75).contains(&moved), "{moved} rows were transferred for 50 missed writes");
         lab.until_proven(30).await;
@@ -470,14 +470,14 @@ fn a_client_s_write_from_before_a_proof_is_refused_and_an_owner_s_is_taken() {
                 .write(RowWrite { row, partition, n: 3, purpose, record, inline, epoch: None })
                 .await
         };
-        let late = Purpose::Client { begun: HybridTime(1) };
+        let late = WritePurpose::Client { begun: HybridTime(1) };
         write(late).await.unwrap();
 
         lab.prove_again().await;
 
         let refused = write(late).await;
         assert!(matches!(refused, Err(ReplicationError::TooLate(_))), "{refused:?}");
-        write(Purpose::Repair).await.unwrap();
+        write(WritePurpose::Repair).await.unwrap();
         lab.end();
     })
     .unwrap();
@@ -505,7 +505,7 @@ fn owners_agree_on_the_copy_that_lost_no_field() {
             whole.extend_from_slice(b"\xa5later\x07");
             let record = &Bytes::from(whole);
             let replica = Arc::clone(lab.node(2).coordinator.replica());
-            let purpose = Purpose::Repair;
+            let purpose = WritePurpose::Repair;
             let write = RowWrite { row, partition, n: 3, purpose, record, inline, epoch: None };
             replica.write(write).await.unwrap();
 
@@ -584,7 +584,7 @@ fn a_replica_that_was_dead_since_before_the_delete_brings_nothing_back() {
             (10, 10),
             "a down replica must block purging"
         );
-        let blocked = lab.inventory(Command::Tell).await.nodes;
+        let blocked = lab.inventory(OperatorCommand::Tell).await.nodes;
         assert!(blocked.values().any(|node| node.purge_blocked.is_some()), "{blocked:?}");
 
         lab.cluster.start(Lab::id(3));
@@ -641,7 +641,7 @@ fn an_old_disk_that_is_put_back_in_the_middle_of_a_round_brings_nothing_back() {
         for moment in (0..200).step_by(5) {
             lab.sleep(2).await;
             let since = lab.node(1).coordinator.site().now();
-            lab.inventory(Command::Start { partition: None, since }).await;
+            lab.inventory(OperatorCommand::Start { partition: None, since }).await;
             lab.cluster.world().time().sleep(Duration::from_millis(moment)).await;
             lab.cluster.put_back(Lab::id(3), old.clone());
             lab.cluster.start(Lab::id(3));
@@ -841,7 +841,7 @@ fn leaves_of_an_older_release_are_built_before_anything_is_compared() {
         lab.sleep(5).await;
 
         lab.prove_again().await;
-        let nodes = lab.inventory(Command::Tell).await.nodes;
+        let nodes = lab.inventory(OperatorCommand::Tell).await.nodes;
         let corrected: u64 = nodes.values().map(|node| node.leaves_corrected).sum();
         assert_eq!(corrected, 0, "rebuilt leaves must not need correction");
         lab.end();
@@ -869,7 +869,7 @@ fn wrong_leaves_are_counted_again() {
         lab.sleep(5).await;
 
         lab.prove_again().await;
-        let nodes = lab.inventory(Command::Tell).await.nodes;
+        let nodes = lab.inventory(OperatorCommand::Tell).await.nodes;
         assert!(nodes[&Lab::id(3)].leaves_corrected > 0);
         lab.end();
     })
@@ -881,13 +881,13 @@ fn a_paused_repair_does_nothing_until_it_is_resumed_even_across_a_start() {
     simulate(async {
         let lab = Lab::with(11, 3, Level::Strict, quick()).await;
         lab.until_proven(10).await;
-        lab.inventory(Command::Pause).await;
+        lab.inventory(OperatorCommand::Pause).await;
         lab.cluster.crash(Lab::id(2));
         lab.cluster.start(Lab::id(2));
         lab.sleep(120).await;
         assert_eq!(lab.summary().await.proven, 0, "{:?}", lab.summary().await);
 
-        lab.inventory(Command::Resume).await;
+        lab.inventory(OperatorCommand::Resume).await;
 
         lab.until_proven(30).await;
         lab.end();
@@ -974,7 +974,7 @@ fn a_client_that_hangs_up_makes_no_key_s_history_longer() {
 /// Returns whether all partitions were verified in sync within the last 30 seconds, according to a
 /// correct clock.
 async fn are_proven_lately(lab: &Lab) -> bool {
-    let partitions = lab.inventory(Command::Tell).await.partitions;
+    let partitions = lab.inventory(OperatorCommand::Tell).await.partitions;
     let now = lab.node(2).seams.clock.wall().0;
     let is_fresh = |at: HybridTime| at.millis().abs_diff(now) < 30_000;
     partitions.iter().all(|partition| partition.fully_proven_at.is_some_and(is_fresh))
@@ -991,7 +991,7 @@ fn a_clock_that_was_ahead_keeps_no_partition_from_being_proven_again() {
         wall.set_right();
         lab.sleep(60).await;
 
-        assert!(are_proven_lately(&lab).await, "{:?}", lab.inventory(Command::Tell).await);
+        assert!(are_proven_lately(&lab).await, "{:?}", lab.inventory(OperatorCommand::Tell).await);
         lab.end();
     })
     .unwrap();
@@ -1009,7 +1009,7 @@ fn a_node_that_was_started_with_its_clock_ahead_is_proven_once_that_is_right() {
         wall.set_right();
         lab.sleep(60).await;
 
-        assert!(are_proven_lately(&lab).await, "{:?}", lab.inventory(Command::Tell).await);
+        assert!(are_proven_lately(&lab).await, "{:?}", lab.inventory(OperatorCommand::Tell).await);
         lab.end();
     })
     .unwrap();
@@ -1079,7 +1079,7 @@ fn a_wrong_sum_is_found_when_copies_are_compared() {
 
         lab.prove_again().await;
 
-        let nodes = lab.inventory(Command::Tell).await.nodes;
+        let nodes = lab.inventory(OperatorCommand::Tell).await.nodes;
         assert_eq!(nodes[&Lab::id(3)].leaves_corrected, 1);
         lab.end();
     })
@@ -1169,7 +1169,7 @@ fn an_emptied_member_votes_again_though_nobody_else_compares_copies_with_it() {
         lab.cluster.start(Lab::id(3));
         lab.the_moment("the node is rebuilt", || lab.is_whole(3)).await;
 
-        lab.inventory(Command::Pause).await;
+        lab.inventory(OperatorCommand::Pause).await;
 
         lab.until(60, "the node votes again", || lab.has_vote(3)).await;
         lab.end();
@@ -1193,7 +1193,7 @@ fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
         others.retain(|node| *node != fastest);
         let wall = |node| lab.cluster.world().wall(node).unwrap();
         let (fast, right) = (wall(others[0]), wall(others[1]));
-        lab.inventory(Command::Pause).await;
+        lab.inventory(OperatorCommand::Pause).await;
         lab.sleep(2).await;
         wall(fastest).jump(10_000);
         fast.jump(6_000);
@@ -1201,7 +1201,7 @@ fn of_clocks_that_differ_the_slowest_says_how_far_the_past_is_closed() {
         lab.sleep(15).await;
         let resumed = right.now().0;
 
-        lab.inventory(Command::Resume).await;
+        lab.inventory(OperatorCommand::Resume).await;
 
         for _ in 0..300 {
             let latest = (0..PARTITIONS).flat_map(|number| lab.fences(Partition(number))).max();

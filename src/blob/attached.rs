@@ -1,7 +1,7 @@
 //! Writes of attached bodies. An attached body is small and is stored on the replicas of its object
 //! record, with one message and one sync per replica.
 //!
-//! The body is replicated in the same way as a record ([`Spreading`]). At strict consistency
+//! The body is replicated in the same way as a record ([`Fanout`]). At strict consistency
 //! levels, the write skips a replica that is down, rejects the write or does not respond, provided
 //! that a quorum remains. Repair soon informs a replica of any body that it missed.
 
@@ -17,7 +17,7 @@ use crate::codec::{Crc32c, encode_format, encode_message};
 use crate::env::deadline_in;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::net::Message;
-use crate::replication::{Answered, Cargo, Spreading, WriteAnswer};
+use crate::replication::{Fanout, Payload, WriteAnswer, WriteResponse};
 use crate::types::{ExtentId, NodeId};
 
 use super::context::BlobContext;
@@ -38,7 +38,7 @@ struct SmallBody {
     checksums: Vec<Crc32c>,
 }
 
-impl Cargo for SmallBody {
+impl Payload for SmallBody {
     type Remark = LaneError;
 
     const HEARS_ALL: bool = false;
@@ -47,7 +47,7 @@ impl Cargo for SmallBody {
         &self,
         node: NodeId,
         instead_of: Option<NodeId>,
-    ) -> BoxFuture<'static, Answered<LaneError>> {
+    ) -> BoxFuture<'static, WriteResponse<LaneError>> {
         let (length, routing) = (self.body.len() as u64, &self.bytes.object.routing);
         let record = self.context.record(length, routing, &self.bytes);
         let record = encode_format(&ExtentRecord { hinted_for: instead_of, ..record });
@@ -72,7 +72,7 @@ impl Cargo for SmallBody {
                 // collection identifies it as an orphan.
                 Err(LaneError::Failed(_)) => WriteAnswer::Uncertain,
             };
-            Answered { node, answer, remark: kept.err() }
+            WriteResponse { node, answer, remark: kept.err() }
         }
         .boxed()
     }
@@ -93,7 +93,7 @@ pub(super) async fn put_attached(
     let length = body.len() as u64;
     let checksums = body.chunks(CHUNK_BYTES).map(Crc32c::of).collect();
     let body = SmallBody { context: Arc::clone(context), id, bytes, body, checksums };
-    let mut spreading = Spreading::begin(&context.coordinator, &plan, body, SILENT_MAX);
+    let mut spreading = Fanout::begin(&context.coordinator, &plan, body, SILENT_MAX);
     if !is_planted(Mutation::HeadBeforeBytes) && !spreading.reached().await {
         let refused = spreading.refused();
         let errors = refused

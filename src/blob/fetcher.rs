@@ -35,7 +35,7 @@ use crate::env::{
     Clock, Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at,
 };
 use crate::membership::Liveness;
-use crate::replication::{BytesHere, Keepers, ReplicationError, Want};
+use crate::replication::{DataPresence, ReadDetail, ReplicaSet, ReplicationError};
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
 use crate::types::{ByteCount, ExtentId};
@@ -251,7 +251,7 @@ impl ExtentFetcher {
         let Ok(layout) = self.context.coordinator.layout() else {
             return Sources { epoch: Epoch::FIRST, live: 0 };
         };
-        let nodes = Keepers::of(&layout, wanted.partition);
+        let nodes = ReplicaSet::of(&layout, wanted.partition);
         let is_up = |node| self.context.coordinator.peers().liveness(node) == Liveness::Up;
         let live = nodes.all().iter().fold(0, |bits, node| (bits << 1) | u64::from(is_up(*node)));
         Sources { epoch: nodes.epoch(), live }
@@ -427,7 +427,7 @@ impl ExtentFetcher {
     async fn fetch(&self, wanted: &Wanted) -> Result<Fetched, ReplicationError> {
         let _fetching = self.fetching.read().await;
         let replica = self.context.coordinator.replica();
-        let held = replica.fetch(&wanted.row, wanted.partition, Want::Record).await?;
+        let held = replica.fetch(&wanted.row, wanted.partition, ReadDetail::Record).await?;
         let Some(record) = held.record else {
             let mut batch = Batch::new();
             self.context.companion.stranded.remove(wanted.extent);
@@ -438,7 +438,7 @@ impl ExtentFetcher {
         let row = decode_format::<ExtentRow>(&record)?;
         let wanted_still = row.state == ExtentState::Live;
         let length = self.rebuilder.length_here(wanted.extent, &row);
-        if wanted_still && self.check_here(wanted.extent, length).await? == BytesHere::Missing {
+        if wanted_still && self.check_here(wanted.extent, length).await? == DataPresence::Missing {
             let extent = row.named(wanted.extent);
             let placed = Placed { extent, routing: wanted.row.routing.clone() };
             if let Err(error) = self.bring(&placed, &row).await {
@@ -466,10 +466,10 @@ impl ExtentFetcher {
     }
 
     /// Verifies that all chunks of an extent are stored locally and intact.
-    async fn check_here(&self, extent: ExtentId, length: u64) -> Result<BytesHere, StoreError> {
+    async fn check_here(&self, extent: ExtentId, length: u64) -> Result<DataPresence, StoreError> {
         match self.context.segments.verify(extent, SHARE).await {
-            Ok(Some(verified)) if verified.verified_bytes == length => Ok(BytesHere::All),
-            Ok(_) | Err(StoreError::Damaged { .. }) => Ok(BytesHere::Missing),
+            Ok(Some(verified)) if verified.verified_bytes == length => Ok(DataPresence::All),
+            Ok(_) | Err(StoreError::Damaged { .. }) => Ok(DataPresence::Missing),
             Err(error) => Err(error),
         }
     }

@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 
 use crate::codec::{decode_format, encode_format};
 use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::replication::{Outcome, Purpose, ReplicationError, RowKey, RowWrite, Want};
+use crate::replication::{Outcome, ReadDetail, ReplicationError, RowKey, RowWrite, WritePurpose};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, StoreError, UnregisteredExtent};
 use crate::types::{ExtentId, NodeId};
@@ -196,7 +196,7 @@ impl ExtentRegistrar {
         let row = extent_row(record.routing.clone().into(), extent);
         let partition = row.partition(&*self.context.coordinator.layout()?);
         let replica = self.context.coordinator.replica();
-        let held = replica.fetch(&row, partition, Want::Record).await?.record.is_some();
+        let held = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
         if !held || record.hinted_for.is_some() {
             let settled = self.write_row(&row, partition, record).await?;
             if let Some(settled) = settled {
@@ -207,7 +207,7 @@ impl ExtentRegistrar {
             replica.refresh(&row, partition).await?;
             return Ok(Registered::Settled);
         }
-        let stands = replica.fetch(&row, partition, Want::Record).await?.record.is_some();
+        let stands = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
         Ok(if stands { Registered::Settled } else { Registered::Outlived })
     }
 
@@ -221,10 +221,10 @@ impl ExtentRegistrar {
         let live = encode_format(&ExtentRow::live(record))
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
         let purpose = match record.hinted_for {
-            Some(owner) => Purpose::Hinted { owner, begun: record.begun },
+            Some(owner) => WritePurpose::Hinted { owner, begun: record.begun },
             // The bytes were already acknowledged, so the row is written as a repair, which
             // bypasses the fence.
-            None => Purpose::Repair,
+            None => WritePurpose::Repair,
         };
         let (live, n, inline) = (Bytes::from(live), record.owners(), Bytes::new());
         let write =
@@ -330,7 +330,7 @@ impl ExtentRegistrar {
         let row = extent_row(routing.clone(), extent);
         let partition = row.partition(&*self.context.coordinator.layout()?);
         let replica = self.context.coordinator.replica();
-        let Some(record) = replica.fetch(&row, partition, Want::Record).await?.record else {
+        let Some(record) = replica.fetch(&row, partition, ReadDetail::Record).await?.record else {
             return Ok(());
         };
         let live = decode_format::<ExtentRow>(&record)?.state == ExtentState::Live;
@@ -384,7 +384,7 @@ impl ExtentRegistrar {
         let row = extent_row(routing, extent);
         let partition = row.partition(&*self.context.coordinator.layout()?);
         let replica = self.context.coordinator.replica();
-        if replica.fetch(&row, partition, Want::Record).await?.record.is_none() {
+        if replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_none() {
             self.register_sealed(extent).await?;
         }
         replica.refresh(&row, partition).await

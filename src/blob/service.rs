@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::env::Worker;
-use crate::replication::{BytesPusher, Coordinator, ReplicationError, RowKey};
+use crate::replication::{Coordinator, ExtentPusher, ReplicationError, RowKey};
 use crate::ring::Partition;
 use crate::store::{Disks, Family, StoreError};
 use crate::types::{ByteCount, ExtentId, NodeId};
@@ -245,7 +245,7 @@ impl Blobs {
     }
 }
 
-impl BytesPusher for Blobs {
+impl ExtentPusher for Blobs {
     fn push(
         &self,
         owner: NodeId,

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use crate::replication::{Guard, Incoming, ReplicationError, TableId, Verdict};
+use crate::replication::{Guard, IncomingWrite, ReplicationError, TableId, Verdict};
 use crate::store::Disks;
 
 /// Write amplification of a row, which is written to the write-ahead log and later to an SST file.
@@ -31,7 +31,7 @@ impl SmallBodies {
 }
 
 impl Guard for SmallBodies {
-    fn judge(&self, incoming: &Incoming<'_>) -> Result<Verdict, ReplicationError> {
+    fn judge(&self, incoming: &IncomingWrite<'_>) -> Result<Verdict, ReplicationError> {
         if !incoming.brings_bytes || incoming.is_rewritten {
             return Ok(Verdict::Take);
         }

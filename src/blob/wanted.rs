@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::codec::{Format, decode_format, encode_format};
-use crate::replication::{BytesHere, Change, Companion, ReplicationError, RowKey, TableId};
+use crate::replication::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
 use crate::ring::Partition;
 use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
 use crate::types::ExtentId;
@@ -170,12 +170,12 @@ impl ExtentCompanion {
     }
 }
 
-impl Companion for ExtentCompanion {
+impl WriteHook for ExtentCompanion {
     fn accompany(
         &self,
         change: &Change<'_>,
         batch: &mut Batch,
-    ) -> Result<BytesHere, ReplicationError> {
+    ) -> Result<DataPresence, ReplicationError> {
         let Some(extent) = extent_of(change.row) else {
             let reason = format!("invalid extent id length: {}", change.row.sort.len());
             return Err(ReplicationError::Damaged(reason));
@@ -185,17 +185,17 @@ impl Companion for ExtentCompanion {
         if row.state == ExtentState::Gone {
             self.forget(extent, batch);
             self.unqueue(extent, key, batch);
-            return Ok(BytesHere::All);
+            return Ok(DataPresence::All);
         }
         let Some(reason) = self.lacks(extent)? else {
             self.unqueue(extent, key, batch);
-            return Ok(BytesHere::All);
+            return Ok(DataPresence::All);
         };
         let fetch = encode_format(&FetchRow { reason })
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
         batch.put(Family::Fetches, key, fetch);
         self.queued.notify_one();
-        Ok(BytesHere::Missing)
+        Ok(DataPresence::Missing)
     }
 
     fn discard(&self, row: &RowKey, _record: &[u8], batch: &mut Batch) {

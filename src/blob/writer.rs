@@ -254,7 +254,7 @@ impl Drop for Flight {
     /// orphan.
     fn drop(&mut self) {
         if self.is_sealing {
-            self.context.coordinator.note_missed(self.plan.partition, &self.plan.owners);
+            self.context.coordinator.record_missed(self.plan.partition, &self.plan.owners);
         }
     }
 }
@@ -528,7 +528,7 @@ impl Flight {
         self.is_sealing = false;
         let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
         if verdicts.is_empty() {
-            context.coordinator.note_missed(partition, &missed);
+            context.coordinator.record_missed(partition, &missed);
             return;
         }
         let tasks = Arc::clone(&context.coordinator.site().tasks);
@@ -538,7 +538,7 @@ impl Flight {
                     missed.retain(|missed| *missed != owner);
                 }
             }
-            context.coordinator.note_missed(partition, &missed);
+            context.coordinator.record_missed(partition, &missed);
         };
         tasks.spawn("late extent lanes", rest.boxed()).detach();
     }

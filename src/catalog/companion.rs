@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::codec::decode_format;
 use crate::directory::LocalCopy;
-use crate::replication::{BytesHere, Change, Companion, ReplicationError, Site, TableId};
+use crate::replication::{Change, DataPresence, NodeContext, ReplicationError, TableId, WriteHook};
 use crate::store::{Batch, Rows};
 
 use super::backlog::Backlog;
@@ -19,7 +19,7 @@ use super::rows::{ObjectRow, UploadKind, UploadRow};
 /// The catalog's write hook. It queues unreferenced extents for garbage collection, records lost
 /// writes, and rejects new references to a key generation that is being retired.
 pub struct HeadCompanion {
-    site: Arc<Site>,
+    site: Arc<NodeContext>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<Backlog>,
@@ -29,15 +29,15 @@ impl HeadCompanion {
     /// Creates the hook for the local store `rows`. `local` supplies the consistency level of each
     /// bucket.
     #[must_use]
-    pub fn new(rows: Rows, site: Arc<Site>, local: Arc<LocalCopy>) -> Arc<Self> {
+    pub fn new(rows: Rows, site: Arc<NodeContext>, local: Arc<LocalCopy>) -> Arc<Self> {
         let lost_writes = LostWrites::new(rows, Arc::clone(&site), local);
         Arc::new(Self { site, lost_writes, key_fences: Arc::default(), backlog: Arc::default() })
     }
 
     /// Returns this hook for each table to which it applies.
     #[must_use]
-    pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn Companion>> {
-        let companion = || Arc::clone(self) as Arc<dyn Companion>;
+    pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn WriteHook>> {
+        let companion = || Arc::clone(self) as Arc<dyn WriteHook>;
         [TableId::Objects, TableId::Uploads, TableId::Versions, TableId::Kv, TableId::Registers]
             .into_iter()
             .map(|table| (table, companion()))
@@ -45,15 +45,15 @@ impl HeadCompanion {
     }
 }
 
-impl Companion for HeadCompanion {
+impl WriteHook for HeadCompanion {
     fn accompany(
         &self,
         change: &Change<'_>,
         batch: &mut Batch,
-    ) -> Result<BytesHere, ReplicationError> {
+    ) -> Result<DataPresence, ReplicationError> {
         check_key_fences(&self.key_fences.fenced_keys(|| self.site.clock.monotonic()), change)?;
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
-            return Ok(BytesHere::All);
+            return Ok(DataPresence::All);
         }
         note_unrefs(change, self.site.date(), batch)?;
         if change.row.table == TableId::Objects {
@@ -67,7 +67,7 @@ impl Companion for HeadCompanion {
         {
             self.backlog.note_part(&change.row.routing, &body);
         }
-        Ok(BytesHere::All)
+        Ok(DataPresence::All)
     }
 }
 
@@ -84,7 +84,7 @@ mod tests {
     use crate::codec::encode_format;
     use crate::directory::{KeyName, LocalCopy, SecretBox};
     use crate::env::{OsClock, OsEntropy, TokioTasks};
-    use crate::replication::{Change, RowKey, Site, TableId};
+    use crate::replication::{Change, NodeContext, RowKey, TableId};
     use crate::ring::Partition;
     use crate::store::{Batch, CommitLimits, MetaOptions, RocksMeta, Rows};
     use crate::types::{BucketId, NodeId, OperationId};
@@ -96,7 +96,7 @@ mod tests {
         let tasks = Arc::new(TokioTasks::current());
         let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
         let seams = (Arc::new(OsClock::new()) as _, Arc::new(OsEntropy::new()) as _, tasks as _);
-        let site = Site::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), seams);
+        let site = NodeContext::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), seams);
         let local = LocalCopy::new(SecretBox::new(b"secret").unwrap());
         let heads = HeadCompanion::new(rows, Arc::clone(&site), local);
         let value = KvValue::encrypted(Bytes::from_static(b"ciphertext"), 1);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::directory::{BucketRecord, KeyName};
 use crate::env::Worker;
-use crate::replication::{Level, Served};
+use crate::replication::{Level, ServiceLevel};
 use crate::types::{Key, UploadId};
 
 use super::body::BodySource;
@@ -27,7 +27,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: Key,
         object: NewObject,
-    ) -> Result<(UploadId, Served), CatalogError> {
+    ) -> Result<(UploadId, ServiceLevel), CatalogError> {
         self.uploads().create(bucket, key, object).await
     }
 
@@ -77,7 +77,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-    ) -> Result<Served, CatalogError> {
+    ) -> Result<ServiceLevel, CatalogError> {
         self.uploads().abort(bucket, key, upload).await
     }
 

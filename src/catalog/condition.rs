@@ -2,7 +2,7 @@
 //! performs no I/O.
 
 use crate::causality::HybridTime;
-use crate::replication::Order;
+use crate::replication::VersionOrder;
 
 use super::error::CatalogError;
 use super::rows::{LiveObject, ObjectRow};
@@ -23,7 +23,7 @@ pub enum WriteCondition {
     /// The object must have these attributes.
     Like(Likeness),
     /// The object must be exactly this write.
-    Same(Order),
+    Same(VersionOrder),
 }
 
 /// The attributes that a client expects an object to have. A field that is `None` is not checked.

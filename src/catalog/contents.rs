@@ -4,7 +4,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::directory::{BucketRecord, Contents, shards};
-use crate::replication::{Coordinator, Level, ReplicationError, ScanQuery, Shown, TableId};
+use crate::replication::{
+    Coordinator, Level, ReplicationError, ScanQuery, ScanVisibility, TableId,
+};
 
 /// The number of rows read per scan.
 const PAGE: usize = 8_000;
@@ -38,7 +40,7 @@ impl BucketContents {
                 n: usize::from(bucket.n),
                 level,
                 // Include delete markers, because they may hide older versions.
-                shown: Shown::All,
+                shown: ScanVisibility::All,
             };
             let page = self.0.scan(&query).await?;
             if !page.entries.is_empty() {

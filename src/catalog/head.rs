@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::causality::HybridTime;
 use crate::codec::decode_format;
 use crate::directory::BucketRecord;
-use crate::replication::{NewRow, RowToChange, Served, Want, WriteReceipt, era_of};
+use crate::replication::{NewRow, ReadDetail, RowToChange, ServiceLevel, WriteReceipt, era_of};
 use crate::types::Key;
 
 use super::error::CatalogError;
@@ -26,7 +26,7 @@ pub struct PutReceipt {
     /// The metadata of the object. For a part, it describes the part as if it were an object.
     pub head: ObjectHead,
     /// The consistency level that the write achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 impl PutReceipt {
@@ -65,7 +65,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<ReadRow<ObjectRow>, CatalogError> {
-        self.read(&object_row(bucket, key), Copies::of(bucket), Want::Record).await
+        self.read(&object_row(bucket, key), Copies::of(bucket), ReadDetail::Record).await
     }
 
     /// Replaces the object record with the result of `make` in a Paxos round. It does not retain

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 
 use crate::directory::{ask, bucket_of};
 use crate::env::{Monotonic, NextStep, Step, Worker};
-use crate::replication::{Keepers, ReplicationError, RowKey, TableId};
+use crate::replication::{ReplicaSet, ReplicationError, RowKey, TableId};
 use crate::store::{Batch, Family};
 use crate::types::NodeId;
 
@@ -95,7 +95,7 @@ impl Catalog {
         let bucket = bucket_of(&place.row.routing).and_then(|id| self.directory.bucket_by_id(id));
         let Some(bucket) = bucket else { return Ok(true) };
         let layout = self.coordinator.layout()?;
-        let keepers = Keepers::of(&layout, place.partition);
+        let keepers = ReplicaSet::of(&layout, place.partition);
         match keepers.owners(usize::from(bucket.n)).first() {
             Some(&first) if first == self.coordinator.site().node => {
                 LOST.inc();

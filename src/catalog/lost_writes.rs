@@ -21,7 +21,7 @@ use crate::causality::{Dot, Stamp};
 use crate::codec::{Format, decode_format, encode_format};
 use crate::directory::LocalCopy;
 use crate::env::{UnixMillis, metrics};
-use crate::replication::{Change, Record, ReplicationError, RowKey, Site, TableId};
+use crate::replication::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
 
@@ -146,12 +146,12 @@ pub(super) struct Untold {
 /// One node's lists of lost writes.
 pub(super) struct LostWrites {
     pub(super) rows: Rows,
-    site: Arc<Site>,
+    site: Arc<NodeContext>,
     copy: Arc<LocalCopy>,
 }
 
 impl LostWrites {
-    pub(super) fn new(rows: Rows, site: Arc<Site>, copy: Arc<LocalCopy>) -> Arc<Self> {
+    pub(super) fn new(rows: Rows, site: Arc<NodeContext>, copy: Arc<LocalCopy>) -> Arc<Self> {
         LazyLock::force(&LOST);
         Arc::new(Self { rows, site, copy })
     }
@@ -371,7 +371,7 @@ mod tests {
     use crate::causality::{Actor, Dot, HybridTime, Stamp};
     use crate::directory::{LocalCopy, SecretBox};
     use crate::env::{Clock, OsClock, OsEntropy, TokioTasks, UnixMillis};
-    use crate::replication::{RowKey, Site, TableId};
+    use crate::replication::{NodeContext, RowKey, TableId};
     use crate::ring::Partition;
     use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
     use crate::types::NodeId;
@@ -387,7 +387,7 @@ mod tests {
         let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
         let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
         let seams = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
-        let site = Site::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
+        let site = NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
         LostWrites::new(rows, site, LocalCopy::new(SecretBox::new(b"secret").unwrap()))
     }
 

@@ -13,8 +13,8 @@ use crate::directory::{BucketRecord, Directory};
 use crate::env::{Monotonic, deadline_in, probe};
 use crate::membership::Liveness;
 use crate::replication::{
-    Changed, Coordinator, HeldBy, Level, NewRow, NewWrite, Record, ReplicaPlan, ReplicationError,
-    RowKey, RowToChange, Served, TableId, Turns, Want, WriteReceipt,
+    ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record, ReplicaPlan,
+    ReplicationError, RowKey, RowLocks, RowToChange, ServiceLevel, TableId, WriteReceipt,
 };
 use crate::ring::Partition;
 use crate::types::{ByteCount, NodeId, with_names};
@@ -81,7 +81,7 @@ pub struct Catalog {
     pub(super) limits: CatalogLimits,
     pub(super) bodies: Arc<BodyLimiter>,
     pub(super) lost_writes: Arc<LostWrites>,
-    pub(super) turns: Arc<Turns>,
+    pub(super) turns: Arc<RowLocks>,
     pub(super) classes: Arc<Classes>,
     pub(super) backlog: Arc<Backlog>,
     pub(super) counts: Arc<Counts>,
@@ -114,7 +114,7 @@ pub(super) struct ReadRow<R> {
     /// Whether a quorum of replicas holds the record.
     pub(super) held_by: HeldBy,
     /// The consistency level that the read achieved.
-    pub(super) served: Served,
+    pub(super) served: ServiceLevel,
 }
 
 /// Reads and decodes a row.
@@ -126,7 +126,7 @@ pub(super) async fn read_row<R: Record>(
     coordinator: &Coordinator,
     row: &RowKey,
     copies: Copies,
-    want: Want,
+    want: ReadDetail,
 ) -> Result<ReadRow<R>, CatalogError> {
     let receipt = coordinator.read(row, copies.n, copies.level, want).await?;
     let row = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
@@ -140,7 +140,7 @@ impl Catalog {
         &'a self,
         row: &'a RowKey,
         copies: Copies,
-        want: Want,
+        want: ReadDetail,
     ) -> impl Future<Output = Result<ReadRow<R>, CatalogError>> + 'a {
         read_row(&self.coordinator, row, copies, want)
     }
@@ -190,8 +190,8 @@ impl Catalog {
         make: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, CatalogError> + Send + Sync + 'static,
     ) -> Result<WriteReceipt, CatalogError> {
         match self.coordinator.change_row(subject, make).await? {
-            Changed::Written { record, served } => Ok(WriteReceipt { record, served }),
-            Changed::Refused { why, .. } => Err(why),
+            ChangeOutcome::Written { record, served } => Ok(WriteReceipt { record, served }),
+            ChangeOutcome::Refused { why, .. } => Err(why),
         }
     }
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use crate::admin::{ClusterStatus, CommitRequest};
-use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedInfo, Wish};
+use crate::topology::{LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedChange, StagedInfo};
 use crate::types::{ByteCount, Zone, counted};
 
 use super::Output;
@@ -83,29 +83,29 @@ pub(super) struct CommitArgs {
 }
 
 impl Nodes {
-    pub(super) fn added(self) -> Vec<Wish> {
-        self.nodes.into_iter().map(|node| Wish::Add { node }).collect()
+    pub(super) fn added(self) -> Vec<StagedChange> {
+        self.nodes.into_iter().map(|node| StagedChange::Add { node }).collect()
     }
 
-    pub(super) fn removed(self) -> Vec<Wish> {
-        self.nodes.into_iter().map(|node| Wish::Remove { node }).collect()
+    pub(super) fn removed(self) -> Vec<StagedChange> {
+        self.nodes.into_iter().map(|node| StagedChange::Remove { node }).collect()
     }
 }
 
 impl Pair {
-    pub(super) fn replaced(self) -> Vec<Wish> {
-        vec![Wish::Replace { node: self.node, by: self.by }]
+    pub(super) fn replaced(self) -> Vec<StagedChange> {
+        vec![StagedChange::Replace { node: self.node, by: self.by }]
     }
 }
 
 impl StageCommand {
-    fn wishes(self) -> Vec<Wish> {
+    fn wishes(self) -> Vec<StagedChange> {
         match self {
             Self::Add(nodes) => nodes.added(),
             Self::Remove(nodes) => nodes.removed(),
             Self::Replace(pair) => pair.replaced(),
             Self::Set { node, capacity, zone } => {
-                vec![Wish::Set { node, capacity, zone: zone.map(Zone::new) }]
+                vec![StagedChange::Set { node, capacity, zone: zone.map(Zone::new) }]
             }
         }
     }

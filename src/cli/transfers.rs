@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::env::{Clock, Monotonic, OsClock};
-use crate::topology::{NodeTransfer, OwnTransfer, PlanProgress, Transfers};
+use crate::topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
 use crate::types::ByteCount;
 
 use super::Output;
@@ -241,7 +241,7 @@ fn nodes(members: &[&NodeTransfer], paces: &BTreeMap<String, ByteCount>) -> Stri
 }
 
 /// Renders the reasons why a node's transfers are waiting.
-fn waits(name: &str, transfer: &OwnTransfer) -> String {
+fn waits(name: &str, transfer: &TransferProgress) -> String {
     let mut text = String::new();
     if transfer.is_paused {
         text.push_str(&format!(
@@ -259,19 +259,19 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::render;
-    use crate::topology::{NodeTransfer, OwnTransfer, PlanProgress, Transfers};
+    use crate::topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
     use crate::types::ByteCount;
 
     fn moving() -> Transfers {
-        let joining = OwnTransfer {
+        let joining = TransferProgress {
             to_copy: 192,
             copied: 40,
             extents_missing: 7,
             bytes_fetched: 3 << 20,
             waits: vec!["partition 9: bytes are on their way".to_owned()],
-            ..OwnTransfer::default()
+            ..TransferProgress::default()
         };
-        let gone = OwnTransfer { safe_to_power_off: true, ..OwnTransfer::default() };
+        let gone = TransferProgress { safe_to_power_off: true, ..TransferProgress::default() };
         Transfers {
             version: 9,
             is_moving: true,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::env::deadline_in;
-use crate::replication::{Level, Outcome, Site, TableId, Version, still_trusting};
+use crate::replication::{Level, NodeContext, Outcome, TableId, Version, max_registry_staleness};
 use crate::types::BucketId;
 
 use super::changes::DirectoryRequest;
@@ -80,7 +80,7 @@ impl CreateBucket {
     }
 
     /// Builds the row for a new bucket, assuming that its name has never been used.
-    fn row(&self, site: &Site) -> BucketRow {
+    fn row(&self, site: &NodeContext) -> BucketRow {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
             version: Version::unminted(),
@@ -204,7 +204,7 @@ impl Directory {
             // Until this delay has passed, members that missed the change may still write with the
             // old epoch and supersede current values.
             let members = self.coordinator.layout()?.members().len();
-            let pause = still_trusting(usize::from(known.n).min(members));
+            let pause = max_registry_staleness(usize::from(known.n).min(members));
             self.coordinator.site().clock.sleep(pause).await;
         }
         Ok(())

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::codec::{decode_message, encode_message};
 use crate::env::deadline_in;
 use crate::net::{HandlerError, Message, ServiceId};
-use crate::replication::{Coordinator, Level, Outcome, TableId, still_trusting};
+use crate::replication::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
 use crate::types::{BucketId, NodeId};
 
 use super::buckets::CreateBucket;
@@ -185,7 +185,7 @@ impl Directory {
             true => None,
             false => {
                 // The coordinator may have to wait out members that miss the change.
-                let patience = ANSWER_MAX + still_trusting(usize::from(COPIES_MAX));
+                let patience = ANSWER_MAX + max_registry_staleness(usize::from(COPIES_MAX));
                 Some(ask_within(&self.coordinator, decider, &request, patience).await)
             }
         };

@@ -19,8 +19,8 @@ use crate::codec::murmur128;
 use crate::env::{NextStep, Step, Worker, blocking, probe};
 use crate::membership::Liveness;
 use crate::replication::{
-    FullCopyRows, Outcome, PeerView, Purpose, ReplicationError, Resolution, RowKey, TableId,
-    Undecided, Want,
+    Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
+    UndecidedRows, WritePurpose,
 };
 use crate::ring::Partition;
 use crate::store::{FamilyVersion, StoreError};
@@ -43,12 +43,12 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 pub(super) struct TableRows {
     pub(super) rows: Vec<(Bytes, Bytes)>,
     /// Rows in this page that are not known to be committed.
-    #[serde(default, skip_serializing_if = "Undecided::is_empty")]
-    pub(super) undecided: Undecided,
+    #[serde(default, skip_serializing_if = "UndecidedRows::is_empty")]
+    pub(super) undecided: UndecidedRows,
 }
 
 /// One member's complete replica of a fully replicated table.
-pub(super) struct FullTable(FullCopyRows);
+pub(super) struct FullTable(TableSnapshot);
 
 impl FullTable {
     /// Returns a digest of all rows and their commit states.
@@ -81,7 +81,7 @@ impl FullTable {
     }
 
     /// Returns whether this table already has a peer's row, with the same commit state.
-    fn has(&self, (sort, record): &(Bytes, Bytes), theirs: &Undecided) -> bool {
+    fn has(&self, (sort, record): &(Bytes, Bytes), theirs: &UndecidedRows) -> bool {
         self.0.rows.get(sort) == Some(record) && self.0.undecided.get(sort) == theirs.get(sort)
     }
 }
@@ -135,7 +135,7 @@ impl Directory {
         sort: String,
     ) -> Result<FullTable, ReplicationError> {
         let rows = self.coordinator.replica().rows().clone();
-        let work = move || FullCopyRows::read_one(&rows, table, sort.as_bytes()).map(FullTable);
+        let work = move || TableSnapshot::read_one(&rows, table, sort.as_bytes()).map(FullTable);
         let read = blocking(&self.coordinator.site().tasks, work).await;
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
@@ -285,14 +285,14 @@ impl Directory {
                 decided = Some(known).filter(|known| !known.is_empty());
                 // The row is stored only as an accepted value. If a promise rejects it, a later
                 // Paxos round has seen the value or will see it.
-                let purpose = Purpose::Exchange { floor: HybridTime::default() };
+                let purpose = WritePurpose::Exchange { floor: HybridTime::default() };
                 let write = full_copy_write(&row, purpose, &record);
                 if let Err(error) = replica.write(write).await {
                     tracing::debug!(%peer, ?table, %error, "failed to store a peer's vote");
                 }
             }
             let Some(decided) = decided else { continue };
-            let write = full_copy_write(&row, Purpose::Repair, decided);
+            let write = full_copy_write(&row, WritePurpose::Repair, decided);
             match replica.write(write).await {
                 Ok(_) => {}
                 // A disk failure aborts the exchange, so that this node does not count as
@@ -355,7 +355,7 @@ impl Directory {
     async fn end_change(&self, table: TableId, sort: &Bytes) -> Result<(), DirectoryError> {
         let coordinator = &self.coordinator;
         let row = RowKey { table, routing: Bytes::new(), sort: sort.clone() };
-        let held = coordinator.replica().fetch(&row, Partition(0), Want::Record).await?;
+        let held = coordinator.replica().fetch(&row, Partition(0), ReadDetail::Record).await?;
         let Some(record) = held.record else { return Ok(()) };
         let tombstone = coordinator.replica().tombstone_of(table, &record)?;
         let question = reading(coordinator.site(), tombstone);
@@ -363,7 +363,10 @@ impl Directory {
             && let Some(record) = stands.record
         {
             probe::sometimes("a member resolves a registry change that it accepted");
-            coordinator.replica().write(full_copy_write(&row, Purpose::Repair, &record)).await?;
+            coordinator
+                .replica()
+                .write(full_copy_write(&row, WritePurpose::Repair, &record))
+                .await?;
         }
         Ok(())
     }

@@ -11,8 +11,8 @@ use tokio::sync::OwnedMutexGuard;
 use crate::consensus;
 use crate::membership::Liveness;
 use crate::replication::{
-    Changed, NewRow, Outcome, Purpose, Question, Record, RowKey, RowToChange, RowWrite, Site,
-    TableId, Wanted,
+    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, RowKey,
+    RowToChange, RowWrite, TableId, WritePurpose,
 };
 use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
@@ -53,11 +53,11 @@ fn row(table: TableId, key: &str) -> RowKey {
 /// Empty inline data, because rows of these tables never have any.
 static NO_BYTES: Bytes = Bytes::new();
 
-/// Builds a replica write for a row of a fully replicated table. [`Purpose::Repair`] marks the
+/// Builds a replica write for a row of a fully replicated table. [`WritePurpose::Repair`] marks the
 /// record as committed.
 pub(super) fn full_copy_write<'a>(
     row: &'a RowKey,
-    purpose: Purpose,
+    purpose: WritePurpose,
     record: &'a Bytes,
 ) -> RowWrite<'a> {
     let (partition, n) = (Partition(0), ALL_MEMBERS);
@@ -65,9 +65,9 @@ pub(super) fn full_copy_write<'a>(
 }
 
 /// Builds a Paxos read request for a row of these tables.
-pub(super) fn reading(site: &Site, tombstone: Bytes) -> Question {
-    let (n, wanted) = (usize::from(ALL_MEMBERS), Wanted::Read);
-    Question { n, era: ROUNDS_ERA, begun: site.now(), wanted, tombstone }
+pub(super) fn reading(site: &NodeContext, tombstone: Bytes) -> PaxosOperation {
+    let (n, wanted) = (usize::from(ALL_MEMBERS), OperationKind::Read);
+    PaxosOperation { n, era: ROUNDS_ERA, begun: site.now(), wanted, tombstone }
 }
 
 /// Set of members that must store a change before it is acknowledged. Members that are up always
@@ -173,8 +173,8 @@ impl Directory {
             keeps_base: false,
         };
         match self.coordinator.change_row(subject, make).await? {
-            Changed::Written { record, .. } => self.spread(&row, record, reach).await,
-            Changed::Refused { standing, .. } => {
+            ChangeOutcome::Written { record, .. } => self.spread(&row, record, reach).await,
+            ChangeOutcome::Refused { standing, .. } => {
                 // The node that committed the current row may have failed before it propagated the
                 // row.
                 if let Some(record) = standing.record {
@@ -215,7 +215,7 @@ impl Directory {
     ) -> Result<Missed, DirectoryError> {
         let coordinator = &self.coordinator;
         let (me, layout) = (coordinator.site().node, coordinator.layout()?);
-        let decided = full_copy_write(row, Purpose::Repair, &record);
+        let decided = full_copy_write(row, WritePurpose::Repair, &record);
         let kept = coordinator.replica().write(decided).await;
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let may_miss = reach.may_miss(members.len());

@@ -11,8 +11,8 @@ use parking_lot::RwLock;
 use crate::codec::decode_format;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::replication::{
-    FullCopyRows, Guard, Incoming, Level, Purpose, Record, Regime, ReplicationError, TableId,
-    Verdict, Watcher, era_of,
+    Guard, IncomingWrite, Level, Record, ReplicationError, ReplicationMode, TableId, TableSnapshot,
+    Verdict, Watcher, WritePurpose, era_of,
 };
 use crate::store::Rows;
 use crate::types::BucketId;
@@ -67,7 +67,7 @@ impl LocalCopy {
     pub fn open(rows: &Rows, secrets: SecretBox) -> Result<Arc<Self>, ReplicationError> {
         let copy = Self::new(secrets);
         for table in TABLES {
-            let decided = FullCopyRows::read(rows, table)?.decided();
+            let decided = TableSnapshot::read(rows, table)?.decided();
             copy.take_all(table, decided.values());
         }
         Ok(copy)
@@ -346,18 +346,18 @@ impl Tables {
     ///
     /// Once a bucket is no longer `strong`, its last-write-wins writes ignore Paxos promises, so a
     /// Paxos round could overwrite them. A deleted bucket accepts no writes.
-    fn regime(&self, table: TableId, routing: &[u8]) -> Regime {
+    fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {
-            None => return Regime::Unknown,
-            Some((_, (BucketState::Deleted, _))) => return Regime::Nobody,
+            None => return ReplicationMode::Unknown,
+            Some((_, (BucketState::Deleted, _))) => return ReplicationMode::Nobody,
             Some((id, (BucketState::Active | BucketState::Deleting, epoch))) => (id, *epoch),
         };
         let known = self.names.get(&id).and_then(|name| self.buckets.get(name));
         let is_strong = known.is_some_and(|known| known.row.level == Level::Strong);
         match table == TableId::Registers || is_strong {
-            true => Regime::Rounds(era_of(epoch)),
-            false => Regime::Stamps(era_of(epoch)),
+            true => ReplicationMode::Rounds(era_of(epoch)),
+            false => ReplicationMode::Stamps(era_of(epoch)),
         }
     }
 }
@@ -365,7 +365,7 @@ impl Tables {
 impl Guard for LocalCopy {
     /// Rejects new writes to a bucket that is being deleted, and writes that started before their
     /// bucket changed. A deleted bucket accepts no new data at all.
-    fn judge(&self, incoming: &Incoming<'_>) -> Result<Verdict, ReplicationError> {
+    fn judge(&self, incoming: &IncomingWrite<'_>) -> Result<Verdict, ReplicationError> {
         if incoming.row.table == TableId::Extents || incoming.row.table.is_full_copy() {
             return Ok(Verdict::Take);
         }
@@ -374,28 +374,28 @@ impl Guard for LocalCopy {
             bucket_of(&incoming.row.routing).and_then(|bucket| tables.states.get(&bucket).copied());
         let has_rounds = || {
             let regime = tables.regime(incoming.row.table, &incoming.row.routing);
-            matches!(regime, Regime::Unknown | Regime::Rounds(_))
+            matches!(regime, ReplicationMode::Unknown | ReplicationMode::Rounds(_))
         };
         match (known, incoming.purpose) {
             // Repair delivers earlier writes to every replica, even to one that does not know the
             // bucket yet.
             (
                 None | Some((BucketState::Active | BucketState::Deleting, _)),
-                Purpose::Repair | Purpose::Exchange { .. },
+                WritePurpose::Repair | WritePurpose::Exchange { .. },
             ) => Ok(Verdict::Take),
             // Replicas must also converge on the tombstones of a deleted bucket, so that those can
             // be purged. Hints for the bucket are obsolete.
-            (Some((BucketState::Deleted, _)), Purpose::Exchange { .. }) => Ok(Verdict::Take),
-            (Some((BucketState::Deleted, _)), Purpose::Repair) => Ok(Verdict::Outlived),
+            (Some((BucketState::Deleted, _)), WritePurpose::Exchange { .. }) => Ok(Verdict::Take),
+            (Some((BucketState::Deleted, _)), WritePurpose::Repair) => Ok(Verdict::Outlived),
             // A round that only re-commits the current value adds no new data, so it is safe
             // regardless of bucket changes.
             (
                 None | Some((BucketState::Active | BucketState::Deleting, _)),
-                Purpose::Round { .. },
+                WritePurpose::Round { .. },
             ) if incoming.is_rewritten && has_rounds() => Ok(Verdict::Take),
             // The coordinator of this round does not know yet that the bucket is no longer
             // `strong`.
-            (Some((_, epoch)), Purpose::Round { .. })
+            (Some((_, epoch)), WritePurpose::Round { .. })
                 if incoming.bucket_epoch.is_some_and(|begun| begun <= epoch) && !has_rounds() =>
             {
                 Err(ReplicationError::StaleBucket)
@@ -410,7 +410,7 @@ impl Guard for LocalCopy {
         }
     }
 
-    fn regime(&self, table: TableId, routing: &[u8]) -> Regime {
+    fn regime(&self, table: TableId, routing: &[u8]) -> ReplicationMode {
         self.tables.read().regime(table, routing)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use crate::env::Worker;
-use crate::replication::{Coordinator, Repair, ReplicationError, Tables, Turns};
+use crate::replication::{Coordinator, Repair, ReplicationError, RowLocks, Tables};
 use crate::types::BucketId;
 
 use super::deletion::Contents;
@@ -21,7 +21,7 @@ pub struct Directory {
     pub(super) coordinator: Coordinator,
     pub(super) copy: Arc<LocalCopy>,
     pub(super) freshness: Arc<Freshness>,
-    pub(super) changes: Arc<Turns>,
+    pub(super) changes: Arc<RowLocks>,
     pub(super) sums: Arc<TableSums>,
     pub(super) contents: Arc<dyn Contents>,
     /// Anti-entropy repair, which reports whether replicas were verified. Repair in turn queries

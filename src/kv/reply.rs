@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use serde::Serialize;
 
 use crate::causality::{Dot, Stamp};
-use crate::replication::{Outcome, Served};
+use crate::replication::{Outcome, ServiceLevel};
 
 use super::error::{Kind, KvError};
 use super::value::SiblingDocument;
@@ -51,7 +51,7 @@ pub(super) fn set(reply: &mut Reply, name: &'static str, value: &str) {
 }
 
 /// Sets the headers that report the consistency level used and whether a replica was unavailable.
-pub(super) fn served(reply: &mut Reply, served: Served) {
+pub(super) fn served(reply: &mut Reply, served: ServiceLevel) {
     set(reply, "x-quorate-level", &served.level.to_string());
     if served.degraded {
         set(reply, "x-quorate-degraded", "true");

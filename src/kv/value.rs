@@ -221,7 +221,7 @@ mod tests {
     use crate::catalog::{KvRead, KvValueRead};
     use crate::causality::{Actor, Dot, HybridTime, Stamp};
     use crate::codec::Crc32c;
-    use crate::replication::{Level, Served};
+    use crate::replication::{Level, ServiceLevel};
     use crate::types::NodeId;
     use bytes::Bytes;
     use http::{HeaderMap, HeaderValue};
@@ -250,7 +250,7 @@ mod tests {
             values: texts.map(value).into(),
             deletions: 0,
             context: None,
-            served: Served { level: Level::Quorum, degraded: false },
+            served: ServiceLevel { level: Level::Quorum, degraded: false },
         }
     }
 

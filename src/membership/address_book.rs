@@ -14,7 +14,7 @@ use crate::types::NodeId;
 
 use super::facts;
 use super::gossip::PeerState;
-use super::lives::{LifeSign, Remembered};
+use super::incarnations::{IncarnationRecord, LivenessMarker};
 
 /// The key prefix of an entry in the local column family. The peer's node ID follows it.
 const KEY_PREFIX: &[u8] = b"peer|";
@@ -23,7 +23,7 @@ const ENTRIES_MAX: usize = 1_024;
 
 /// The stored record of one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Acquaintance {
+pub struct PeerRecord {
     /// The node ID.
     #[serde(rename = "n")]
     pub node: NodeId,
@@ -35,8 +35,8 @@ pub struct Acquaintance {
     pub address: SocketAddr,
     /// The peer's observed incarnations and liveness markers.
     #[serde(rename = "l")]
-    pub lives: Remembered,
-    /// Whether the peer published [`facts::KEPT`].
+    pub lives: IncarnationRecord,
+    /// Whether the peer published [`facts::SUPPORTS_STORAGE_FEATURES`].
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_kept: bool,
     /// The [`facts::REVISION`] that the peer last reported.
@@ -48,13 +48,13 @@ const fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-impl Format for Acquaintance {
+impl Format for PeerRecord {
     const NAME: &'static str = "address book entry";
     const NUMBER: u16 = 1;
 }
 
 struct Entry {
-    known: Acquaintance,
+    record: PeerRecord,
     stored: bool,
 }
 
@@ -78,8 +78,8 @@ impl AddressBook {
         let mut entries = BTreeMap::new();
         let range = KeyRange::prefix(KEY_PREFIX.to_vec());
         meta.scan(Family::Local, &range, &mut |_, value| {
-            match decode_format::<Acquaintance>(value) {
-                Ok(known) => drop(entries.insert(known.node, Entry { known, stored: true })),
+            match decode_format::<PeerRecord>(value) {
+                Ok(record) => drop(entries.insert(record.node, Entry { record, stored: true })),
                 Err(error) => tracing::warn!(%error, "skipped an unreadable address book entry"),
             }
             Visit::Next
@@ -93,19 +93,20 @@ impl AddressBook {
         let mut entries = self.entries.lock();
         for peer in peers.iter().filter(|peer| peer.node != me) {
             let Some(name) = peer.facts.get(facts::NAME) else { continue };
-            let known = entries.get(&peer.node).map(|entry| &entry.known);
-            if known.is_none() && entries.len() >= ENTRIES_MAX {
+            let record = entries.get(&peer.node).map(|entry| &entry.record);
+            if record.is_none() && entries.len() >= ENTRIES_MAX {
                 continue;
             }
-            let mut lives = known.map(|known| known.lives).unwrap_or_default();
-            let sign = peer.facts.get(facts::ALIVE).and_then(|text| text.parse::<LifeSign>().ok());
-            sign.into_iter().for_each(|sign| lives.hear(sign));
+            let mut lives = record.map(|record| record.lives).unwrap_or_default();
+            let marker =
+                peer.facts.get(facts::ALIVE).and_then(|text| text.parse::<LivenessMarker>().ok());
+            marker.into_iter().for_each(|marker| lives.observe(marker));
             let (node, address) = (peer.node, peer.peer_address);
-            let knows_kept = peer.facts.contains_key(facts::KEPT);
+            let knows_kept = peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES);
             let (name, revision) = (name.clone(), facts::revision(&peer.facts));
-            let now = Acquaintance { node, name, address, lives, knows_kept, revision };
-            if known != Some(&now) {
-                entries.insert(node, Entry { known: now, stored: false });
+            let updated = PeerRecord { node, name, address, lives, knows_kept, revision };
+            if record != Some(&updated) {
+                entries.insert(node, Entry { record: updated, stored: false });
             }
         }
     }
@@ -120,12 +121,12 @@ impl AddressBook {
         {
             let entries = self.entries.lock();
             for entry in entries.values().filter(|entry| !entry.stored) {
-                let bytes = encode_format(&entry.known).map_err(|error| StoreError::Damaged {
+                let bytes = encode_format(&entry.record).map_err(|error| StoreError::Damaged {
                     path: "meta/local/peer".into(),
                     reason: error.to_string(),
                 })?;
-                batch.put(Family::Local, key(entry.known.node), bytes);
-                saved.push(entry.known.clone());
+                batch.put(Family::Local, key(entry.record.node), bytes);
+                saved.push(entry.record.clone());
             }
         }
         if saved.is_empty() {
@@ -133,8 +134,10 @@ impl AddressBook {
         }
         self.meta.write(&[batch], Durability::Synced)?;
         let mut entries = self.entries.lock();
-        for known in saved {
-            if let Some(entry) = entries.get_mut(&known.node).filter(|entry| entry.known == known) {
+        for record in saved {
+            if let Some(entry) =
+                entries.get_mut(&record.node).filter(|entry| entry.record == record)
+            {
                 entry.stored = true;
             }
         }
@@ -143,32 +146,32 @@ impl AddressBook {
 
     /// Returns the entry for `node`.
     #[must_use]
-    pub fn get(&self, node: NodeId) -> Option<Acquaintance> {
-        self.entries.lock().get(&node).map(|entry| entry.known.clone())
+    pub fn get(&self, node: NodeId) -> Option<PeerRecord> {
+        self.entries.lock().get(&node).map(|entry| entry.record.clone())
     }
 
     /// Returns all entries, sorted by node ID.
     #[must_use]
-    pub fn all(&self) -> Vec<Acquaintance> {
-        self.entries.lock().values().map(|entry| entry.known.clone()).collect()
+    pub fn all(&self) -> Vec<PeerRecord> {
+        self.entries.lock().values().map(|entry| entry.record.clone()).collect()
     }
 }
 
 /// This node's liveness marker: an increasing timestamp that is stored before it is published.
-pub struct OwnSigns {
+pub struct LivenessMarkerStore {
     meta: Arc<dyn MetaStore>,
     last: Mutex<u64>,
 }
 
-const OWN_KEY: &[u8] = b"alive";
+const MARKER_KEY: &[u8] = b"alive";
 
-impl OwnSigns {
+impl LivenessMarkerStore {
     /// Loads the last marker, which is 0 if none was ever stored.
     ///
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub fn open(meta: Arc<dyn MetaStore>) -> Result<Self, StoreError> {
-        let stored = meta.get(Family::Local, OWN_KEY)?;
+        let stored = meta.get(Family::Local, MARKER_KEY)?;
         let last = stored
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
@@ -188,11 +191,11 @@ impl OwnSigns {
     /// Returns an error if the write fails. The caller must not publish a new marker in that case.
     pub fn give(&self, wall: u64) -> Result<u64, StoreError> {
         let mut last = self.last.lock();
-        let sign = wall.max(last.saturating_add(1));
+        let marker = wall.max(last.saturating_add(1));
         let mut batch = Batch::new();
-        batch.put(Family::Local, OWN_KEY, sign.to_le_bytes().to_vec());
+        batch.put(Family::Local, MARKER_KEY, marker.to_le_bytes().to_vec());
         self.meta.write(&[batch], Durability::Synced)?;
-        *last = sign;
-        Ok(sign)
+        *last = marker;
+        Ok(marker)
     }
 }

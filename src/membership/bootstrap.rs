@@ -22,29 +22,29 @@ use crate::ring::{Capacity, Layout, LayoutVersion, Member, PartitionCount};
 use crate::store::{Disk, StoreError};
 use crate::types::{ClusterId, NodeId, Zone};
 
-use super::alike::alike;
 use super::bootstrap_error::{BootstrapError, MEMBERS_MAX, MEMBERS_MAX_IPV6};
+use super::conflicts::find_node_conflict;
 use super::facts;
 use super::gossip::{Gossip, Liveness, PeerState};
 use super::identity::Identity;
 use super::layout_holder::LayoutHolder;
-use super::memory::Memory;
 pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
+use super::state::MembershipState;
 
 /// The RPC service ID for membership requests.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
 
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that a proposer waits for nodes on behalf of another node.
-const PATIENCE_MAX: Duration = Duration::from_secs(600);
-pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const PROPOSAL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The grace period for a name or address conflict. A stopped node briefly still appears up, and a
 /// replacement may already have started.
-const ALIKE_MAX: Duration = Duration::from_secs(5);
+const CONFLICT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The injected dependencies of the membership service.
-pub struct MembershipSeams {
+pub struct MembershipEnvironment {
     /// The monotonic and wall clocks.
     pub clock: Arc<dyn Clock>,
     /// The source of randomness.
@@ -61,10 +61,10 @@ pub struct MembershipSeams {
 
 /// The membership service of this node.
 pub struct Membership {
-    pub(super) seams: MembershipSeams,
+    pub(super) env: MembershipEnvironment,
     pub(super) identity: Mutex<Identity>,
     pub(super) holder: Arc<LayoutHolder>,
-    pub(super) memory: Memory,
+    pub(super) memory: MembershipState,
     /// The reason why this node must stop, once one is found.
     pub(super) verdict: watch::Sender<Option<String>>,
     /// The peers that have confirmed, since startup, that this node's data directory was not rolled
@@ -72,13 +72,13 @@ pub struct Membership {
     pub(super) confirmers: Mutex<BTreeSet<NodeId>>,
     pub(super) confirmed: watch::Sender<bool>,
     /// Nodes of other clusters that have already been logged.
-    pub(super) strangers: Mutex<BTreeSet<NodeId>>,
+    pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
     /// A lock that serializes layout installations and identity changes.
-    pub(super) taking: tokio::sync::Mutex<()>,
+    pub(super) install_lock: tokio::sync::Mutex<()>,
     /// A lock that serializes creation of the first layout, which all nodes may request at once.
-    making: tokio::sync::Mutex<()>,
+    init_lock: tokio::sync::Mutex<()>,
     /// Whether this node joined an existing cluster and has not yet handled that event.
-    has_arrived: AtomicBool,
+    joined_existing_cluster: AtomicBool,
     pub(super) rebuild_approvals: RebuildApprovals,
 }
 
@@ -86,27 +86,27 @@ impl Membership {
     /// Creates the membership service.
     #[must_use]
     pub fn new(
-        seams: MembershipSeams,
+        env: MembershipEnvironment,
         identity: Identity,
         holder: Arc<LayoutHolder>,
-        memory: Memory,
+        memory: MembershipState,
     ) -> Arc<Self> {
         for known in memory.book.all() {
             // Use the last known addresses until gossip reports current ones.
-            seams.transport.learn(known.node, known.address);
+            env.transport.learn(known.node, known.address);
         }
         Arc::new(Self {
-            seams,
+            env,
             identity: Mutex::new(identity),
             holder,
             memory,
             verdict: watch::channel(None).0,
             confirmers: Mutex::default(),
             confirmed: watch::channel(false).0,
-            strangers: Mutex::default(),
-            taking: tokio::sync::Mutex::new(()),
-            making: tokio::sync::Mutex::new(()),
-            has_arrived: AtomicBool::new(false),
+            foreign_nodes: Mutex::default(),
+            install_lock: tokio::sync::Mutex::new(()),
+            init_lock: tokio::sync::Mutex::new(()),
+            joined_existing_cluster: AtomicBool::new(false),
             rebuild_approvals: RebuildApprovals::default(),
         })
     }
@@ -119,7 +119,7 @@ impl Membership {
 
     /// Returns the stored state of this node and its peers.
     #[must_use]
-    pub fn memory(&self) -> &Memory {
+    pub fn memory(&self) -> &MembershipState {
         &self.memory
     }
 
@@ -146,7 +146,7 @@ impl Membership {
     /// Returns the gossip service.
     #[must_use]
     pub fn gossip(&self) -> &Arc<dyn Gossip> {
-        &self.seams.gossip
+        &self.env.gossip
     }
 
     /// Waits until `expected` nodes are up, creates layout version 1, and returns once all members
@@ -159,7 +159,7 @@ impl Membership {
         &self,
         expected: usize,
         partitions: PartitionCount,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Arc<Layout>, BootstrapError> {
         let layout = match self.holder.current() {
             Some(layout) => layout,
@@ -167,22 +167,22 @@ impl Membership {
                 return Err(BootstrapError::TooLarge { expected, most: self.members_max() });
             }
             None => {
-                let members = self.wait_for(expected, patience).await?;
+                let members = self.wait_for_nodes(expected, timeout).await?;
                 let proposer = self.proposer(&members);
                 if proposer != self.identity().node {
-                    return self.ask_proposer(proposer, expected, partitions, patience).await;
+                    return self.forward_to_proposer(proposer, expected, partitions, timeout).await;
                 }
-                self.make_first(members, partitions).await?
+                self.create_first_layout(members, partitions).await?
             }
         };
-        let missed = self.bring_to_members(&layout).await;
-        missed.into_iter().next().map_or(Ok(layout), Err)
+        let failures = self.bring_to_members(&layout).await;
+        failures.into_iter().next().map_or(Ok(layout), Err)
     }
 
     /// Returns the maximum cluster size that gossip supports. The limit allows two incarnations per
     /// node, as after a restart of all nodes.
     pub(crate) fn members_max(&self) -> usize {
-        let peers = self.seams.gossip.peers();
+        let peers = self.env.gossip.peers();
         match peers.iter().any(|peer| peer.peer_address.is_ipv6()) {
             true => MEMBERS_MAX_IPV6,
             false => MEMBERS_MAX,
@@ -191,19 +191,19 @@ impl Membership {
 
     /// Returns a node's configured name, or its short ID if the name is unknown.
     fn name(&self, node: NodeId) -> String {
-        let peers = self.seams.gossip.peers();
-        let told = peers.iter().find(|peer| peer.node == node).map(name_of);
+        let peers = self.env.gossip.peers();
+        let published = peers.iter().find(|peer| peer.node == node).map(name_of);
         let known = || self.memory.book.get(node).map(|known| known.name);
-        told.or_else(known).unwrap_or_else(|| node.short())
+        published.or_else(known).unwrap_or_else(|| node.short())
     }
 
     /// Creates and installs the first layout, unless a concurrent request already did.
-    async fn make_first(
+    async fn create_first_layout(
         &self,
         members: Vec<Member>,
         partitions: PartitionCount,
     ) -> Result<Arc<Layout>, BootstrapError> {
-        let _one_at_a_time = self.making.lock().await;
+        let _guard = self.init_lock.lock().await;
         if let Some(layout) = self.holder.current() {
             return Ok(layout);
         }
@@ -211,21 +211,21 @@ impl Membership {
         let cluster = self
             .identity()
             .cluster
-            .unwrap_or_else(|| ClusterId::from_bytes(self.seams.entropy.next_id()));
+            .unwrap_or_else(|| ClusterId::from_bytes(self.env.entropy.next_id()));
         let layout = Layout::first(cluster, partitions, members)
             .map_err(|error| BootstrapError::Placement(error.to_string()))?;
-        self.take(Arc::new(layout)).await
+        self.activate_layout(Arc::new(layout)).await
     }
 
     /// Sends `layout` to every other member, and returns an error for each member that did not
     /// install it. Those members fetch the layout when they learn about it.
     pub async fn bring_to_members(&self, layout: &Layout) -> Vec<BootstrapError> {
         let me = self.identity().node;
-        let mut missed = Vec::new();
+        let mut failures = Vec::new();
         for member in layout.members().iter().filter(|member| member.node != me) {
-            missed.extend(self.install_on(member.node, layout).await.err());
+            failures.extend(self.install_on(member.node, layout).await.err());
         }
-        missed
+        failures
     }
 
     /// Selects the node that creates the first layout. This is a node that has a cluster ID from an
@@ -233,49 +233,49 @@ impl Membership {
     /// `cluster init` commands on different nodes therefore create a single cluster.
     fn proposer(&self, members: &[Member]) -> NodeId {
         let me = self.identity();
-        let begun =
-            self.seams.gossip.peers().into_iter().find(|peer| {
+        let with_cluster_id =
+            self.env.gossip.peers().into_iter().find(|peer| {
                 peer.facts.get(facts::CLUSTER).is_some_and(|cluster| !cluster.is_empty())
             });
-        match (me.cluster, begun) {
+        match (me.cluster, with_cluster_id) {
             (Some(_), _) => me.node,
             (None, Some(peer)) => peer.node,
             (None, None) => members.iter().map(|member| member.node).min().unwrap_or(me.node),
         }
     }
 
-    async fn ask_proposer(
+    async fn forward_to_proposer(
         &self,
         proposer: NodeId,
         expected: usize,
         partitions: PartitionCount,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Arc<Layout>, BootstrapError> {
-        let refused =
+        let to_error =
             |reason: String| BootstrapError::Proposer { name: self.name(proposer), reason };
         let request = MembershipRequest::Propose {
             expected: u32::try_from(expected).unwrap_or(u32::MAX),
             partitions: partitions.get(),
-            patience_millis: u64::try_from(patience.as_millis()).unwrap_or(u64::MAX),
+            patience_millis: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
         };
-        let deadline = deadline_in(&*self.seams.clock, patience + ANSWER_MAX);
-        match self.ask_until(proposer, &request, deadline).await.map_err(refused)? {
+        let deadline = deadline_in(&*self.env.clock, timeout + REQUEST_TIMEOUT);
+        match self.call_with_deadline(proposer, &request, deadline).await.map_err(to_error)? {
             MembershipReply::Proposed { layout } => decode_format::<Layout>(&layout)
                 .map(Arc::new)
-                .map_err(|error| refused(error.to_string())),
-            MembershipReply::Refused { reason } => Err(refused(reason)),
-            _ => Err(refused("unexpected response".into())),
+                .map_err(|error| to_error(error.to_string())),
+            MembershipReply::Refused { reason } => Err(to_error(reason)),
+            _ => Err(to_error("unexpected response".into())),
         }
     }
 
-    async fn propose(&self, expected: u32, partitions: u32, patience: Duration) -> MembershipReply {
+    async fn propose(&self, expected: u32, partitions: u32, timeout: Duration) -> MembershipReply {
         let partitions = match PartitionCount::new(partitions) {
             Ok(partitions) => partitions,
             Err(error) => return MembershipReply::Refused { reason: error.to_string() },
         };
         let expected = usize::try_from(expected).unwrap_or(usize::MAX);
-        let made = Box::pin(self.init(expected, partitions, patience)).await;
-        let encoded = made
+        let result = Box::pin(self.init(expected, partitions, timeout)).await;
+        let encoded = result
             .map_err(|error| error.to_string())
             .and_then(|layout| encode_format(&*layout).map_err(|error| error.to_string()));
         match encoded {
@@ -284,17 +284,17 @@ impl Membership {
         }
     }
 
-    async fn wait_for(
+    async fn wait_for_nodes(
         &self,
         expected: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Vec<Member>, BootstrapError> {
-        let clock = &self.seams.clock;
-        let deadline = deadline_in(&**clock, patience);
-        let mut alike_until = None;
+        let clock = &self.env.clock;
+        let deadline = deadline_in(&**clock, timeout);
+        let mut conflict_deadline = None;
         loop {
             let up: Vec<PeerState> = self
-                .seams
+                .env
                 .gossip
                 .peers()
                 .into_iter()
@@ -303,11 +303,12 @@ impl Membership {
                 })
                 .collect();
             let names = || up.iter().map(name_of).collect::<Vec<_>>().join(", ");
-            match alike(&up) {
-                Some(alike) => {
-                    let until = *alike_until.get_or_insert(clock.monotonic() + ALIKE_MAX);
+            match find_node_conflict(&up) {
+                Some(conflict) => {
+                    let until =
+                        *conflict_deadline.get_or_insert(clock.monotonic() + CONFLICT_GRACE_PERIOD);
                     if clock.monotonic() >= until.min(deadline) {
-                        return Err(alike.into());
+                        return Err(conflict.into());
                     }
                 }
                 None if up.len() == expected => return Ok(up.iter().map(member_of).collect()),
@@ -318,12 +319,12 @@ impl Membership {
                         names: names(),
                     });
                 }
-                None => alike_until = None,
+                None => conflict_deadline = None,
             }
             if clock.monotonic() >= deadline {
                 return Err(BootstrapError::TooFew { seen: up.len(), expected, names: names() });
             }
-            clock.sleep(LOOK_AGAIN).await;
+            clock.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -332,43 +333,46 @@ impl Membership {
         node: NodeId,
         layout: &Layout,
     ) -> Result<(), BootstrapError> {
-        let refused = |reason: String| BootstrapError::Member { name: self.name(node), reason };
-        let layout = encode_format(layout).map_err(|error| refused(error.to_string()))?.into();
-        match self.ask(node, &MembershipRequest::Install { layout }).await.map_err(refused)? {
+        let to_error = |reason: String| BootstrapError::Member { name: self.name(node), reason };
+        let layout = encode_format(layout).map_err(|error| to_error(error.to_string()))?.into();
+        match self.call(node, &MembershipRequest::Install { layout }).await.map_err(to_error)? {
             MembershipReply::Installed => Ok(()),
-            MembershipReply::Refused { reason } => Err(refused(reason)),
-            _ => Err(refused("unexpected response".into())),
+            MembershipReply::Refused { reason } => Err(to_error(reason)),
+            _ => Err(to_error("unexpected response".into())),
         }
     }
 
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         node: NodeId,
         request: &MembershipRequest,
     ) -> Result<MembershipReply, String> {
-        let deadline = deadline_in(&*self.seams.clock, ANSWER_MAX);
-        self.ask_until(node, request, deadline).await
+        let deadline = deadline_in(&*self.env.clock, REQUEST_TIMEOUT);
+        self.call_with_deadline(node, request, deadline).await
     }
 
-    pub(super) async fn ask_until(
+    pub(super) async fn call_with_deadline(
         &self,
         node: NodeId,
         request: &MembershipRequest,
         deadline: Monotonic,
     ) -> Result<MembershipReply, String> {
         let body = encode_message(request).map_err(|error| error.to_string())?;
-        let (transport, service) = (&*self.seams.transport, (node, MEMBERSHIP_SERVICE));
+        let (transport, service) = (&*self.env.transport, (node, MEMBERSHIP_SERVICE));
         // A layout with many partitions does not fit in one frame.
-        let answer =
-            call_large(transport, &*self.seams.clock, service, body.into(), deadline).await;
-        decode_message(&answer.map_err(|error| error.to_string())?.body)
+        let response =
+            call_large(transport, &*self.env.clock, service, body.into(), deadline).await;
+        decode_message(&response.map_err(|error| error.to_string())?.body)
             .map_err(|error| error.to_string())
     }
 
     /// Installs a layout in three steps: writes the cluster ID to the identity file, stores the
     /// layout durably, and activates it.
-    pub(super) async fn take(&self, layout: Arc<Layout>) -> Result<Arc<Layout>, BootstrapError> {
-        let _one_at_a_time = self.taking.lock().await;
+    pub(super) async fn activate_layout(
+        &self,
+        layout: Arc<Layout>,
+    ) -> Result<Arc<Layout>, BootstrapError> {
+        let _guard = self.install_lock.lock().await;
         if let Some(current) = self.holder.current() {
             if current.cluster() != layout.cluster() {
                 return Err(BootstrapError::AlreadyMember(current.cluster()));
@@ -378,19 +382,19 @@ impl Membership {
             }
         }
         if self.holder.current().is_none() && layout.version() > LayoutVersion(1) {
-            self.has_arrived.store(true, Ordering::Release);
+            self.joined_existing_cluster.store(true, Ordering::Release);
         }
         let mut identity = self.identity();
         if let Some(cluster) = identity.cluster.filter(|cluster| *cluster != layout.cluster()) {
             return Err(BootstrapError::AlreadyMember(cluster));
         }
         identity.cluster = Some(layout.cluster());
-        let (disk, holder, taken) =
-            (Arc::clone(&self.seams.disk), Arc::clone(&self.holder), Arc::clone(&layout));
+        let (disk, holder, to_install) =
+            (Arc::clone(&self.env.disk), Arc::clone(&self.holder), Arc::clone(&layout));
         let saved = identity.clone();
-        blocking(&self.seams.tasks, move || {
+        blocking(&self.env.tasks, move || {
             saved.save(&disk)?;
-            holder.install(taken)
+            holder.install(to_install)
         })
         .await
         .unwrap_or(Err(StoreError::Stopping))?;
@@ -402,18 +406,18 @@ impl Membership {
     /// Returns whether this node has joined an existing cluster since it started.
     #[must_use]
     pub fn has_arrived_late(&self) -> bool {
-        self.has_arrived.load(Ordering::Acquire)
+        self.joined_existing_cluster.load(Ordering::Acquire)
     }
 
     /// Clears [`Self::has_arrived_late`] after the caller has handled the join.
     pub fn forget_arrival(&self) {
-        self.has_arrived.store(false, Ordering::Release);
+        self.joined_existing_cluster.store(false, Ordering::Release);
     }
 
     /// Publishes the cluster ID and the active layout version through gossip.
     pub fn publish(&self, layout: &Layout) {
-        self.seams.gossip.publish(facts::CLUSTER, layout.cluster().to_string());
-        self.seams.gossip.publish(facts::LAYOUT, layout.version().0.to_string());
+        self.env.gossip.publish(facts::CLUSTER, layout.cluster().to_string());
+        self.env.gossip.publish(facts::LAYOUT, layout.version().0.to_string());
     }
 
     /// Handles a membership request from a peer.
@@ -433,22 +437,18 @@ impl Membership {
             },
             MembershipRequest::Install { layout } => self.install(&layout).await,
             MembershipRequest::Propose { expected, partitions, patience_millis } => {
-                let patience = Duration::from_millis(patience_millis).min(PATIENCE_MAX);
-                self.propose(expected, partitions, patience).await
+                let timeout = Duration::from_millis(patience_millis).min(PROPOSAL_TIMEOUT_MAX);
+                self.propose(expected, partitions, timeout).await
             }
             MembershipRequest::Clock { about } => MembershipReply::Clock {
-                wall: self.seams.clock.wall(),
+                wall: self.env.clock.wall(),
                 remembered: self.memory.book.get(about).map(|known| known.lives),
             },
             MembershipRequest::WhoWas { name, address } => {
-                MembershipReply::Was { recollection: self.recollect(&name, address) }
+                MembershipReply::Was { recollection: self.look_up_member(&name, address) }
             }
             MembershipRequest::RebuildApproval { node, boot } => MembershipReply::RebuildApproval {
-                is_approved: self.rebuild_approvals.covers(
-                    node,
-                    boot,
-                    self.seams.clock.monotonic(),
-                ),
+                is_approved: self.rebuild_approvals.covers(node, boot, self.env.clock.monotonic()),
             },
         };
         encode_message(&reply)
@@ -461,7 +461,7 @@ impl Membership {
             Ok(layout) => Arc::new(layout),
             Err(error) => return MembershipReply::Refused { reason: error.to_string() },
         };
-        match self.take(layout).await {
+        match self.activate_layout(layout).await {
             Ok(_) => MembershipReply::Installed,
             Err(error) => MembershipReply::Refused { reason: error.to_string() },
         }
@@ -469,18 +469,18 @@ impl Membership {
 }
 
 /// Sends a membership request whose request and response each fit in one frame.
-pub(super) async fn ask_member(
+pub(super) async fn call_member(
     transport: &dyn Transport,
     node: NodeId,
     request: &MembershipRequest,
     deadline: Monotonic,
 ) -> Result<MembershipReply, String> {
     let body = encode_message(request).map_err(|error| error.to_string())?;
-    let answer = transport
+    let response = transport
         .call(node, MEMBERSHIP_SERVICE, body.into(), deadline)
         .await
         .map_err(|error| error.to_string())?;
-    decode_message(&answer.body).map_err(|error| error.to_string())
+    decode_message(&response.body).map_err(|error| error.to_string())
 }
 
 pub(super) fn name_of(peer: &PeerState) -> String {
@@ -501,13 +501,17 @@ pub fn member_of(peer: &PeerState) -> Member {
 
 /// Returns the facts that a node publishes at startup.
 #[must_use]
-pub fn own_facts(name: &str, zone: &Zone, capacity: Capacity) -> BTreeMap<&'static str, String> {
+pub fn initial_facts(
+    name: &str,
+    zone: &Zone,
+    capacity: Capacity,
+) -> BTreeMap<&'static str, String> {
     BTreeMap::from([
         (facts::NAME, name.to_owned()),
         (facts::CAPACITY, capacity.0.to_string()),
         (facts::VERSION, env!("CARGO_PKG_VERSION").to_owned()),
-        (facts::SEATS, "1".to_owned()),
-        (facts::KEPT, "1".to_owned()),
+        (facts::SUPPORTS_RECONFIGURATION, "1".to_owned()),
+        (facts::SUPPORTS_STORAGE_FEATURES, "1".to_owned()),
         (facts::REVISION, facts::CURRENT_REVISION.to_string()),
         (facts::LAYOUT, "0".to_owned()),
         // Peers treat a node as present once its zone is known.

@@ -3,7 +3,7 @@
 use crate::store::StoreError;
 use crate::types::ClusterId;
 
-use super::alike::Alike;
+use super::conflicts::NodeConflict;
 
 /// The maximum number of members in a cluster that uses IPv4. Gossip lists all node incarnations in
 /// one message, which holds 895 entries of 73 bytes. After a restart of all nodes, each node has
@@ -43,7 +43,7 @@ pub enum BootstrapError {
     },
     /// Two nodes share a name or an address.
     #[error("cannot initialize the cluster: {0}; {advice}", advice = .0.advice())]
-    Alike(#[from] Alike),
+    Alike(#[from] NodeConflict),
     /// The cluster would exceed the size limit of gossip.
     #[error("a cluster of {expected} nodes is too large: gossip supports at most {most} members")]
     TooLarge {

@@ -35,7 +35,7 @@ use crate::env::{Clock, TaskHandle, Tasks, metrics};
 use crate::net::{GossipPacket, QuicTransport, Transport};
 use crate::types::{NodeId, with_causes};
 
-static LIVES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+static INCARNATIONS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_gossip_lives",
         "Number of node incarnations tracked by gossip. Gossip fails at 896, or at 770 with IPv6.",
@@ -46,14 +46,14 @@ static LIVES: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::n
 /// gossip message is limited to 64 KiB.
 const FACT_BYTES_MAX: usize = 256;
 /// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
-const LIVES_BYTES_MAX: usize = 65_404;
+const INCARNATION_BYTES_MAX: usize = 65_404;
 /// The bytes per incarnation excluding the IP address. They cover the node ID, the boot counter and
 /// the version of its facts.
-const LIFE_BYTES: usize = 69;
+const BYTES_PER_INCARNATION: usize = 69;
 /// The interval between attempts to contact a node that gossip no longer lists.
-const CALL_EVERY: Duration = Duration::from_secs(5);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of addresses retained for those attempts.
-const STRAYED_MAX: usize = 1_024;
+const KNOWN_PEERS_MAX: usize = 1_024;
 
 /// The gossip configuration of a node.
 #[derive(Clone, Debug)]
@@ -138,12 +138,12 @@ impl ChitchatGossip {
         tasks: Arc<dyn Tasks>,
     ) -> Result<Arc<Self>, GossipError> {
         let inbox = transport.take_gossip().ok_or(GossipError::Taken)?;
-        let road = Road {
+        let gossip_transport = GossipTransport {
             transport: Arc::clone(&transport),
             inbox: Mutex::new(Some(inbox)),
             cluster_id: config.cluster_id.clone(),
         };
-        let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &road)
+        let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &gossip_transport)
             .await
             .map_err(|source| GossipError::Start { reason: source.to_string() })?;
         let own = PeerState {
@@ -165,7 +165,7 @@ impl ChitchatGossip {
         let handle = Arc::new(handle);
         let driver = drive(Arc::clone(&shared), Arc::clone(&handle), clock);
         let driver = tasks.spawn("gossip", Box::pin(driver));
-        let end = tell_end(Arc::clone(&shared), handle.termination_watcher());
+        let end = report_termination(Arc::clone(&shared), handle.termination_watcher());
         let watcher = tasks.spawn("gossip's end", Box::pin(end));
         Ok(Arc::new(Self { shared, _tasks: [driver, watcher], handle }))
     }
@@ -240,24 +240,24 @@ fn chitchat_config(config: &GossipConfig) -> ChitchatConfig {
 /// contacts nodes that are no longer listed.
 async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn Clock>) {
     let chitchat = handle.chitchat();
-    let mut strayed = Strayed::default();
-    let mut twins = Twins::default();
-    let mut next_call = clock.monotonic() + CALL_EVERY;
-    let mut was_many = false;
+    let mut unlisted = UnlistedPeers::default();
+    let mut duplicates = DuplicateNodeIds::default();
+    let mut next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
+    let mut was_near_capacity = false;
     loop {
-        let (peers, twin) = {
+        let (peers, duplicate_address) = {
             let mut chitchat = chitchat.lock().await;
             for (fact, value) in std::mem::take(&mut *shared.unpublished.lock()) {
                 chitchat.self_node_state().set(fact, value);
             }
-            let lives = chitchat.node_states().len();
-            warn_of_many(chitchat.node_states().keys(), &mut was_many);
-            LIVES.set(i64::try_from(lives).unwrap_or(i64::MAX));
-            (list(&chitchat, shared.config.node), twin(&chitchat))
+            let incarnations = chitchat.node_states().len();
+            warn_near_capacity(chitchat.node_states().keys(), &mut was_near_capacity);
+            INCARNATIONS.set(i64::try_from(incarnations).unwrap_or(i64::MAX));
+            (list_peers(&chitchat, shared.config.node), duplicate_address(&chitchat))
         };
-        if clock.monotonic() >= next_call {
-            next_call = clock.monotonic() + CALL_EVERY;
-            if let Some(address) = twins.found(twin) {
+        if clock.monotonic() >= next_reconnect {
+            next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
+            if let Some(address) = duplicates.observe(duplicate_address) {
                 tracing::warn!(
                     %address,
                     "detected another machine running with a copy of this node's data directory, \
@@ -265,7 +265,7 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
                      restart it"
                 );
             }
-            if let Some(address) = strayed.next(&peers) {
+            if let Some(address) = unlisted.next(&peers) {
                 // This fails only if gossip has terminated, in which case the node stops.
                 drop(handle.gossip(address));
             }
@@ -278,31 +278,34 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
 }
 
 /// Returns the fraction of a gossip message's capacity that these incarnations use.
-fn room_taken<'a>(lives: impl Iterator<Item = &'a ChitchatId>) -> f64 {
-    let size = |life: &ChitchatId| match life.gossip_advertise_addr {
-        SocketAddr::V4(_) => LIFE_BYTES + 4,
-        SocketAddr::V6(_) => LIFE_BYTES + 16,
+fn capacity_used<'a>(incarnations: impl Iterator<Item = &'a ChitchatId>) -> f64 {
+    let size = |incarnation: &ChitchatId| match incarnation.gossip_advertise_addr {
+        SocketAddr::V4(_) => BYTES_PER_INCARNATION + 4,
+        SocketAddr::V6(_) => BYTES_PER_INCARNATION + 16,
     };
-    lives.map(size).sum::<usize>() as f64 / LIVES_BYTES_MAX as f64
+    incarnations.map(size).sum::<usize>() as f64 / INCARNATION_BYTES_MAX as f64
 }
 
 /// Logs a warning each time the incarnations grow past two thirds of the capacity.
-fn warn_of_many<'a>(lives: impl Iterator<Item = &'a ChitchatId>, was_many: &mut bool) {
-    let taken = room_taken(lives);
-    let many = taken > 2.0 / 3.0;
-    if many && !*was_many {
+fn warn_near_capacity<'a>(
+    incarnations: impl Iterator<Item = &'a ChitchatId>,
+    was_near_capacity: &mut bool,
+) {
+    let used = capacity_used(incarnations);
+    let is_near_capacity = used > 2.0 / 3.0;
+    if is_near_capacity && !*was_near_capacity {
         tracing::warn!(
             "node incarnations reached {:.0} % of the gossip message capacity, and gossip fails \
              at 100 %; a node is restarting repeatedly, so find it with 'quorate status' and \
              stop it",
-            taken * 100.0
+            used * 100.0
         );
     }
-    *was_many = many;
+    *was_near_capacity = is_near_capacity;
 }
 
 /// Waits for gossip to terminate and publishes the reason.
-async fn tell_end(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<()>>) {
+async fn report_termination(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<()>>) {
     let reason = match end.await {
         Ok(()) => "gossip was shut down".to_owned(),
         Err(error) => with_causes(error.as_ref()),
@@ -315,22 +318,22 @@ async fn tell_end(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<
 /// The last addresses of all peers seen so far. After a long network partition, no other node may
 /// know them.
 #[derive(Default)]
-struct Strayed {
-    met: BTreeMap<NodeId, SocketAddr>,
+struct UnlistedPeers {
+    addresses: BTreeMap<NodeId, SocketAddr>,
     last: Option<NodeId>,
 }
 
-impl Strayed {
+impl UnlistedPeers {
     /// Records the listed peers, and returns the address of the next unlisted peer in round-robin
     /// order.
     fn next(&mut self, listed: &[PeerState]) -> Option<SocketAddr> {
         for peer in listed {
-            if self.met.len() < STRAYED_MAX || self.met.contains_key(&peer.node) {
-                self.met.insert(peer.node, peer.peer_address);
+            if self.addresses.len() < KNOWN_PEERS_MAX || self.addresses.contains_key(&peer.node) {
+                self.addresses.insert(peer.node, peer.peer_address);
             }
         }
         let is_missing = |node: &NodeId| listed.iter().all(|peer| peer.node != *node);
-        let missing = || self.met.iter().filter(|(node, _)| is_missing(node));
+        let missing = || self.addresses.iter().filter(|(node, _)| is_missing(node));
         let after = missing().find(|(node, _)| self.last.is_none_or(|last| **node > last));
         let (node, address) = after.or_else(|| missing().next())?;
         self.last = Some(*node);
@@ -340,28 +343,28 @@ impl Strayed {
 
 /// A detector for other machines that run with this node's ID.
 #[derive(Default)]
-struct Twins {
-    looks: u32,
+struct DuplicateNodeIds {
+    consecutive_checks: u32,
 }
 
-impl Twins {
+impl DuplicateNodeIds {
     /// The number of consecutive checks that must find a duplicate. An earlier incarnation of this
     /// node at another address may still appear up during the first check.
-    const LOOKS: u32 = 2;
+    const CHECKS_REQUIRED: u32 = 2;
 
     /// Records the result of one check. Returns the duplicate's address at most once, when it is
     /// confirmed.
-    fn found(&mut self, up: Option<SocketAddr>) -> Option<SocketAddr> {
-        if self.looks == Self::LOOKS {
+    fn observe(&mut self, up: Option<SocketAddr>) -> Option<SocketAddr> {
+        if self.consecutive_checks == Self::CHECKS_REQUIRED {
             return None;
         }
-        self.looks = if up.is_some() { self.looks + 1 } else { 0 };
-        up.filter(|_| self.looks == Self::LOOKS)
+        self.consecutive_checks = if up.is_some() { self.consecutive_checks + 1 } else { 0 };
+        up.filter(|_| self.consecutive_checks == Self::CHECKS_REQUIRED)
     }
 }
 
 /// Returns the address of a live node that has this node's ID but a different address.
-fn twin(chitchat: &Chitchat) -> Option<SocketAddr> {
+fn duplicate_address(chitchat: &Chitchat) -> Option<SocketAddr> {
     let own = chitchat.self_chitchat_id();
     chitchat
         .live_nodes()
@@ -400,7 +403,7 @@ fn log_changes(before: &[PeerState], after: &[PeerState]) {
 
 /// Returns all nodes known to chitchat, sorted by ID. Of a node's incarnations, it prefers a live
 /// one, and then the one with the highest boot counter.
-fn list(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
+fn list_peers(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
     let live: std::collections::BTreeSet<_> = chitchat.live_nodes().collect();
     let mut peers = BTreeMap::new();
     for (id, state) in chitchat.node_states() {
@@ -435,29 +438,29 @@ fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<
 }
 
 /// The adapter that sends chitchat's messages over the peer transport.
-struct Road {
+struct GossipTransport {
     transport: Arc<QuicTransport>,
     inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
     cluster_id: String,
 }
 
 #[async_trait]
-impl GossipRoad for Road {
+impl GossipRoad for GossipTransport {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
         let cluster_id = self.cluster_id.clone();
-        Ok(Box::new(RoadEnd { transport: Arc::clone(&self.transport), inbox, cluster_id }))
+        Ok(Box::new(GossipSocket { transport: Arc::clone(&self.transport), inbox, cluster_id }))
     }
 }
 
-struct RoadEnd {
+struct GossipSocket {
     transport: Arc<QuicTransport>,
     inbox: mpsc::Receiver<GossipPacket>,
     cluster_id: String,
 }
 
 #[async_trait]
-impl Socket for RoadEnd {
+impl Socket for GossipSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         self.transport.send_gossip(to, Bytes::from(message.serialize_to_vec()));
         Ok(())
@@ -498,25 +501,25 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_listed_any_more_is_called_in_turn_until_it_is_listed_again() {
-        let mut strayed = Strayed::default();
+    fn unlisted_peers_are_contacted_round_robin_until_listed() {
+        let mut unlisted = UnlistedPeers::default();
         let all: Vec<PeerState> = (1..=4).map(peer).collect();
 
-        assert_eq!(strayed.next(&all), None);
+        assert_eq!(unlisted.next(&all), None);
         let left = &all[..2];
-        let called: Vec<_> = (0..3).filter_map(|_| strayed.next(left)).collect();
+        let called: Vec<_> = (0..3).filter_map(|_| unlisted.next(left)).collect();
         let place = |id: u8| peer(id).peer_address;
         assert_eq!(called, [place(3), place(4), place(3)]);
-        assert_eq!(strayed.next(&all[..3]), Some(place(4)));
-        assert_eq!(strayed.next(&all), None);
+        assert_eq!(unlisted.next(&all[..3]), Some(place(4)));
+        assert_eq!(unlisted.next(&all), None);
     }
 
     #[test]
-    fn lives_at_longer_addresses_fill_gossip_sooner() {
+    fn ipv6_incarnations_fill_a_message_sooner() {
         let fits = |address: &str, count: u64| {
-            let life =
+            let incarnation =
                 |boot| ChitchatId::new(peer(1).node.to_string(), boot, address.parse().unwrap());
-            room_taken((0..count).map(life).collect::<Vec<_>>().iter()) <= 1.0
+            capacity_used((0..count).map(incarnation).collect::<Vec<_>>().iter()) <= 1.0
         };
 
         assert!(fits("10.0.0.1:9002", 895) && !fits("10.0.0.1:9002", 896));
@@ -524,12 +527,22 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_is_told_of_once_and_a_former_life_is_not() {
-        let mut twins = Twins::default();
-        let twin = Some(peer(1).peer_address);
+    fn duplicate_id_is_reported_once_after_two_consecutive_checks() {
+        let mut duplicates = DuplicateNodeIds::default();
+        let duplicate_address = Some(peer(1).peer_address);
 
-        let told = [twin, None, twin, twin, twin, None, twin, twin].map(|up| twins.found(up));
+        let reported = [
+            duplicate_address,
+            None,
+            duplicate_address,
+            duplicate_address,
+            duplicate_address,
+            None,
+            duplicate_address,
+            duplicate_address,
+        ]
+        .map(|up| duplicates.observe(up));
 
-        assert_eq!(told, [None, None, None, twin, None, None, None, None]);
+        assert_eq!(reported, [None, None, None, duplicate_address, None, None, None, None]);
     }
 }

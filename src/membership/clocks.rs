@@ -35,43 +35,43 @@ pub struct ClockFault {
 }
 
 #[derive(Clone, Copy)]
-struct Reading {
+struct ClockReading {
     ahead_ms: i64,
-    taken: Monotonic,
+    taken_at: Monotonic,
     /// The local wall time of the reading. The local clock may have been adjusted since.
     wall: UnixMillis,
 }
 
-impl Reading {
+impl ClockReading {
     /// Estimates the peer's wall time at `now`, independently of later adjustments to the local
     /// clock.
-    fn told(&self, now: Monotonic) -> i128 {
-        let passed = i128::try_from(now.since(self.taken).as_millis()).unwrap_or(0);
-        i128::from(self.wall.0) + i128::from(self.ahead_ms) + passed
+    fn peer_time(&self, now: Monotonic) -> i128 {
+        let elapsed = i128::try_from(now.since(self.taken_at).as_millis()).unwrap_or(0);
+        i128::from(self.wall.0) + i128::from(self.ahead_ms) + elapsed
     }
 }
 
 /// The latest reading of each peer's wall clock.
 #[derive(Default)]
-pub struct Clocks {
-    readings: Mutex<BTreeMap<NodeId, Reading>>,
+pub struct PeerClocks {
+    readings: Mutex<BTreeMap<NodeId, ClockReading>>,
 }
 
-/// Returns how far a peer's clock is ahead, in milliseconds. The peer reported the time `told` for
+/// Returns how far a peer's clock is ahead, in milliseconds. The peer reported the time `peer_time` for
 /// a request that was sent at `sent` and completed at `received`.
 #[must_use]
-pub(super) fn ahead_by(sent: UnixMillis, received: UnixMillis, told: UnixMillis) -> i64 {
-    let middle = sent.0 / 2 + received.0 / 2;
-    i64::try_from(i128::from(told.0) - i128::from(middle)).unwrap_or(0)
+pub(super) fn clock_offset(sent: UnixMillis, received: UnixMillis, peer_time: UnixMillis) -> i64 {
+    let midpoint = sent.0 / 2 + received.0 / 2;
+    i64::try_from(i128::from(peer_time.0) - i128::from(midpoint)).unwrap_or(0)
 }
 
-impl Clocks {
+impl PeerClocks {
     /// Records that the clock of `peer` was `ahead_ms` milliseconds ahead at monotonic time `now`
     /// and local wall time `wall`.
     pub fn note(&self, peer: NodeId, ahead_ms: i64, (wall, now): (UnixMillis, Monotonic)) {
         let mut readings = self.readings.lock();
-        readings.retain(|_, reading| now.since(reading.taken) <= READING_AGE_MAX);
-        readings.insert(peer, Reading { ahead_ms, taken: now, wall });
+        readings.retain(|_, reading| now.since(reading.taken_at) <= READING_AGE_MAX);
+        readings.insert(peer, ClockReading { ahead_ms, taken_at: now, wall });
     }
 
     /// Returns the earlier of the local time `wall` and the peers' median time. A single peer is
@@ -79,9 +79,9 @@ impl Clocks {
     #[must_use]
     pub fn time_of_day(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
         let readings = self.readings.lock();
-        let fresh = readings.values().filter(|r| now.since(r.taken) <= READING_AGE_MAX);
-        let ahead = |reading: &Reading| reading.told(now) - i128::from(wall.0);
-        let ahead = middle(fresh.map(ahead).collect()).unwrap_or(0).min(0);
+        let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
+        let ahead = |reading: &ClockReading| reading.peer_time(now) - i128::from(wall.0);
+        let ahead = median_offset(fresh.map(ahead).collect()).unwrap_or(0).min(0);
         UnixMillis(wall.0.saturating_sub(u64::try_from(-ahead).unwrap_or(u64::MAX)))
     }
 
@@ -90,11 +90,11 @@ impl Clocks {
     #[must_use]
     pub fn agreed(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
         let readings = self.readings.lock();
-        let fresh = readings.values().filter(|r| now.since(r.taken) <= READING_AGE_MAX);
-        let ahead: Vec<i128> = fresh.map(|r| r.told(now) - i128::from(wall.0)).collect();
-        let outvoted = ahead.len() >= PEERS_MIN;
-        match middle(ahead)
-            .filter(|ahead| outvoted && ahead.unsigned_abs() > CLOCK_OFFSET_MAX.as_millis())
+        let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
+        let ahead: Vec<i128> = fresh.map(|r| r.peer_time(now) - i128::from(wall.0)).collect();
+        let has_enough_peers = ahead.len() >= PEERS_MIN;
+        match median_offset(ahead)
+            .filter(|ahead| has_enough_peers && ahead.unsigned_abs() > CLOCK_OFFSET_MAX.as_millis())
         {
             Some(ahead) => UnixMillis(u64::try_from(i128::from(wall.0) + ahead).unwrap_or(wall.0)),
             None => wall,
@@ -104,7 +104,7 @@ impl Clocks {
     /// Returns whether there is a recent reading of any peer's clock.
     #[must_use]
     pub fn is_heard(&self, now: Monotonic) -> bool {
-        self.readings.lock().values().any(|r| now.since(r.taken) <= READING_AGE_MAX)
+        self.readings.lock().values().any(|r| now.since(r.taken_at) <= READING_AGE_MAX)
     }
 
     /// Returns how far the clock of `peer` is ahead in milliseconds, or `None` without a recent
@@ -113,7 +113,7 @@ impl Clocks {
     pub fn ahead(&self, peer: NodeId, now: Monotonic) -> Option<i64> {
         let readings = self.readings.lock();
         let reading = readings.get(&peer)?;
-        (now.since(reading.taken) <= READING_AGE_MAX).then_some(reading.ahead_ms)
+        (now.since(reading.taken_at) <= READING_AGE_MAX).then_some(reading.ahead_ms)
     }
 
     /// Returns the median offset of the peers' clocks in milliseconds and the number of readings,
@@ -123,11 +123,11 @@ impl Clocks {
     pub fn median(&self, now: Monotonic) -> Option<(i64, usize)> {
         let offsets: Vec<i128> = {
             let readings = self.readings.lock();
-            let fresh = readings.values().filter(|r| now.since(r.taken) <= READING_AGE_MAX);
+            let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
             fresh.map(|reading| reading.ahead_ms.into()).collect()
         };
         let peers = offsets.len();
-        let median = middle(offsets).and_then(|median| i64::try_from(median).ok());
+        let median = median_offset(offsets).and_then(|median| i64::try_from(median).ok());
         median.filter(|_| peers >= PEERS_MIN).map(|median| (median, peers))
     }
 
@@ -153,7 +153,7 @@ pub struct AgreedClock {
     /// The local clock.
     pub own: Arc<dyn Clock>,
     /// The readings of the peers' clocks.
-    pub peers: Arc<Clocks>,
+    pub peers: Arc<PeerClocks>,
 }
 
 impl Clock for AgreedClock {
@@ -172,7 +172,7 @@ impl Clock for AgreedClock {
 
 /// Returns the median offset. With an even number of offsets, returns the middle value closer to
 /// zero.
-fn middle(mut offsets: Vec<i128>) -> Option<i128> {
+fn median_offset(mut offsets: Vec<i128>) -> Option<i128> {
     offsets.sort_unstable();
     let low = *offsets.get(offsets.len().checked_sub(1)? / 2)?;
     let high = *offsets.get(offsets.len() / 2)?;
@@ -183,15 +183,15 @@ fn middle(mut offsets: Vec<i128>) -> Option<i128> {
 mod tests {
     use std::time::Duration;
 
-    use super::{ClockFault, Clocks, ahead_by};
+    use super::{ClockFault, PeerClocks, clock_offset};
     use crate::env::{Monotonic, UnixMillis};
     use crate::types::NodeId;
 
     const NOW: Monotonic = Monotonic(Duration::from_secs(100));
     const WALL: UnixMillis = UnixMillis(1_000_000);
 
-    fn clocks(offsets: &[i64]) -> Clocks {
-        let clocks = Clocks::default();
+    fn clocks(offsets: &[i64]) -> PeerClocks {
+        let clocks = PeerClocks::default();
         for (peer, offset) in (1..).zip(offsets) {
             clocks.note(NodeId::from_bytes([peer; 16]), *offset, (WALL, NOW));
         }
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_most_peers_contradict_is_wrong() {
+    fn clock_far_from_the_median_is_a_fault() {
         let behind = clocks(&[9_000, 8_000]).check(NOW);
         let ahead = clocks(&[-7_000, 10, -6_500]).check(NOW);
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn one_wrong_peer_does_not_make_a_node_wrong() {
+    fn one_skewed_peer_causes_no_fault() {
         clocks(&[60_000, 3]).check(NOW).unwrap();
         clocks(&[60_000]).check(NOW).unwrap();
         clocks(&[-60_000, 20, -4]).check(NOW).unwrap();
@@ -216,8 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_day_is_never_later_than_peers_say() {
-        for (offsets, told) in [
+    fn time_of_day_is_never_later_than_the_peer_median() {
+        for (offsets, peer_time) in [
             (&[][..], WALL),
             (&[9_000], WALL),
             // With only two clocks, either could be the wrong one.
@@ -225,12 +225,12 @@ mod tests {
             (&[-900_000, 20], WALL),
             (&[-9_000, -8_000, 5], UnixMillis(992_000)),
         ] {
-            assert_eq!(clocks(offsets).time_of_day(WALL, NOW), told, "{offsets:?}");
+            assert_eq!(clocks(offsets).time_of_day(WALL, NOW), peer_time, "{offsets:?}");
         }
     }
 
     #[test]
-    fn a_node_that_most_peers_contradict_takes_their_time() {
+    fn skewed_node_uses_the_peer_median() {
         for (offsets, agreed) in [
             (&[-600_000, -600_010][..], UnixMillis(400_000)),
             (&[1_200_000, 1_200_000, 4], UnixMillis(2_200_000)),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_ahead_does_not_wait_for_the_next_reading_to_be_found_out() {
+    fn forward_clock_jump_is_detected_before_the_next_reading() {
         let later = NOW + Duration::from_secs(2);
         let set = UnixMillis(WALL.0 + 3_600_000);
 
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn old_readings_say_nothing() {
+    fn old_readings_are_ignored() {
         let clocks = clocks(&[9_000, 9_000]);
         let later = NOW + Duration::from_secs(31);
 
@@ -262,8 +262,8 @@ mod tests {
     }
 
     #[test]
-    fn a_reading_is_taken_in_the_middle_of_its_round_trip() {
-        assert_eq!(ahead_by(UnixMillis(1_000), UnixMillis(1_200), UnixMillis(1_150)), 50);
-        assert_eq!(ahead_by(UnixMillis(1_000), UnixMillis(1_200), UnixMillis(900)), -200);
+    fn offset_is_measured_at_the_round_trip_midpoint() {
+        assert_eq!(clock_offset(UnixMillis(1_000), UnixMillis(1_200), UnixMillis(1_150)), 50);
+        assert_eq!(clock_offset(UnixMillis(1_000), UnixMillis(1_200), UnixMillis(900)), -200);
     }
 }

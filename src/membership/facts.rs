@@ -21,11 +21,11 @@ pub const VOTES: &str = "votes";
 /// The health of the node's disk.
 pub const DISK: &str = "disk";
 /// Present if the node supports membership changes.
-pub const SEATS: &str = "seats";
+pub const SUPPORTS_RECONFIGURATION: &str = "seats";
 /// The node's storage class configuration.
 pub const CLASSES: &str = "classes";
 /// Present if the node supports encryption, erasure coding, storage classes and quotas.
-pub const KEPT: &str = "kept";
+pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 /// The node's feature revision, a number. A node that does not report it has revision 0.
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or misread.

@@ -9,8 +9,8 @@ use crate::store::{Create, Disk, StoreError};
 use crate::types::{ClusterId, DiskId, NodeId};
 
 use super::bootstrap::Membership;
-use super::lives::Folder;
-use super::rejoin::{BOOTS_LEFT_OUT, FormerMember};
+use super::incarnations::DataDirectoryState;
+use super::rejoin::{BOOT_COUNTER_GAP, FormerMember};
 
 /// The name of the identity file in the data directory.
 pub const IDENTITY_FILE: &str = "identity.json";
@@ -88,7 +88,7 @@ impl Identity {
         identity.boot = identity
             .boot
             .checked_add(1)
-            .ok_or_else(|| damaged("the boot counter is exhausted".to_owned()))?;
+            .ok_or_else(|| corrupt_identity("the boot counter is exhausted".to_owned()))?;
         identity.save(disk)?;
         Ok(identity)
     }
@@ -98,8 +98,8 @@ impl Identity {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if the file is invalid.
     pub fn peek(disk: &Arc<dyn Disk>) -> Result<Option<Self>, StoreError> {
-        let named = disk.list()?.iter().any(|name| name == IDENTITY_FILE);
-        named.then(|| Self::read(disk)).transpose()
+        let exists = disk.list()?.iter().any(|name| name == IDENTITY_FILE);
+        exists.then(|| Self::read(disk)).transpose()
     }
 
     /// Returns the identity for a member that rejoins with a wiped data directory. It has the old
@@ -111,7 +111,7 @@ impl Identity {
             cluster: Some(member.cluster),
             node: member.node,
             disk,
-            boot: member.boot.saturating_add(BOOTS_LEFT_OUT),
+            boot: member.boot.saturating_add(BOOT_COUNTER_GAP),
             rebuilding: true,
             outdated: false,
         }
@@ -119,8 +119,8 @@ impl Identity {
 
     /// Returns whether the data directory is intact or being rebuilt.
     #[must_use]
-    pub const fn folder(&self) -> Folder {
-        if self.rebuilding { Folder::Rebuilding } else { Folder::Whole }
+    pub const fn folder(&self) -> DataDirectoryState {
+        if self.rebuilding { DataDirectoryState::Rebuilding } else { DataDirectoryState::Whole }
     }
 
     fn read(disk: &Arc<dyn Disk>) -> Result<Self, StoreError> {
@@ -130,9 +130,9 @@ impl Identity {
         let read = file.read_at(0, &mut bytes)?;
         bytes.truncate(read);
         let identity: Self =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
+            serde_json::from_slice(&bytes).map_err(|error| corrupt_identity(error.to_string()))?;
         if identity.format != FORMAT {
-            return Err(damaged(format!(
+            return Err(corrupt_identity(format!(
                 "unsupported format version {} (this release reads version {FORMAT}); upgrade \
                  this node",
                 identity.format
@@ -147,7 +147,7 @@ impl Identity {
     /// Returns an error if disk I/O fails.
     pub fn save(&self, disk: &Arc<dyn Disk>) -> Result<(), StoreError> {
         let mut text =
-            serde_json::to_vec_pretty(self).map_err(|error| damaged(error.to_string()))?;
+            serde_json::to_vec_pretty(self).map_err(|error| corrupt_identity(error.to_string()))?;
         text.push(b'\n');
         let file = disk.open(TEMPORARY_FILE, Create::IfMissing)?;
         file.truncate(0)?;
@@ -167,18 +167,18 @@ impl Membership {
         &self,
         change: impl FnOnce(&mut Identity),
     ) -> Result<(), StoreError> {
-        let _one_at_a_time = self.taking.lock().await;
+        let _guard = self.install_lock.lock().await;
         let mut identity = self.identity();
         change(&mut identity);
-        let (disk, changed) = (Arc::clone(&self.seams.disk), identity.clone());
-        let saved = blocking(&self.seams.tasks, move || changed.save(&disk));
+        let (disk, changed) = (Arc::clone(&self.env.disk), identity.clone());
+        let saved = blocking(&self.env.tasks, move || changed.save(&disk));
         saved.await.unwrap_or(Err(StoreError::Stopping))?;
         *self.identity.lock() = identity;
         Ok(())
     }
 }
 
-fn damaged(reason: String) -> StoreError {
+fn corrupt_identity(reason: String) -> StoreError {
     StoreError::Damaged { path: IDENTITY_FILE.into(), reason }
 }
 
@@ -191,7 +191,7 @@ mod tests {
     use crate::store::{Disk, OsDisk};
 
     #[test]
-    fn an_outdated_folder_is_refused_at_every_start() {
+    fn rolled_back_directory_is_rejected_at_every_start() {
         let folder = tempfile::tempdir().unwrap();
         let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(folder.path()).unwrap());
         let entropy = OsEntropy::new();
@@ -199,8 +199,8 @@ mod tests {
         Identity { outdated: true, ..identity }.save(&disk).unwrap();
 
         for _ in 0..2 {
-            let refusal = Identity::start(&disk, &entropy).unwrap_err().to_string();
-            assert!(refusal.contains("once with --rebuild"), "{refusal}");
+            let error = Identity::start(&disk, &entropy).unwrap_err().to_string();
+            assert!(error.contains("once with --rebuild"), "{error}");
         }
     }
 }

@@ -17,7 +17,7 @@ pub struct LayoutHolder {
     meta: Arc<dyn MetaStore>,
     installed: watch::Sender<u64>,
     /// The highest layout version that any node is known to have.
-    heard: watch::Sender<u64>,
+    highest_known: watch::Sender<u64>,
 }
 
 impl LayoutHolder {
@@ -37,8 +37,8 @@ impl LayoutHolder {
             .transpose()?;
         let version = current.as_ref().map_or(0, |layout| layout.version().0);
         let (installed, _) = watch::channel(version);
-        let (heard, _) = watch::channel(version);
-        Ok(Arc::new(Self { current: ArcSwapOption::from(current), meta, installed, heard }))
+        let (highest_known, _) = watch::channel(version);
+        Ok(Arc::new(Self { current: ArcSwapOption::from(current), meta, installed, highest_known }))
     }
 
     /// Returns the active layout, or `None` before `cluster init`.
@@ -56,25 +56,25 @@ impl LayoutHolder {
     /// Records that another node has this layout version, which triggers a fetch if the version is
     /// new.
     pub fn hear(&self, LayoutVersion(version): LayoutVersion) {
-        let is_news = |heard: &mut u64| {
-            let is_later = version > *heard;
-            *heard = version.max(*heard);
+        let raise = |highest_known: &mut u64| {
+            let is_later = version > *highest_known;
+            *highest_known = version.max(*highest_known);
             is_later
         };
-        self.heard.send_if_modified(is_news);
+        self.highest_known.send_if_modified(raise);
     }
 
     /// Resets the highest known version to the installed version.
-    pub(super) fn doubt(&self) {
-        self.heard.send_if_modified(|heard| {
-            *heard = *self.installed.borrow();
+    pub(super) fn reset_highest_known(&self) {
+        self.highest_known.send_if_modified(|highest_known| {
+            *highest_known = *self.installed.borrow();
             false
         });
     }
 
     /// Returns a receiver for the highest layout version that any node is known to have.
-    pub(super) fn news(&self) -> watch::Receiver<u64> {
-        self.heard.subscribe()
+    pub(super) fn watch_highest_known(&self) -> watch::Receiver<u64> {
+        self.highest_known.subscribe()
     }
 
     /// Stores `layout` durably and then activates it. Blocks the calling thread.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::env::UnixMillis;
 use crate::types::NodeId;
 
-use super::lives::Remembered;
-use super::rejoin::Recollection;
+use super::incarnations::IncarnationRecord;
+use super::rejoin::MemberLookup;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum MembershipRequest {
@@ -53,10 +53,10 @@ pub(super) enum MembershipReply {
     },
     Clock {
         wall: UnixMillis,
-        remembered: Option<Remembered>,
+        remembered: Option<IncarnationRecord>,
     },
     Was {
-        recollection: Recollection,
+        recollection: MemberLookup,
     },
     RebuildApproval {
         is_approved: bool,

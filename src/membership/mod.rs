@@ -11,36 +11,40 @@
 //!    starts on that directory again.
 
 mod address_book;
-mod alike;
 mod bootstrap;
 mod bootstrap_error;
 mod chitchat_gossip;
 mod clocks;
+mod conflicts;
 pub mod facts;
-mod following;
 mod gossip;
 mod identity;
+mod incarnations;
 mod layout_holder;
-mod lives;
-mod memory;
+mod layout_sync;
 mod messages;
+mod peer_checks;
 mod rebuild_approval;
 mod rejoin;
-mod rounds;
+mod state;
 
-pub use address_book::{Acquaintance, AddressBook, OwnSigns};
-pub use alike::{Alike, alike};
-pub use bootstrap::{MEMBERSHIP_SERVICE, Membership, MembershipSeams, member_of, own_facts};
+pub use address_book::{AddressBook, LivenessMarkerStore, PeerRecord};
+pub use bootstrap::{
+    MEMBERSHIP_SERVICE, Membership, MembershipEnvironment, initial_facts, member_of,
+};
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
-pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, Clocks};
+pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use conflicts::{NodeConflict, find_node_conflict};
 pub use gossip::{Gossip, Liveness, PeerState};
 pub use identity::{IDENTITY_FILE, Identity, IdentityError};
+pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
 pub use layout_holder::LayoutHolder;
-pub use lives::{Awakening, Folder, Remembered};
-pub use memory::Memory;
 pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
-pub use rejoin::{FormerMember, Past, Recollection, past_of, who_was};
+pub use rejoin::{
+    FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,
+};
+pub use state::MembershipState;
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/membership.rs"]

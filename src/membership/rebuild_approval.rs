@@ -22,7 +22,7 @@ use crate::env::{Monotonic, deadline_in};
 use crate::net::Transport;
 use crate::types::NodeId;
 
-use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_member};
+use super::bootstrap::{Membership, MembershipReply, MembershipRequest, call_member};
 use super::gossip::Liveness;
 use super::rejoin::FormerMember;
 
@@ -70,7 +70,7 @@ impl Membership {
         let known = self.memory.book.get(node).ok_or(ApprovalError::Unknown)?;
         let approval = Approval {
             boot: known.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
-            expires: deadline_in(&*self.seams.clock, REBUILD_APPROVAL_LIFETIME),
+            expires: deadline_in(&*self.env.clock, REBUILD_APPROVAL_LIFETIME),
         };
         self.rebuild_approvals.0.lock().insert(node, approval);
         Ok(())
@@ -86,7 +86,7 @@ pub async fn is_rebuild_approved(
     deadline: Monotonic,
 ) -> bool {
     let request = MembershipRequest::RebuildApproval { node: member.node, boot: member.boot };
-    let reply = ask_member(transport, peer, &request, deadline).await;
+    let reply = call_member(transport, peer, &request, deadline).await;
     matches!(reply, Ok(MembershipReply::RebuildApproval { is_approved: true }))
 }
 

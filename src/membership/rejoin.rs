@@ -21,17 +21,17 @@ use crate::net::Transport;
 use crate::store::{MetaStore, StoreError};
 use crate::types::{ClusterId, NodeId};
 
-use super::address_book::{Acquaintance, OwnSigns};
-use super::bootstrap::{Membership, MembershipReply, MembershipRequest, ask_member};
+use super::address_book::{LivenessMarkerStore, PeerRecord};
+use super::bootstrap::{Membership, MembershipReply, MembershipRequest, call_member};
 use super::facts;
 use super::gossip::Liveness;
 
 /// The amount that a rejoining node adds to the highest boot counter known to its peers. The gap
 /// keeps dots unique even if the peers missed some starts.
-pub(super) const BOOTS_LEFT_OUT: u32 = 1_000;
+pub(super) const BOOT_COUNTER_GAP: u32 = 1_000;
 /// The milliseconds that a rejoining node adds to the highest liveness marker known to its peers.
 /// The gap exceeds the time that a marker needs to spread.
-const SIGNS_LEFT_OUT: u64 = 60_000;
+const MARKER_GAP_MILLIS: u64 = 60_000;
 
 /// One peer's record of the member with a given name and address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,14 +59,14 @@ impl FormerMember {
         meta: Arc<dyn MetaStore>,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
-        let above = self.alive.saturating_add(SIGNS_LEFT_OUT);
-        OwnSigns::open(meta)?.give(now.0.max(above)).map(drop)
+        let above = self.alive.saturating_add(MARKER_GAP_MILLIS);
+        LivenessMarkerStore::open(meta)?.give(now.0.max(above)).map(drop)
     }
 }
 
 /// A peer's response to a lookup by name and address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recollection {
+pub struct MemberLookup {
     /// The matching member of the peer's layout, if there is one.
     pub member: Option<FormerMember>,
     /// The addresses of the other members, which the caller should also query.
@@ -75,7 +75,7 @@ pub struct Recollection {
 
 /// The previous identity of a node with an empty data directory, according to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Past {
+pub enum PreviousIdentity {
     /// No peer knows the node.
     New,
     /// The node is a member that a peer still considers up. The caller should retry shortly.
@@ -88,13 +88,13 @@ pub enum Past {
 
 /// Combines the peers' responses into one result.
 #[must_use]
-pub fn past_of(answers: &[Recollection]) -> Past {
+pub fn resolve_previous_identity(responses: &[MemberLookup]) -> PreviousIdentity {
     let mut known: Option<FormerMember> = None;
-    for member in answers.iter().filter_map(|answer| answer.member.as_ref()) {
+    for member in responses.iter().filter_map(|response| response.member.as_ref()) {
         match &mut known {
             None => known = Some(member.clone()),
             Some(known) if (known.node, known.cluster) != (member.node, member.cluster) => {
-                return Past::Disputed(known.node, member.node);
+                return PreviousIdentity::Disputed(known.node, member.node);
             }
             Some(known) => {
                 known.boot = known.boot.max(member.boot);
@@ -106,20 +106,20 @@ pub fn past_of(answers: &[Recollection]) -> Past {
         }
     }
     match known {
-        None => Past::New,
-        Some(known) if known.liveness == Liveness::Up => Past::StillUp,
-        Some(known) => Past::Member(known),
+        None => PreviousIdentity::New,
+        Some(known) if known.liveness == Liveness::Up => PreviousIdentity::StillUp,
+        Some(known) => PreviousIdentity::Member(known),
     }
 }
 
 /// Finds the member with this name. `address` is used only if several members have the name.
-fn bearer<'a>(
-    members: &'a [Acquaintance],
+fn find_by_name<'a>(
+    members: &'a [PeerRecord],
     name: &str,
     address: SocketAddr,
-) -> Option<&'a Acquaintance> {
-    let mut namesakes = members.iter().filter(|known| known.name == name);
-    match (namesakes.next(), namesakes.next()) {
+) -> Option<&'a PeerRecord> {
+    let mut same_name = members.iter().filter(|known| known.name == name);
+    match (same_name.next(), same_name.next()) {
         (only, None) => only,
         _ => members.iter().find(|known| known.name == name && known.address == address),
     }
@@ -129,15 +129,15 @@ fn bearer<'a>(
 ///
 /// # Errors
 /// Returns an error message if the request fails or is rejected.
-pub async fn who_was(
+pub async fn query_former_member(
     transport: &dyn Transport,
     peer: NodeId,
     (name, address): (&str, SocketAddr),
     deadline: Monotonic,
-) -> Result<Recollection, String> {
+) -> Result<MemberLookup, String> {
     let request = MembershipRequest::WhoWas { name: name.to_owned(), address };
-    match ask_member(transport, peer, &request, deadline).await? {
-        MembershipReply::Was { recollection } => Ok(recollection),
+    match call_member(transport, peer, &request, deadline).await? {
+        MembershipReply::Was { recollection: lookup } => Ok(lookup),
         MembershipReply::Refused { reason } => Err(reason),
         _ => Err("unexpected response".to_owned()),
     }
@@ -145,26 +145,26 @@ pub async fn who_was(
 
 impl Membership {
     /// Looks up the member with this name and address in the local address book.
-    pub(super) fn recollect(&self, name: &str, address: SocketAddr) -> Recollection {
-        let Some(layout) = self.holder().current() else { return Recollection::default() };
+    pub(super) fn look_up_member(&self, name: &str, address: SocketAddr) -> MemberLookup {
+        let Some(layout) = self.holder().current() else { return MemberLookup::default() };
         let (me, peers) = (self.identity().node, self.gossip().peers());
         self.memory.book.note(me, &peers);
-        let mut recollection = Recollection::default();
+        let mut lookup = MemberLookup::default();
         let mut members = self.memory.book.all();
         members.retain(|known| layout.member(known.node).is_some());
         // This node is not in its own address book, but it may have the same name.
         let mut own = peers.iter().filter(|peer| peer.node == me);
         let is_shared = own.any(|peer| peer.facts.get(facts::NAME).is_some_and(|own| own == name));
-        let meant = bearer(&members, name, address)
+        let matching = find_by_name(&members, name, address)
             .filter(|known| !is_shared || known.address == address)
             .map(|known| known.node);
         for known in &members {
             let peer = peers.iter().find(|peer| peer.node == known.node);
-            if meant != Some(known.node) {
-                recollection.others.push(known.address);
+            if matching != Some(known.node) {
+                lookup.others.push(known.address);
                 continue;
             }
-            recollection.member = Some(FormerMember {
+            lookup.member = Some(FormerMember {
                 cluster: layout.cluster(),
                 node: known.node,
                 // Gossip may know the boot counter of a node that never published a liveness
@@ -174,7 +174,7 @@ impl Membership {
                 liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             });
         }
-        recollection
+        lookup
     }
 
     /// Records in the identity file that the rebuild has recovered all acknowledged data.
@@ -190,11 +190,13 @@ impl Membership {
 mod tests {
     use std::net::SocketAddr;
 
-    use super::{FormerMember, Past, Recollection, bearer, past_of};
-    use crate::membership::{Acquaintance, Liveness, Remembered};
+    use super::{
+        FormerMember, MemberLookup, PreviousIdentity, find_by_name, resolve_previous_identity,
+    };
+    use crate::membership::{IncarnationRecord, Liveness, PeerRecord};
     use crate::types::{ClusterId, NodeId};
 
-    fn remembers(node: u8, boot: u32, liveness: Liveness) -> Recollection {
+    fn lookup_response(node: u8, boot: u32, liveness: Liveness) -> MemberLookup {
         let member = FormerMember {
             cluster: ClusterId::from_bytes([1; 16]),
             node: NodeId::from_bytes([node; 16]),
@@ -202,62 +204,66 @@ mod tests {
             alive: u64::from(boot) * 10,
             liveness,
         };
-        Recollection { member: Some(member), others: Vec::new() }
+        MemberLookup { member: Some(member), others: Vec::new() }
     }
 
     #[test]
-    fn the_highest_of_all_memories_counts() {
-        let answers = [
-            remembers(7, 3, Liveness::Down),
-            Recollection::default(),
-            remembers(7, 5, Liveness::Down),
+    fn highest_counters_of_all_responses_are_used() {
+        let responses = [
+            lookup_response(7, 3, Liveness::Down),
+            MemberLookup::default(),
+            lookup_response(7, 5, Liveness::Down),
         ];
 
-        let Past::Member(member) = past_of(&answers) else { panic!("expected an existing member") };
+        let PreviousIdentity::Member(member) = resolve_previous_identity(&responses) else {
+            panic!("expected an existing member")
+        };
 
         assert_eq!((member.boot, member.alive), (5, 50));
     }
 
     #[test]
-    fn a_member_that_seems_alive_is_not_replaced() {
-        let answers = [remembers(7, 3, Liveness::Down), remembers(7, 3, Liveness::Up)];
+    fn live_member_is_not_replaced() {
+        let responses =
+            [lookup_response(7, 3, Liveness::Down), lookup_response(7, 3, Liveness::Up)];
 
-        assert_eq!(past_of(&answers), Past::StillUp);
+        assert_eq!(resolve_previous_identity(&responses), PreviousIdentity::StillUp);
     }
 
     fn at(host: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, host], 9002))
     }
 
-    fn member(node: u8, name: &str) -> Acquaintance {
-        let lives = Remembered::default();
+    fn member(node: u8, name: &str) -> PeerRecord {
+        let lives = IncarnationRecord::default();
         let node_id = NodeId::from_bytes([node; 16]);
         let (name, address) = (name.to_owned(), at(node));
-        Acquaintance { node: node_id, name, address, lives, knows_kept: true, revision: 0 }
+        PeerRecord { node: node_id, name, address, lives, knows_kept: true, revision: 0 }
     }
 
     #[test]
-    fn a_replaced_machine_is_known_by_its_name_wherever_it_is() {
+    fn unique_name_matches_at_any_address() {
         let members = [member(1, "one"), member(2, "two"), member(3, "two")];
 
-        assert_eq!(bearer(&members, "one", at(9)), Some(&members[0]));
-        assert_eq!(bearer(&members, "one", at(1)), Some(&members[0]));
-        assert_eq!(bearer(&members, "three", at(1)), None);
+        assert_eq!(find_by_name(&members, "one", at(9)), Some(&members[0]));
+        assert_eq!(find_by_name(&members, "one", at(1)), Some(&members[0]));
+        assert_eq!(find_by_name(&members, "three", at(1)), None);
     }
 
     #[test]
-    fn members_of_one_name_are_told_apart_by_their_addresses() {
+    fn duplicate_names_are_resolved_by_address() {
         let members = [member(1, "one"), member(2, "two"), member(3, "two")];
 
-        assert_eq!(bearer(&members, "two", at(3)), Some(&members[2]));
-        assert_eq!(bearer(&members, "two", at(9)), None);
+        assert_eq!(find_by_name(&members, "two", at(3)), Some(&members[2]));
+        assert_eq!(find_by_name(&members, "two", at(9)), None);
     }
 
     #[test]
-    fn nobody_and_somebody_else_are_told_apart() {
-        let disputed = [remembers(7, 3, Liveness::Down), remembers(8, 3, Liveness::Down)];
+    fn unknown_and_disputed_identities_are_distinguished() {
+        let disputed =
+            [lookup_response(7, 3, Liveness::Down), lookup_response(8, 3, Liveness::Down)];
 
-        assert_eq!(past_of(&[Recollection::default()]), Past::New);
-        assert!(matches!(past_of(&disputed), Past::Disputed(..)));
+        assert_eq!(resolve_previous_identity(&[MemberLookup::default()]), PreviousIdentity::New);
+        assert!(matches!(resolve_previous_identity(&disputed), PreviousIdentity::Disputed(..)));
     }
 }

@@ -10,7 +10,7 @@ use crate::env::metrics::{gauge, gauges};
 use crate::membership::{Liveness, PeerState};
 use crate::ring::Layout;
 use crate::store::{DiskSpace, MetaStats, SegmentStats};
-use crate::topology::OwnTransfer;
+use crate::topology::TransferProgress;
 
 use super::admin::health::reach::{Ability, Reach};
 use super::quorum::ability;
@@ -96,7 +96,7 @@ static TO_HAND_ON: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// Updates the rebalance gauges. `own` is this node's share of the remaining work.
-pub(super) fn show_moves(version: u64, partitions_left: u32, own: &OwnTransfer) {
+pub(super) fn show_moves(version: u64, partitions_left: u32, own: &TransferProgress) {
     set(&LAYOUT, version);
     set(&MOVING, partitions_left.into());
     set(&TO_MAKE, u64::from(own.to_copy) + u64::from(own.joining));

@@ -17,7 +17,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::env::Monotonic;
-use crate::replication::{Keepers, Level};
+use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
 use crate::types::NodeId;
 
@@ -46,7 +46,7 @@ impl Visibility {
         let Some(layout) = layout else { return Self::default() };
         let missing = layout.members().iter().filter(|member| !up.contains(&member.node)).count();
         let has_quorum = |partition: &Partition| {
-            let keepers = Keepers::of(layout, *partition);
+            let keepers = ReplicaSet::of(layout, *partition);
             let replicas = keepers.owners(COPIES);
             replicas.iter().filter(|node| up.contains(node)).count()
                 >= Level::Strict.writes(replicas.len())

@@ -87,7 +87,7 @@ fn look(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 knows_kept: peer
                     .facts
                     .contains_key(facts::ZONE)
-                    .then(|| peer.facts.contains_key(facts::KEPT)),
+                    .then(|| peer.facts.contains_key(facts::SUPPORTS_STORAGE_FEATURES)),
                 revision: peer
                     .facts
                     .contains_key(facts::ZONE)

@@ -15,7 +15,7 @@ use futures_util::future::try_join_all;
 use crate::consensus::tolerated_failures;
 use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in};
 use crate::membership::{Liveness, facts};
-use crate::replication::{Keepers, Outcome, Progress, ReplicaStanding, ReplicationError};
+use crate::replication::{Outcome, QuorumStatus, RebuildProgress, ReplicaSet, ReplicationError};
 use crate::ring::{Layout, Partition};
 use crate::store::StoreError;
 use crate::types::NodeId;
@@ -52,13 +52,13 @@ fn met_enough(
     owners: &[NodeId],
     node: NodeId,
     copies: &BTreeSet<usize>,
-    met: &BTreeMap<NodeId, ReplicaStanding>,
+    met: &BTreeMap<NodeId, QuorumStatus>,
 ) -> bool {
     copies.iter().all(|&n| {
         let owners = &owners[..n.min(owners.len())];
         let others = || owners.iter().filter(|owner| **owner != node);
         let counted = others().filter_map(|owner| met.get(owner));
-        let counted = counted.filter(|standing| **standing == ReplicaStanding::Counted).count();
+        let counted = counted.filter(|standing| **standing == QuorumStatus::Counted).count();
         // After an exchange with every other replica, no source remains, even if some of them also
         // lost their data. Rows whose only replica was this node are lost.
         let all_met = others().all(|owner| met.contains_key(owner));
@@ -72,10 +72,10 @@ fn has_lost_all_replicas(
     layout: &Layout,
     (partition, n): (Partition, usize),
     node: NodeId,
-    met: &BTreeMap<NodeId, ReplicaStanding>,
+    met: &BTreeMap<NodeId, QuorumStatus>,
 ) -> bool {
-    let keepers = Keepers::of(layout, partition);
-    let is_intact = |replica: &NodeId| met.get(replica) == Some(&ReplicaStanding::Counted);
+    let keepers = ReplicaSet::of(layout, partition);
+    let is_intact = |replica: &NodeId| met.get(replica) == Some(&QuorumStatus::Counted);
     // During a reassignment the former replica still has the rows, unless it was removed while it was down.
     let former = layout.shift(partition).into_iter().flat_map(|shift| shift.before.iter().take(n));
     let mut former = former.map(|tenure| tenure.node).filter(|it| !keepers.is_owner(*it, n));
@@ -167,7 +167,7 @@ impl Node {
     async fn agree_on_buckets(&self, layout: &Layout) -> Result<(), ReplicationError> {
         let node = self.coordinator.site().node;
         let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
-        for &peer in Keepers::of_everybody(layout).all() {
+        for &peer in ReplicaSet::of_everybody(layout).all() {
             while peer != node && !self.directory.agrees_with(peer).await.unwrap_or(false) {
                 let name = self.coordinator.peers().name_of(peer);
                 let what = format!("the buckets are not in sync with node {name} yet");
@@ -187,7 +187,7 @@ impl Node {
     ) -> Result<(), ReplicationError> {
         let node = self.coordinator.site().node;
         let deadline = deadline_in(&*self.seams.clock, VOTES_WAIT);
-        let keepers = Keepers::of(layout, partition);
+        let keepers = ReplicaSet::of(layout, partition);
         let most = copies.last().copied().unwrap_or(COPIES);
         let mut missing = keepers.owners(most).to_vec();
         missing.retain(|owner| *owner != node);
@@ -269,7 +269,7 @@ impl Node {
             if rebuilt.has(partition) {
                 continue;
             }
-            let keepers = Keepers::of(&layout, partition);
+            let keepers = ReplicaSet::of(&layout, partition);
             let met = self.repair.exchanged(partition);
             let node = self.coordinator.site().node;
             if !met_enough(keepers.all(), node, &copies, &met)
@@ -291,7 +291,7 @@ impl Node {
     async fn follow_rebuilding(&self, owned: &[Partition]) -> Result<(), StoreError> {
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let gossip = self.membership.gossip();
-        let Some(Progress { done, total }) = rebuilt.progress(owned) else { return Ok(()) };
+        let Some(RebuildProgress { done, total }) = rebuilt.progress(owned) else { return Ok(()) };
         if done < total {
             gossip.publish(facts::REBUILDING, format!("{done}/{total}"));
             return Ok(());
@@ -310,7 +310,7 @@ impl Node {
     fn owned(&self, layout: &Layout, copies: &BTreeSet<usize>) -> Vec<Partition> {
         let node = self.coordinator.site().node;
         let most = copies.last().copied().unwrap_or(COPIES);
-        Keepers::partitions_of(layout, node, most).collect()
+        ReplicaSet::partitions_of(layout, node, most).collect()
     }
 }
 
@@ -320,18 +320,18 @@ mod tests {
 
     use super::{enough, met_enough};
     use crate::consensus::majority;
-    use crate::replication::ReplicaStanding;
+    use crate::replication::QuorumStatus;
     use crate::types::NodeId;
 
     fn node(id: u8) -> NodeId {
         NodeId::from_bytes([id; 16])
     }
 
-    fn met(ids: &[u8]) -> BTreeMap<NodeId, ReplicaStanding> {
-        met_as(ids, ReplicaStanding::Counted)
+    fn met(ids: &[u8]) -> BTreeMap<NodeId, QuorumStatus> {
+        met_as(ids, QuorumStatus::Counted)
     }
 
-    fn met_as(ids: &[u8], standing: ReplicaStanding) -> BTreeMap<NodeId, ReplicaStanding> {
+    fn met_as(ids: &[u8], standing: QuorumStatus) -> BTreeMap<NodeId, QuorumStatus> {
         ids.iter().map(|id| (node(*id), standing)).collect()
     }
 
@@ -350,12 +350,12 @@ mod tests {
         let owners: Vec<NodeId> = (1..=5).map(node).collect();
         let five = BTreeSet::from([5]);
         let mut met = met(&[3, 4]);
-        met.extend(met_as(&[2], ReplicaStanding::Rebuilding));
+        met.extend(met_as(&[2], QuorumStatus::Rebuilding));
 
         assert!(!met_enough(&owners, node(1), &five, &met));
         met.extend(self::met(&[5]));
         assert!(met_enough(&owners, node(1), &five, &met));
-        let emptied = met_as(&[2, 3], ReplicaStanding::Rebuilding);
+        let emptied = met_as(&[2, 3], QuorumStatus::Rebuilding);
         assert!(met_enough(&owners[..3], node(1), &BTreeSet::from([3]), &emptied));
     }
 

@@ -21,7 +21,8 @@ use futures_util::future::join_all;
 
 use crate::env::{Clock, Entropy, Tasks, blocking, deadline_in};
 use crate::membership::{
-    FormerMember, Identity, Past, Recollection, is_rebuild_approved, past_of, who_was,
+    FormerMember, Identity, MemberLookup, PreviousIdentity, is_rebuild_approved,
+    query_former_member, resolve_previous_identity,
 };
 use crate::net::{FrameMetadata, QuicConfig, QuicLimits, QuicTransport, Transport};
 use crate::store::{Disk, OsDisk};
@@ -170,21 +171,21 @@ async fn ask_until_clear(
         if own.is_some_and(|own| is_meant(own, &answers)) {
             return Ok(None);
         }
-        match past_of(&answers) {
-            Past::New if answers.is_empty() => {
+        match resolve_previous_identity(&answers) {
+            PreviousIdentity::New if answers.is_empty() => {
                 tracing::info!("no configured peer responded; started as a new node");
                 return Ok(None);
             }
-            Past::New => return Ok(None),
-            Past::Member(member) => return Ok(Some(member)),
-            Past::Disputed(one, other) => bail!(
+            PreviousIdentity::New => return Ok(None),
+            PreviousIdentity::Member(member) => return Ok(Some(member)),
+            PreviousIdentity::Disputed(one, other) => bail!(
                 "peers disagree on whether {name} at {address} is node {one} or node {other}: \
                  give this node a different name, or find out which data directory is correct"
             ),
-            Past::StillUp if outside.clock.monotonic() < deadline => {
+            PreviousIdentity::StillUp if outside.clock.monotonic() < deadline => {
                 outside.clock.sleep(ASK_AGAIN).await;
             }
-            Past::StillUp => bail!(
+            PreviousIdentity::StillUp => bail!(
                 "this data directory is empty, but member {name} at {address} appears to be \
                  running: stop that member, or give this node a different name and address"
             ),
@@ -193,7 +194,7 @@ async fn ask_until_clear(
 }
 
 /// Returns whether the peers know exactly the identity `own`, and remember no later boot of it.
-fn is_meant(own: &Identity, answers: &[Recollection]) -> bool {
+fn is_meant(own: &Identity, answers: &[MemberLookup]) -> bool {
     let mut known = answers.iter().filter_map(|answer| answer.member.as_ref()).peekable();
     known.peek().is_some() && known.all(|member| member.node == own.node && member.boot <= own.boot)
 }
@@ -204,14 +205,14 @@ async fn ask_all(
     outside: &Outside,
     seeds: &[SocketAddr],
     who: (&str, SocketAddr),
-) -> (Vec<NodeId>, Vec<Recollection>) {
+) -> (Vec<NodeId>, Vec<MemberLookup>) {
     let ask = |address: SocketAddr| async move {
         let deadline = deadline_in(&*outside.clock, ANSWER_MAX);
         let node = transport.identify(address, deadline).await.ok()?;
-        Some((node, who_was(transport, node, who, deadline).await.ok()?))
+        Some((node, query_former_member(transport, node, who, deadline).await.ok()?))
     };
     let mut asked: BTreeSet<SocketAddr> = seeds.iter().copied().collect();
-    let mut answers: Vec<(NodeId, Recollection)> =
+    let mut answers: Vec<(NodeId, MemberLookup)> =
         join_all(asked.iter().map(|seed| ask(*seed))).await.into_iter().flatten().collect();
     let named = answers.iter().flat_map(|(_, answer)| answer.others.clone());
     let others: BTreeSet<SocketAddr> = named.filter(|other| asked.insert(*other)).collect();
@@ -247,15 +248,15 @@ mod tests {
 
     use super::{identity_in, is_meant, re_enter};
     use crate::env::{Entropy, OsClock, OsEntropy, Tasks, TokioTasks};
-    use crate::membership::{FormerMember, Identity, Liveness, Recollection};
+    use crate::membership::{FormerMember, Identity, Liveness, MemberLookup};
     use crate::node::{Foundation, Seams};
     use crate::store::{Disk, MetaOptions, OsDisk, RocksMeta};
     use crate::types::{ClusterId, NodeId};
 
-    fn remembered(node: NodeId, boot: u32) -> Recollection {
+    fn remembered(node: NodeId, boot: u32) -> MemberLookup {
         let cluster = ClusterId::from_bytes([1; 16]);
         let member = FormerMember { cluster, node, boot, alive: 0, liveness: Liveness::Up };
-        Recollection { member: Some(member), others: Vec::new() }
+        MemberLookup { member: Some(member), others: Vec::new() }
     }
 
     #[tokio::test]
@@ -276,11 +277,11 @@ mod tests {
         let own = Identity::start(&disk, &entropy).unwrap();
         let other = NodeId::from_bytes(entropy.next_id());
 
-        assert!(is_meant(&own, &[Recollection::default(), remembered(own.node, own.boot)]));
+        assert!(is_meant(&own, &[MemberLookup::default(), remembered(own.node, own.boot)]));
         // The peers remember a directory with a higher boot count, or a different node.
         assert!(!is_meant(&own, &[remembered(own.node, own.boot + 1)]));
         assert!(!is_meant(&own, &[remembered(own.node, own.boot), remembered(other, 1)]));
-        assert!(!is_meant(&own, &[Recollection::default()]));
+        assert!(!is_meant(&own, &[MemberLookup::default()]));
     }
 
     #[tokio::test]

@@ -24,7 +24,7 @@ use crate::http::{Environment, Limits, Listener, Proxies, Server, Tls, router};
 use crate::kv::{KvConfig, KvFront};
 use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
 use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
-use crate::replication::{HintLimits, Patience, RepairSettings};
+use crate::replication::{HintLimits, RepairSettings, Timeouts};
 use crate::ring::PartitionCount;
 use crate::s3::{ConsolePorts, Health, S3Config, S3Front};
 use crate::store::{
@@ -350,7 +350,7 @@ fn settings(config: &Config, secret: &Secrets) -> NodeSettings {
         },
         read_ahead: ByteCount(config.limits.body_bytes.0 / 4),
         auth_stale_max: config.cluster.auth_stale_max,
-        patience: Patience { answer: config.limits.request_deadline / 3, ..Patience::default() },
+        patience: Timeouts { answer: config.limits.request_deadline / 3, ..Timeouts::default() },
         segment_size: config.store.segment_size,
         upkeep: UpkeepSettings {
             scrub_interval: config.store.scrub_interval,

@@ -16,14 +16,15 @@ use crate::directory::{Directory, LocalCopy, SecretBox};
 use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
 use crate::http::Tls;
 use crate::membership::{
-    Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipSeams, Memory, own_facts,
+    Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
+    MembershipState, initial_facts,
 };
 use crate::net::{LargeCallServer, Transport};
 use crate::object_health::ObjectMonitor;
 use crate::replication::{
-    Companion, Coordinator, CoordinatorParts, CopiesInUse, Guard, HYBRID_TIME_KEY, HintLedger,
-    HintLimits, Hints, OwnStandings, Patience, PeerView, Repair, RepairSettings, Replica,
-    ReplicaParts, ReplicationError, Site, TableId,
+    Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
+    LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
+    ReplicationError, ReplicationFactorRange, TableId, Timeouts, WriteHook,
 };
 use crate::ring::Capacity;
 use crate::store::{
@@ -63,7 +64,7 @@ pub struct NodeSettings {
     /// while it cannot reach a majority of the members.
     pub auth_stale_max: Duration,
     /// Timeouts of the request coordinator.
-    pub patience: Patience,
+    pub patience: Timeouts,
     /// Size of a segment file. Small disks use a smaller size.
     pub segment_size: ByteCount,
     /// Limits on the hints that the node stores for unreachable replicas.
@@ -133,11 +134,11 @@ pub struct Foundation {
     pub identity: Identity,
     /// The node context: the HLC, the writer identities, and the state that is sent in frame
     /// headers.
-    pub site: Arc<Site>,
+    pub site: Arc<NodeContext>,
     /// The holder of the current layout.
     pub holder: Arc<LayoutHolder>,
     /// Membership state from earlier runs, such as the address book.
-    pub memory: Memory,
+    pub memory: MembershipState,
     /// During a rotation, the counterpart of [`NodeSettings::secret`] for the previous cluster secret.
     pub(super) previous_secret: Option<[u8; 32]>,
 }
@@ -162,14 +163,18 @@ impl Foundation {
         // An HLC timestamp that was assigned but not stored may be assigned again. The dots of the
         // two writes still differ.
         let floor = highest.unwrap_or_default();
-        let site = Site::new(
+        let site = NodeContext::new(
             identity.node,
             identity.boot,
             floor,
             (Arc::clone(&seams.clock), Arc::clone(&seams.entropy), Arc::clone(&seams.tasks)),
         );
-        let memory =
-            Memory::open(&seams.meta, &identity, &*seams.entropy, Arc::clone(&site.clocks))?;
+        let memory = MembershipState::open(
+            &seams.meta,
+            &identity,
+            &*seams.entropy,
+            Arc::clone(&site.clocks),
+        )?;
         Ok(Self { seams, identity, site, holder, memory, previous_secret: None })
     }
 }
@@ -249,7 +254,7 @@ impl Node {
         let repair =
             Repair::open(coordinator.clone(), Arc::clone(&hints), settings.repair, copies_in_use)?;
         let membership = Membership::new(
-            MembershipSeams {
+            MembershipEnvironment {
                 clock: Arc::clone(&seams.clock),
                 entropy: Arc::clone(&seams.entropy),
                 tasks: Arc::clone(&seams.tasks),
@@ -320,7 +325,8 @@ impl Node {
         gossip.publish("started", started);
         gossip.publish(crate::membership::facts::CLASSES, self.settings.classes.to_string());
         gossip.publish(crate::membership::facts::ZONE_UNSAFE, "0".to_owned());
-        for (fact, value) in own_facts(&self.settings.name, &self.settings.zone, Capacity(gib)) {
+        for (fact, value) in initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib))
+        {
             let is_layout = fact == crate::membership::facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {
                 gossip.publish(fact, value);
@@ -389,7 +395,7 @@ impl OwnCopies {
         let (meta, tasks) = (Arc::clone(&seams.meta), Arc::clone(&seams.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         let segments = open_segments(settings, seams, identity).await?;
-        let standings = OwnStandings::open(&rows, site, identity.folder(), holder).await?;
+        let standings = LocalStatus::open(&rows, site, identity.folder(), holder).await?;
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &foundation.previous_secret {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;
@@ -399,7 +405,7 @@ impl OwnCopies {
         let extents = ExtentCompanion::open(segments.clone(), rows.clone())?;
         let kept = HintLedger::new(Arc::clone(site), settings.hints);
         let mut companions = heads.by_table();
-        companions.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn Companion>);
+        companions.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables().with::<LayoutRow>(),
@@ -425,12 +431,12 @@ impl OwnCopies {
 /// The range always includes the default factor, which a new bucket may use. While the registry is
 /// not ready, an unknown bucket could have any factor, so the minimum is 1. The maximum includes
 /// deleted buckets, because their tombstones are still stored on all of their replicas.
-fn copies_in_use(directory: Directory) -> Box<dyn Fn() -> CopiesInUse + Send + Sync> {
+fn copies_in_use(directory: Directory) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
     Box::new(move || {
         let living = directory.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
         let unheard = directory.unready().map(|_| 1);
         let ever = directory.copies_ever().into_iter().map(usize::from).max();
-        CopiesInUse {
+        ReplicationFactorRange {
             least: living.into_iter().chain(unheard).fold(COPIES, usize::min),
             most: ever.map_or(COPIES, |most| most.max(COPIES)),
         }

@@ -12,7 +12,7 @@ use crate::catalog::{InspectError, ShardCursor};
 use crate::directory::{BucketRecord, LossRecords, ShardId};
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
-use crate::replication::{Keepers, ReplicationError};
+use crate::replication::{ReplicaSet, ReplicationError};
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::NodeId;
 
@@ -255,7 +255,7 @@ impl ObjectMonitor {
         };
         for bucket in self.catalog.directory().buckets() {
             for (shard, routing) in ShardId::all_of(&bucket) {
-                let nodes = Keepers::of(layout, layout.partition_of(&routing));
+                let nodes = ReplicaSet::of(layout, layout.partition_of(&routing));
                 let members = layout.members().iter().map(|member| &member.node);
                 let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
                 if scanner == Some(&self.me())

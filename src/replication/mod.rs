@@ -38,49 +38,50 @@
 //! A replica that missed a write catches up through hinted handoff, read repair and anti-entropy.
 //! At consistency level `strong`, Paxos rounds decide the current value.
 
-mod ballots;
-mod copy;
+mod paxos;
+mod quorum;
 mod repair;
-mod stamps;
+mod replica;
 
-pub use ballots::{
-    Changed, Coordinator, NewRow, Question, Resolution, Resolved, RowChange, RowDecision,
-    RowToChange, Wanted, still_trusting,
+pub use paxos::{
+    ChangeOutcome, Coordinator, NewRow, OperationKind, PaxosOperation, PaxosReceipt, Resolution,
+    RowChange, RowDecision, RowToChange, max_registry_staleness,
 };
-pub use copy::companion::{
-    BytesHere, Change, Companion, Guard, Incoming, Purpose, RowWrite, Verdict,
+pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
+pub use quorum::message::COORDINATE_SERVICE;
+pub use quorum::plan::{PeerView, ReplicaPlan};
+pub use quorum::row_locks::RowLocks;
+pub use quorum::tally::{ReadDecision, ReadTally, WriteAnswer, WriteDecision, WriteTally};
+pub use quorum::{
+    CoordinatorParts, Fanout, HeldBy, NewWrite, Payload, QuorumCoordinator, QuorumFailure,
+    ReadReceipt, ScanEntry, ScanPage, ScanQuery, Timeouts, WriteReceipt, WriteResponse,
 };
-pub use copy::digest::Digest;
-pub use copy::error::{Outcome, ReplicationError};
-pub use copy::held::HeldRow;
-pub use copy::hint_ledger::{HintFigures, HintLedger, HintLimits};
-pub use copy::keepers::Keepers;
-pub use copy::message::{REPLICA_SERVICE, ReplicaStanding, Shown, Want};
-pub use copy::rebuilt::Progress;
-pub use copy::regime::{Regime, era_of};
-pub use copy::replica::{HYBRID_TIME_KEY, Replica, ReplicaParts, Watcher};
-pub(crate) use copy::revision::{LocalRow, Revision};
-pub use copy::site::{CLOCK_DRIFT_MAX, Site};
-pub use copy::standing::{OwnStanding, OwnStandings};
-pub use copy::stored::leaf_key;
-pub use copy::table::{InlineFacts, Record, RowKey, TableId, Tables};
-pub use copy::tenures::{EVERYBODY, Tenures};
-pub use copy::version::{Order, Version};
-pub use copy::votes::decided::{FullCopyRows, Undecided};
-pub use repair::antientropy::{
-    Command, CopiesInUse, Inventory, Met, NodeRepair, PartitionRedundancy, Proof, Proven,
-    REPAIR_SERVICE, RedundancySummary, Repair, RepairSettings,
+pub use repair::anti_entropy::{
+    ExchangeSummary, Inventory, NodeRepairStatus, OperatorCommand, PartitionRedundancy,
+    REPAIR_SERVICE, RedundancySummary, Repair, RepairSettings, ReplicationFactorRange,
+    Verification, VerificationState,
 };
-pub use repair::hints::{BytesPusher, Hints};
-pub use stamps::level::{Level, ParseLevelError, Served};
-pub use stamps::message::COORDINATE_SERVICE;
-pub use stamps::plan::{PeerView, ReplicaPlan};
-pub use stamps::tally::{Decision, ReadDecision, ReadTally, WriteAnswer, WriteTally};
-pub use stamps::turns::Turns;
-pub use stamps::{
-    Answered, Cargo, CoordinatorParts, HeldBy, NewWrite, Patience, ReadReceipt, Refused, ScanEntry,
-    ScanPage, ScanQuery, Spreading, Stamps, WriteReceipt,
+pub use repair::hints::{ExtentPusher, Hints};
+pub use replica::catch_up::{CatchUpState, METADATA_PARTITION};
+pub use replica::digest::Digest;
+pub use replica::error::{Outcome, ReplicationError};
+pub use replica::hint_ledger::{HintLedger, HintLimits, HintStats};
+pub use replica::hooks::{
+    Change, DataPresence, Guard, IncomingWrite, RowWrite, Verdict, WriteHook, WritePurpose,
 };
+pub use replica::local::{HYBRID_TIME_KEY, Replica, ReplicaParts, Watcher};
+pub use replica::message::{QuorumStatus, REPLICA_SERVICE, ReadDetail, ScanVisibility};
+pub use replica::mode::{ReplicationMode, era_of};
+pub use replica::node_context::{CLOCK_DRIFT_MAX, NodeContext};
+pub use replica::read::RowContents;
+pub use replica::rebuild::RebuildProgress;
+pub use replica::replica_set::ReplicaSet;
+pub(crate) use replica::revision::{LocalRow, Revision};
+pub use replica::row_format::leaf_key;
+pub use replica::status::{LocalStatus, PartitionStatus};
+pub use replica::table::{InlineInfo, Record, RowKey, TableId, Tables};
+pub use replica::version::{Version, VersionOrder};
+pub use replica::votes::learner::{TableSnapshot, UndecidedRows};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/replication.rs"]

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::ring::Layout;
 
-use super::decide::TopologyError;
-use super::plan::{Dangers, Plan};
+use super::plan::{DangerPolicy, Plan};
+use super::proposal::TopologyError;
 use super::report::{LayoutInfo, PlanReport, StagedInfo};
 use super::service::Topology;
 
@@ -17,7 +17,7 @@ impl Topology {
         if layout.course().goal.is_none() {
             return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
         }
-        let plan = self.plan_of(layout, layout.course().origin.clone())?;
+        let plan = self.plan_for_members(layout, layout.course().origin.clone())?;
         Ok(Plan { is_cancellation: true, ..plan })
     }
 
@@ -28,8 +28,11 @@ impl Topology {
     pub fn cancel_plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
         let plan = self.cancellation(layout)?;
         let members: BTreeSet<_> = plan.members.iter().map(|member| member.node).collect();
-        let what = format!("cancel: restore the members {}", self.name_list(&members));
-        Ok(PlanReport { staged: vec![StagedInfo { what }], ..self.report_of(layout, &plan) })
+        let description = format!("cancel: restore the members {}", self.name_list(&members));
+        Ok(PlanReport {
+            staged: vec![StagedInfo { what: description }],
+            ..self.plan_report(layout, &plan)
+        })
     }
 
     /// Restores the members from before the running plan, unless that is dangerous.
@@ -37,7 +40,7 @@ impl Topology {
     /// # Errors
     /// Returns the same errors as [`cancel_with`](Self::cancel_with).
     pub async fn cancel(&self) -> Result<LayoutInfo, TopologyError> {
-        self.cancel_with(Dangers::Refused).await
+        self.cancel_with(DangerPolicy::Refused).await
     }
 
     /// Restores the members from before the running plan.
@@ -45,14 +48,14 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if no plan is running, or [`TopologyError::Dangerous`] if
     /// the cancellation has dangers that the caller did not accept.
-    pub async fn cancel_with(&self, dangers_are: Dangers) -> Result<LayoutInfo, TopologyError> {
+    pub async fn cancel_with(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
         let cancel = |layout: &Layout| {
             let plan = self.cancellation(layout)?;
             let dangers = self.dangers(layout, &plan);
-            if dangers_are == Dangers::Refused && !dangers.is_empty() {
+            if policy == DangerPolicy::Refused && !dangers.is_empty() {
                 return Err(TopologyError::Dangerous(dangers.join("; ")));
             }
-            self.begin(layout, plan, vec!["cancel".to_owned()])
+            self.start_plan(layout, plan, vec!["cancel".to_owned()])
         };
         Ok(self.info(&*self.change(cancel).await?))
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::blob::needed_for;
 use crate::directory::BucketRecord;
 use crate::directory::settings::KvMode;
-use crate::replication::{Keepers, Level};
+use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
 use crate::types::{Code, NodeId};
 
@@ -34,9 +34,9 @@ enum Severity {
 }
 
 /// Nodes whose data is not available to the plan.
-pub(super) struct Casualties<'a> {
+pub(super) struct UnavailableNodes<'a> {
     /// Nodes that the plan abandons.
-    pub(super) given_up: &'a BTreeSet<NodeId>,
+    pub(super) abandoned: &'a BTreeSet<NodeId>,
     /// Nodes that lost their data directory earlier and are still being rebuilt.
     pub(super) rebuilding: &'a BTreeSet<NodeId>,
 }
@@ -79,18 +79,19 @@ impl Scheme {
     }
 }
 
-impl Casualties<'_> {
+impl UnavailableNodes<'_> {
     /// Returns how many of these nodes are unavailable, or zero if the plan abandons none of them.
-    fn among(&self, nodes: &BTreeSet<NodeId>) -> usize {
+    fn count_among(&self, nodes: &BTreeSet<NodeId>) -> usize {
         let is_gone =
-            |node: &&NodeId| self.given_up.contains(node) || self.rebuilding.contains(node);
-        if nodes.is_disjoint(self.given_up) { 0 } else { nodes.iter().filter(is_gone).count() }
+            |node: &&NodeId| self.abandoned.contains(node) || self.rebuilding.contains(node);
+        if nodes.is_disjoint(self.abandoned) { 0 } else { nodes.iter().filter(is_gone).count() }
     }
 
     fn severity(&self, layout: &Layout, partition: Partition, scheme: Scheme) -> Option<Severity> {
-        let keepers = Keepers::of(layout, partition);
-        let replicas: BTreeSet<NodeId> = keepers.owners(scheme.width()).iter().copied().collect();
-        let current = scheme.severity(replicas.len(), self.among(&replicas));
+        let replica_set = ReplicaSet::of(layout, partition);
+        let replicas: BTreeSet<NodeId> =
+            replica_set.owners(scheme.width()).iter().copied().collect();
+        let current = scheme.severity(replicas.len(), self.count_among(&replicas));
         let Some(shift) = layout.shift(partition) else { return current };
         // During a reassignment, former replicas may store rows and bytes that the current replicas
         // have not fetched yet.
@@ -98,7 +99,7 @@ impl Casualties<'_> {
         let holders = replicas.union(&shift.leaving).copied().collect();
         let unfetched = [(BTreeSet::len(&former), former), (replicas.len(), holders)];
         let is_at_risk = unfetched.iter().any(|(count, nodes)| {
-            let gone = self.among(nodes);
+            let gone = self.count_among(nodes);
             gone > 0 && scheme.severity(*count, gone).is_some()
         });
         current.max(is_at_risk.then_some(Severity::RecentWrites))
@@ -108,9 +109,9 @@ impl Casualties<'_> {
     fn worst(&self, layout: &Layout, scheme: Scheme) -> Option<(Severity, usize)> {
         let mut counts: BTreeMap<Severity, usize> = BTreeMap::new();
         for partition in layout.partitions().iter() {
-            let keepers = Keepers::of(layout, partition);
+            let replica_set = ReplicaSet::of(layout, partition);
             let is_affected =
-                keepers.owners(scheme.width()).iter().any(|it| self.given_up.contains(it));
+                replica_set.owners(scheme.width()).iter().any(|it| self.abandoned.contains(it));
             if !is_affected && layout.shift(partition).is_none_or(|shift| shift.is_over()) {
                 continue;
             }
@@ -129,7 +130,7 @@ impl Casualties<'_> {
         buckets: impl Iterator<Item = &'b BucketRecord>,
         names: &str,
     ) -> Vec<String> {
-        if self.given_up.is_empty() {
+        if self.abandoned.is_empty() {
             return Vec::new();
         }
         let mut by_scheme: BTreeMap<Scheme, Vec<&str>> = BTreeMap::new();
@@ -183,8 +184,8 @@ fn bucket_list(names: &[&str]) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Casualties, Scheme, Severity};
-    use crate::replication::{Keepers, Level};
+    use super::{Scheme, Severity, UnavailableNodes};
+    use crate::replication::{Level, ReplicaSet};
     use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Reassignment};
     use crate::types::{ClusterId, NodeId, Zone};
 
@@ -203,10 +204,11 @@ mod tests {
         Layout::first(ClusterId::from_bytes([9; 16]), partitions, members.collect()).unwrap()
     }
 
-    fn worst(nodes: u8, given_up: &[u8], rebuilding: &[u8], scheme: Scheme) -> Option<Severity> {
+    fn worst(nodes: u8, abandoned: &[u8], rebuilding: &[u8], scheme: Scheme) -> Option<Severity> {
         let set = |numbers: &[u8]| numbers.iter().copied().map(node).collect();
-        let casualties = Casualties { given_up: &set(given_up), rebuilding: &set(rebuilding) };
-        casualties.worst(&layout(nodes), scheme).map(|(severity, _)| severity)
+        let unavailable =
+            UnavailableNodes { abandoned: &set(abandoned), rebuilding: &set(rebuilding) };
+        unavailable.worst(&layout(nodes), scheme).map(|(severity, _)| severity)
     }
 
     const fn replicas(n: usize, level: Level) -> Scheme {
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_being_rebuilt_is_not_a_remaining_replica() {
+    fn rebuilding_node_is_not_a_remaining_replica() {
         let scheme = replicas(3, Level::Strong);
 
         assert_eq!(worst(3, &[1], &[2], scheme), Some(Severity::RecentWrites));
@@ -251,16 +253,16 @@ mod tests {
     #[test]
     fn a_former_replica_that_has_not_finished_its_handoff_still_matters() {
         let (first, partition) = (layout(4), Partition(0));
-        let former = Keepers::of(&first, partition).all()[3];
+        let former = ReplicaSet::of(&first, partition).all()[3];
         let mut next = first.successor();
         let shift = Reassignment { leaving: BTreeSet::from([former]), ..Reassignment::default() };
         next.course.shifts.insert(partition, shift);
         next.course.word = 1;
         let moving = first.succeeded(next).unwrap();
-        let given_up = BTreeSet::from([former]);
-        let casualties = Casualties { given_up: &given_up, rebuilding: &BTreeSet::new() };
+        let abandoned = BTreeSet::from([former]);
+        let unavailable = UnavailableNodes { abandoned: &abandoned, rebuilding: &BTreeSet::new() };
         let severity =
-            |layout, n| casualties.severity(layout, partition, replicas(n, Level::Strong));
+            |layout, n| unavailable.severity(layout, partition, replicas(n, Level::Strong));
 
         assert_eq!(severity(&first, 1), None);
         assert_eq!(severity(&moving, 1), Some(Severity::RecentWrites));

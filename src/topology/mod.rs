@@ -28,28 +28,28 @@
 //! - *A member missed a layout.* It fetches the layout as soon as it learns of a later version.
 
 mod cancel;
-mod decide;
-mod learning;
-mod leaving;
+mod catch_up;
+mod driver;
+mod handoff;
 mod loss;
-mod moving;
 mod plan;
+mod precopy;
+mod proposal;
 mod record;
 mod reencoding;
 mod report;
 mod review;
-mod seating;
 mod service;
 mod stall;
 mod uncounted;
 
-pub use decide::TopologyError;
-pub use plan::{Dangers, StageRequest, Wish};
+pub use plan::{DangerPolicy, StageRequest, StagedChange};
+pub use proposal::TopologyError;
 pub use record::LayoutRow;
 pub use reencoding::Reencoder;
 pub use report::{
-    CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, OwnTransfer, PlanProgress,
-    PlanReport, StagedInfo, Transfers, is_removed,
+    CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, PlanProgress, PlanReport,
+    StagedInfo, TransferProgress, Transfers, is_removed,
 };
 pub use service::{TOPOLOGY_SERVICE, Topology};
-pub use uncounted::Uncounted;
+pub use uncounted::UncountedReplicas;

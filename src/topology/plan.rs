@@ -14,22 +14,22 @@ use crate::ring::{
 };
 use crate::types::{ByteCount, NodeId, Zone};
 
-use super::decide::TopologyError;
+use super::proposal::TopologyError;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
 use super::review::{check_size, may_store_data, reduced_redundancy};
-use super::service::{COPIES, Topology};
+use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
 /// The maximum number of plans in the layout's history.
 const HISTORY_MAX: usize = 32;
 
 /// The maximum time to wait for a new node to appear in gossip.
-const NEWCOMER_MAX: Duration = Duration::from_secs(5);
-const NEWCOMER_AGAIN: Duration = Duration::from_millis(100);
+const NEW_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+const NEW_NODE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A membership change to stage. Nodes are identified by name or by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wish {
+pub enum StagedChange {
     /// Adds a node.
     Add {
         /// The node to add.
@@ -62,12 +62,12 @@ pub enum Wish {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageRequest {
     /// The changes to stage, in order.
-    pub wishes: Vec<Wish>,
+    pub wishes: Vec<StagedChange>,
 }
 
 /// The policy for a plan that puts data or redundancy at risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dangers {
+pub enum DangerPolicy {
     /// Reject the plan if it has any danger.
     Refused,
     /// Commit the plan anyway, because the operator has accepted the dangers.
@@ -77,14 +77,14 @@ pub enum Dangers {
 /// A plan that is not committed yet.
 pub(super) struct Plan {
     pub(super) members: Vec<Member>,
-    pub(super) goal: Layout,
-    pub(super) lost: BTreeSet<NodeId>,
+    pub(super) target: Layout,
+    pub(super) abandoned: BTreeSet<NodeId>,
     /// Whether the plan restores the former members. If so, fewer nodes or zones are not a danger.
     pub(super) is_cancellation: bool,
 }
 
 /// Returns whether a node is up and has published its startup facts, of which the zone is the last.
-fn has_told_all(peer: &PeerState) -> bool {
+fn has_startup_facts(peer: &PeerState) -> bool {
     peer.liveness == Liveness::Up && peer.facts.contains_key(facts::ZONE)
 }
 
@@ -94,7 +94,7 @@ fn capacity_of(bytes: ByteCount) -> Capacity {
 }
 
 /// Returns the members after applying `changes`.
-fn changed(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
+fn apply_changes(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
     let mut after: BTreeMap<NodeId, Member> =
         members.iter().map(|member| (member.node, member.clone())).collect();
     for change in changes {
@@ -108,25 +108,25 @@ fn changed(members: &[Member], changes: &[MemberChange]) -> Vec<Member> {
 
 impl Topology {
     /// Returns the members of the target layout, or the current members if no plan is running.
-    fn wanted(layout: &Layout) -> &[Member] {
+    fn target_members(layout: &Layout) -> &[Member] {
         layout.course().goal.as_deref().unwrap_or(layout).members()
     }
 
     fn peer(&self, name: &str) -> Result<PeerState, TopologyError> {
-        let refused = |reason: String| TopologyError::Refused(reason);
+        let reject = |reason: String| TopologyError::Refused(reason);
         let peers = self.membership.gossip().peers();
         let is_named = |peer: &&PeerState| {
             peer.facts.get(facts::NAME).is_some_and(|own| own == name)
                 || peer.node.to_string() == name
         };
-        let mut found = peers.iter().filter(is_named).filter(|peer| has_told_all(peer));
+        let mut found = peers.iter().filter(is_named).filter(|peer| has_startup_facts(peer));
         match (found.next(), found.next()) {
             (Some(peer), None) => Ok(peer.clone()),
-            (Some(_), Some(_)) => Err(refused(format!(
+            (Some(_), Some(_)) => Err(reject(format!(
                 "more than one node is named {name}; specify the node by its ID, or rename one \
                  of them"
             ))),
-            (None, _) => Err(refused(format!(
+            (None, _) => Err(reject(format!(
                 "no running node is named {name}; start it with this cluster's cluster.peers and \
                  cluster.secret"
             ))),
@@ -151,10 +151,10 @@ impl Topology {
         }
     }
 
-    fn joining(&self, layout: &Layout, name: &str) -> Result<MemberChange, TopologyError> {
+    fn add_member(&self, layout: &Layout, name: &str) -> Result<MemberChange, TopologyError> {
         let peer = self.peer(name)?;
         if layout.member(peer.node).is_some()
-            && Self::wanted(layout).iter().any(|it| it.node == peer.node)
+            && Self::target_members(layout).iter().any(|it| it.node == peer.node)
         {
             return Err(TopologyError::Refused(format!("{name} is already a member")));
         }
@@ -167,7 +167,7 @@ impl Topology {
         Ok(MemberChange::Put(member_of(&peer)))
     }
 
-    fn leaving(
+    fn remove_member(
         &self,
         layout: &Layout,
         members: &[Member],
@@ -186,16 +186,16 @@ impl Topology {
         &self,
         layout: &Layout,
         staged: &[MemberChange],
-        wish: &Wish,
+        requested: &StagedChange,
     ) -> Result<Vec<MemberChange>, TopologyError> {
-        let members = changed(Self::wanted(layout), staged);
-        Ok(match wish {
-            Wish::Add { node } => vec![self.joining(layout, node)?],
-            Wish::Remove { node } => vec![self.leaving(layout, &members, node)?],
-            Wish::Replace { node, by } => {
-                vec![self.joining(layout, by)?, self.leaving(layout, &members, node)?]
+        let members = apply_changes(Self::target_members(layout), staged);
+        Ok(match requested {
+            StagedChange::Add { node } => vec![self.add_member(layout, node)?],
+            StagedChange::Remove { node } => vec![self.remove_member(layout, &members, node)?],
+            StagedChange::Replace { node, by } => {
+                vec![self.add_member(layout, by)?, self.remove_member(layout, &members, node)?]
             }
-            Wish::Set { node, capacity, zone } => {
+            StagedChange::Set { node, capacity, zone } => {
                 let mut member = self.member(&members, node)?.clone();
                 member.capacity = capacity.map_or(member.capacity, capacity_of);
                 member.zone = zone.clone().unwrap_or(member.zone);
@@ -208,14 +208,14 @@ impl Topology {
     /// appear in gossip.
     pub async fn await_newcomers(&self, request: &StageRequest) {
         let clock = Arc::clone(&self.coordinator.site().clock);
-        let until = deadline_in(&*clock, NEWCOMER_MAX);
-        let names = request.wishes.iter().filter_map(|wish| match wish {
-            Wish::Add { node } | Wish::Replace { by: node, .. } => Some(node),
-            Wish::Remove { .. } | Wish::Set { .. } => None,
+        let until = deadline_in(&*clock, NEW_NODE_TIMEOUT);
+        let names = request.wishes.iter().filter_map(|requested| match requested {
+            StagedChange::Add { node } | StagedChange::Replace { by: node, .. } => Some(node),
+            StagedChange::Remove { .. } | StagedChange::Set { .. } => None,
         });
         for name in names {
             while self.peer(name).is_err() && clock.monotonic() < until {
-                clock.sleep(NEWCOMER_AGAIN).await;
+                clock.sleep(NEW_NODE_POLL_INTERVAL).await;
             }
         }
     }
@@ -226,12 +226,12 @@ impl Topology {
     /// Returns [`TopologyError::Refused`] if a node is unknown or a change is invalid.
     pub async fn stage(&self, request: &StageRequest) -> Result<LayoutInfo, TopologyError> {
         self.await_newcomers(request).await;
-        let layout = self.change(|layout| self.staging(layout, request)).await?;
+        let layout = self.change(|layout| self.with_staged(layout, request)).await?;
         Ok(self.info(&layout))
     }
 
     /// Returns the next layout with the requested changes added to the staged ones.
-    fn staging(
+    fn with_staged(
         &self,
         layout: &Layout,
         request: &StageRequest,
@@ -240,15 +240,15 @@ impl Topology {
         let mut members = peers.filter(|peer| layout.member(peer.node).is_some());
         members.try_for_each(|peer| self.check_release(&peer))?;
         let mut staged = layout.course().staged.clone();
-        for wish in &request.wishes {
-            for change in self.changes(layout, &staged, wish)? {
+        for requested in &request.wishes {
+            for change in self.changes(layout, &staged, requested)? {
                 staged.retain(|other| other.node() != change.node());
                 staged.push(change);
             }
         }
-        let (before, limit) = (Self::wanted(layout), self.membership.members_max());
-        check_size(before.len(), changed(before, &staged).len(), limit)?;
-        Ok(with_course(layout, |course| course.staged = staged))
+        let (before, limit) = (Self::target_members(layout), self.membership.members_max());
+        check_size(before.len(), apply_changes(before, &staged).len(), limit)?;
+        Ok(with_rebalance_change(layout, |rebalance| rebalance.staged = staged))
     }
 
     /// Discards all staged changes.
@@ -256,27 +256,33 @@ impl Topology {
     /// # Errors
     /// Returns an error if a majority of the metadata voters is unavailable.
     pub async fn clear_staged(&self) -> Result<LayoutInfo, TopologyError> {
-        let clear = |layout: &Layout| Ok(with_course(layout, |course| course.staged.clear()));
+        let clear = |layout: &Layout| {
+            Ok(with_rebalance_change(layout, |rebalance| rebalance.staged.clear()))
+        };
         Ok(self.info(&*self.change(clear).await?))
     }
 
-    fn planned(&self, layout: &Layout) -> Result<Plan, TopologyError> {
-        let members = changed(Self::wanted(layout), &layout.course().staged);
-        check_size(Self::wanted(layout).len(), members.len(), self.membership.members_max())?;
-        self.plan_of(layout, members)
+    fn staged_plan(&self, layout: &Layout) -> Result<Plan, TopologyError> {
+        let members = apply_changes(Self::target_members(layout), &layout.course().staged);
+        check_size(
+            Self::target_members(layout).len(),
+            members.len(),
+            self.membership.members_max(),
+        )?;
+        self.plan_for_members(layout, members)
     }
 
     /// Builds the plan whose target has these members. Leaving members that are down are abandoned.
-    pub(super) fn plan_of(
+    pub(super) fn plan_for_members(
         &self,
         layout: &Layout,
         members: Vec<Member>,
     ) -> Result<Plan, TopologyError> {
-        let goal = layout.next(members.clone())?;
-        let goes = |member: &&Member| goal.member(member.node).is_none();
-        let going = layout.members().iter().filter(goes).map(|member| member.node);
-        let lost = going.filter(|node| !self.is_up(*node)).collect();
-        Ok(Plan { members, goal, lost, is_cancellation: false })
+        let target = layout.next(members.clone())?;
+        let is_leaving = |member: &&Member| target.member(member.node).is_none();
+        let leaving_nodes = layout.members().iter().filter(is_leaving).map(|member| member.node);
+        let abandoned = leaving_nodes.filter(|node| !self.is_up(*node)).collect();
+        Ok(Plan { members, target, abandoned, is_cancellation: false })
     }
 
     /// Reports the effects of a commit as if the requested changes were also staged.
@@ -288,7 +294,7 @@ impl Topology {
         layout: &Layout,
         request: &StageRequest,
     ) -> Result<PlanReport, TopologyError> {
-        self.plan(&layout.succeeded(self.staging(layout, request)?)?)
+        self.plan(&layout.succeeded(self.with_staged(layout, request)?)?)
     }
 
     /// Reports the effects of committing the staged changes.
@@ -296,28 +302,28 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Refused`] if the changes do not yield a valid layout.
     pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
-        Ok(self.report_of(layout, &self.planned(layout)?))
+        Ok(self.plan_report(layout, &self.staged_plan(layout)?))
     }
 
-    pub(super) fn report_of(&self, layout: &Layout, plan: &Plan) -> PlanReport {
-        let movement = layout.movement(&plan.goal, COPIES);
-        let (before, after) = (layout.report(), plan.goal.report());
-        let held = |report: &crate::ring::LayoutReport, node| {
+    pub(super) fn plan_report(&self, layout: &Layout, plan: &Plan) -> PlanReport {
+        let movement = layout.movement(&plan.target, DEFAULT_REPLICATION_FACTOR);
+        let (before, after) = (layout.report(), plan.target.report());
+        let partitions_of = |report: &crate::ring::LayoutReport, node| {
             let of = report.nodes.iter().find(|it| it.node == node);
             u32::try_from(of.map_or(0, |it| it.partitions)).unwrap_or(u32::MAX)
         };
         let nodes = before.nodes.iter().chain(&after.nodes).map(|node| node.node);
         let nodes: BTreeSet<NodeId> = nodes.collect();
         let members = nodes.into_iter().filter_map(|node| {
-            let (was, is) = (layout.member(node), plan.goal.member(node));
+            let (was, is) = (layout.member(node), plan.target.member(node));
             let member = is.or(was)?;
             Some(MemberPlan {
                 name: self.name(node),
                 node_id: node,
                 zone: member.zone.clone(),
                 capacity: ByteCount(u64::from(member.capacity.0) << 30),
-                before: held(&before, node),
-                after: held(&after, node),
+                before: partitions_of(&before, node),
+                after: partitions_of(&after, node),
                 joins: was.is_none(),
                 leaves: is.is_none(),
             })
@@ -326,13 +332,13 @@ impl Topology {
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let gains = members.iter().map(|member| member.after.saturating_sub(member.before));
-        let most = self.bytes_of(layout, gains.max().unwrap_or(0) as usize);
+        let most = self.estimate_bytes(layout, gains.max().unwrap_or(0) as usize);
         PlanReport {
             staged: self.staged(layout),
             members,
             moved: count(movement.moved),
             minimum: count(movement.minimum),
-            bytes: self.bytes_of(layout, movement.moved),
+            bytes: self.estimate_bytes(layout, movement.moved),
             least_seconds: most.map(|bytes| self.blobs.fetcher().min_fetch_time(bytes).as_secs()),
             warnings: self.warnings(layout, plan),
             dangers: self.dangers(layout, plan),
@@ -340,7 +346,7 @@ impl Topology {
     }
 
     /// Estimates the size of `copies` partition replicas from the members' reported disk usage.
-    fn bytes_of(&self, layout: &Layout, copies: usize) -> Option<ByteCount> {
+    fn estimate_bytes(&self, layout: &Layout, copies: usize) -> Option<ByteCount> {
         let peers = self.membership.gossip().peers();
         let of_members = peers.iter().filter(|peer| layout.member(peer.node).is_some());
         let used = of_members.map(|peer| peer.facts.get("used")?.parse::<u64>().ok());
@@ -351,8 +357,8 @@ impl Topology {
     }
 
     fn warnings(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
-        let mut warnings = self.reencoding_notes(layout, &plan.goal);
-        for node in &plan.lost {
+        let mut warnings = self.reencoding_notes(layout, &plan.target);
+        for node in &plan.abandoned {
             warnings.push(format!(
                 "{} is down; the plan will not wait for it, and data stored only on that node \
                  will be lost. After you commit this plan, do not restart the node with its old \
@@ -361,7 +367,7 @@ impl Topology {
             ));
         }
         for member in layout.members() {
-            let (node, stays) = (member.node, plan.goal.member(member.node).is_some());
+            let (node, stays) = (member.node, plan.target.member(member.node).is_some());
             if stays && !self.is_up(node) {
                 let name = self.name(node);
                 warnings.push(format!(
@@ -377,22 +383,22 @@ impl Topology {
             }
         }
         if plan.is_cancellation {
-            warnings.extend(reduced_redundancy(layout, &plan.goal));
+            warnings.extend(reduced_redundancy(layout, &plan.target));
         } else if layout.course().goal.is_some() {
             warnings.push("a plan is already in progress; this plan will replace it".to_owned());
         }
-        warnings.extend(self.overload_warnings(layout, &plan.goal));
+        warnings.extend(self.overload_warnings(layout, &plan.target));
         warnings
     }
 
     pub(super) fn dangers(&self, layout: &Layout, plan: &Plan) -> Vec<String> {
-        let mut dangers = self.losses(layout, &plan.lost);
-        let (before, after) = (layout.storage_nodes(), plan.goal.storage_nodes());
+        let mut dangers = self.losses(layout, &plan.abandoned);
+        let (before, after) = (layout.storage_nodes(), plan.target.storage_nodes());
         if !plan.is_cancellation {
-            dangers.extend(reduced_redundancy(layout, &plan.goal));
+            dangers.extend(reduced_redundancy(layout, &plan.target));
         }
-        dangers.extend(self.reencoding_danger(layout, &plan.goal, &plan.lost));
-        if plan.lost.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
+        dangers.extend(self.reencoding_danger(layout, &plan.target, &plan.abandoned));
+        if plan.abandoned.iter().filter(|node| may_store_data(layout, **node)).count() > 1 {
             dangers.push(
                 "the plan abandons several nodes that are down; data stored only on those nodes \
                  will be lost"
@@ -400,20 +406,21 @@ impl Topology {
             );
         }
         let used: Option<u64> = self.used_by_members(layout);
-        let room_of = |layout: &Layout, nodes: usize| {
-            layout.copies_report(COPIES).usable_capacity * COPIES.min(nodes) as f64
+        let usable_capacity = |layout: &Layout, nodes: usize| {
+            layout.copies_report(DEFAULT_REPLICATION_FACTOR).usable_capacity
+                * DEFAULT_REPLICATION_FACTOR.min(nodes) as f64
         };
-        let room = room_of(&plan.goal, after);
+        let capacity = usable_capacity(&plan.target, after);
         // Never block a plan that adds capacity to a cluster that is already too full.
         if let Some(used) = used
-            && (used >> 30) as f64 > room
-            && room < room_of(layout, before)
+            && (used >> 30) as f64 > capacity
+            && capacity < usable_capacity(layout, before)
         {
             dangers.push(format!(
                 "the cluster stores {}, but the remaining nodes can hold only \
                  {:.0} GiB",
                 ByteCount(used),
-                room
+                capacity
             ));
         }
         dangers
@@ -430,33 +437,33 @@ impl Topology {
     /// # Errors
     /// Returns [`TopologyError::Dangerous`] if the plan has dangers that the caller did not accept,
     /// or [`TopologyError::Refused`] if nothing is staged.
-    pub async fn commit(&self, dangers_are: Dangers) -> Result<LayoutInfo, TopologyError> {
+    pub async fn commit(&self, policy: DangerPolicy) -> Result<LayoutInfo, TopologyError> {
         let layout = self
             .change(|layout| {
-                let course = layout.course();
-                if course.staged.is_empty() {
+                let rebalance = layout.course();
+                if rebalance.staged.is_empty() {
                     let reason = "nothing is staged; stage a change first, for example with 'quorate \
                          layout stage add NODE'";
                     return Err(TopologyError::Refused(reason.to_owned()));
                 }
-                let plan = self.planned(layout)?;
+                let plan = self.staged_plan(layout)?;
                 let dangers = self.dangers(layout, &plan);
-                if dangers_are == Dangers::Refused && !dangers.is_empty() {
+                if policy == DangerPolicy::Refused && !dangers.is_empty() {
                     return Err(TopologyError::Dangerous(dangers.join("; ")));
                 }
-                let what = course.staged.iter().map(|change| self.describe(layout, change));
-                self.begin(layout, plan, what.collect())
+                let descriptions = rebalance.staged.iter().map(|change| self.describe(layout, change));
+                self.start_plan(layout, plan, descriptions.collect())
             })
             .await?;
         Ok(self.info(&layout))
     }
 
     /// Returns the next layout, which has the plan as its target.
-    pub(super) fn begin(
+    pub(super) fn start_plan(
         &self,
         layout: &Layout,
         plan: Plan,
-        what: Vec<String>,
+        descriptions: Vec<String>,
     ) -> Result<LayoutDraft, TopologyError> {
         self.check_releases(layout, &plan)?;
         let mut members: BTreeMap<NodeId, Member> =
@@ -465,28 +472,29 @@ impl Topology {
             let known = members.get(&member.node);
             // A member that becomes a gateway keeps its capacity until it has handed off its
             // partitions.
-            let owns = known.is_some_and(|known| known.capacity.owns()) && !member.capacity.owns();
-            if !owns {
+            let keeps_capacity =
+                known.is_some_and(|known| known.capacity.owns()) && !member.capacity.owns();
+            if !keeps_capacity {
                 members.insert(member.node, member.clone());
             }
         }
         let at = self.coordinator.site().clock.wall().0;
         let version = LayoutVersion(layout.version().0.saturating_add(1));
-        let mut next = with_course(layout, |course| {
-            if course.goal.is_none() {
-                course.origin = layout.members().to_vec();
+        let mut next = with_rebalance_change(layout, |rebalance| {
+            if rebalance.goal.is_none() {
+                rebalance.origin = layout.members().to_vec();
             }
             // An abandoned member that the new plan keeps is no longer abandoned.
-            course.lost.retain(|node| plan.goal.member(*node).is_none());
-            course.goal = Some(Box::new(plan.goal));
-            course.lost.extend(plan.lost);
-            course.staged.clear();
-            course.history.push(CommittedPlan { version, at, what });
-            let surplus = course.history.len().saturating_sub(HISTORY_MAX);
-            course.history.drain(..surplus);
+            rebalance.lost.retain(|node| plan.target.member(*node).is_none());
+            rebalance.goal = Some(Box::new(plan.target));
+            rebalance.lost.extend(plan.abandoned);
+            rebalance.staged.clear();
+            rebalance.history.push(CommittedPlan { version, at, what: descriptions });
+            let surplus = rebalance.history.len().saturating_sub(HISTORY_MAX);
+            rebalance.history.drain(..surplus);
         });
         next.members = members.into_values().collect();
-        next.course.word = self.word();
+        next.course.word = self.layout_nonce();
         Ok(next)
     }
 
@@ -495,11 +503,12 @@ impl Topology {
     fn check_releases(&self, layout: &Layout, plan: &Plan) -> Result<(), TopologyError> {
         let peers = self.membership.gossip().peers();
         let nodes = layout.members().iter().chain(&plan.members).map(|member| member.node);
-        let nodes: BTreeSet<NodeId> = nodes.filter(|node| !plan.lost.contains(node)).collect();
+        let nodes: BTreeSet<NodeId> = nodes.filter(|node| !plan.abandoned.contains(node)).collect();
         for node in nodes {
             let peer = peers.iter().find(|peer| peer.node == node);
-            let is_known =
-                |peer: &&PeerState| has_told_all(peer) || peer.facts.contains_key(facts::SEATS);
+            let is_known = |peer: &&PeerState| {
+                has_startup_facts(peer) || peer.facts.contains_key(facts::SUPPORTS_RECONFIGURATION)
+            };
             let peer = peer.filter(is_known).ok_or_else(|| {
                 let name = self.name(node);
                 let reason = format!("{name} is down; start it, or remove it in the same plan");
@@ -511,7 +520,7 @@ impl Topology {
     }
 
     fn check_release(&self, peer: &PeerState) -> Result<(), TopologyError> {
-        if !has_told_all(peer) || peer.facts.contains_key(facts::SEATS) {
+        if !has_startup_facts(peer) || peer.facts.contains_key(facts::SUPPORTS_RECONFIGURATION) {
             return Ok(());
         }
         let name = self.name(peer.node);
@@ -532,7 +541,7 @@ impl Topology {
 
 /// Returns the next layout with the same members and preference lists, and a modified rebalance
 /// state.
-fn with_course(layout: &Layout, change: impl FnOnce(&mut Rebalance)) -> LayoutDraft {
+fn with_rebalance_change(layout: &Layout, change: impl FnOnce(&mut Rebalance)) -> LayoutDraft {
     let mut next = layout.successor();
     change(&mut next.course);
     // A zero nonce marks a first layout, so no later layout may use it.

@@ -14,7 +14,7 @@ use crate::membership::facts;
 use crate::ring::Layout;
 use crate::types::{Code, NodeId, ReencodingProgress};
 
-use super::service::{Answer, Topology};
+use super::service::{MemberProgress, Topology};
 
 /// The planner's interface to the job that re-encodes stored objects.
 pub trait Reencoder: Send + Sync {
@@ -34,7 +34,7 @@ impl Topology {
     /// Returns the widest code that any bucket has used, if `target` has too few storage nodes for
     /// it.
     fn code_too_wide_for(&self, target: &Layout) -> Option<Code> {
-        let buckets = self.directory.buckets();
+        let buckets = self.registry.buckets();
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         let widest = codes.max_by_key(|code| code.fragments());
         widest.filter(|code| code.fragments() > target.storage_nodes())
@@ -61,18 +61,18 @@ impl Topology {
     pub(super) fn list_length_min(
         &self,
         layout: &Layout,
-        answers: &BTreeMap<NodeId, Answer>,
+        responses: &BTreeMap<NodeId, MemberProgress>,
     ) -> usize {
         let code = self.code_too_wide_for(layout.target()).filter(|_| layout.is_shrinking());
         let Some(code) = code else { return 0 };
-        let is_finished = |node: NodeId| match answers.get(&node) {
-            Some(Answer { told: Some(_), transfer }) => {
+        let is_finished = |node: NodeId| match responses.get(&node) {
+            Some(MemberProgress { progress: Some(_), transfer }) => {
                 transfer.reencoding.as_ref().is_some_and(|progress| !progress.blocks_plan)
             }
             _ => layout.course().lost.contains(&node),
         };
-        let is_open = layout.members().iter().all(|member| is_finished(member.node));
-        if is_open { 0 } else { code.fragments() }
+        let may_shrink = layout.members().iter().all(|member| is_finished(member.node));
+        if may_shrink { 0 } else { code.fragments() }
     }
 
     /// Returns the live nodes that publish `state` as their [`facts::REENCODING`].
@@ -100,13 +100,13 @@ impl Topology {
         &self,
         layout: &Layout,
         target: &Layout,
-        lost: &BTreeSet<NodeId>,
+        abandoned: &BTreeSet<NodeId>,
     ) -> Option<String> {
         let shrinks = target.storage_nodes() < layout.storage_nodes();
         let code = self.code_too_wide_for(target).filter(|_| shrinks)?;
         let old = self.membership.gossip().peers().into_iter().find(|peer| {
             (layout.member(peer.node).is_some() || target.member(peer.node).is_some())
-                && !lost.contains(&peer.node)
+                && !abandoned.contains(&peer.node)
                 && peer.facts.contains_key(facts::ZONE)
                 && !peer.facts.contains_key(facts::ZONE_UNSAFE)
         })?;

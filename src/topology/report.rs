@@ -6,18 +6,18 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::membership::{Liveness, PeerState, facts};
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::ring::{Layout, MemberChange, Partition, Reassignment};
 use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
 
-use super::seating::is_under_way;
-use super::service::{Answer, Topology, Way};
+use super::catch_up::is_rebalancing;
+use super::service::{MemberProgress, RebalanceState, Topology};
 
 /// The maximum number of per-partition wait reasons that a node reports.
-const WAITS_MAX: usize = 8;
+const WAIT_REASONS_MAX: usize = 8;
 
 /// The remaining time is estimated only after one in this many of a plan's partitions has moved.
-const RATED: u64 = 10;
+const ESTIMATE_DIVISOR: u64 = 10;
 
 /// The active layout, with staged changes and plan history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -165,12 +165,12 @@ pub struct NodeTransfer {
     pub name: String,
     /// The progress that the node reported.
     #[serde(flatten)]
-    pub transfer: OwnTransfer,
+    pub transfer: TransferProgress,
 }
 
 /// The transfer progress that a node reports for itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct OwnTransfer {
+pub struct TransferProgress {
     /// The number of partitions that the node will gain.
     pub to_copy: u32,
     /// The number of those partitions that are copied, apart from the most recent writes.
@@ -205,26 +205,28 @@ impl Topology {
     pub(super) fn own_transfer(
         &self,
         layout: &Layout,
-        way: &Way,
-        copies: &BTreeSet<usize>,
-    ) -> OwnTransfer {
+        state: &RebalanceState,
+        replication_factors: &BTreeSet<usize>,
+    ) -> TransferProgress {
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let me = self.me();
         let tenures = &self.coordinator.replica().standings().tenures;
-        let owned = |partition| {
-            let keepers = Keepers::of(layout, partition);
-            copies.iter().any(|n| keepers.is_owner(me, *n))
+        let is_replica = |partition| {
+            let replica_set = ReplicaSet::of(layout, partition);
+            replication_factors.iter().any(|n| replica_set.is_owner(me, *n))
         };
         let shifts = layout.course().shifts.keys();
-        let joining = shifts.filter(|it| owned(**it) && tenures.joining(**it).is_some()).count();
-        let to_hand_on = self.to_leave(layout).into_iter().filter(|(partition, epoch)| {
-            !way.cleared.get(partition).is_some_and(|cleared| cleared.is_done(*epoch))
-        });
+        let joining =
+            shifts.filter(|it| is_replica(**it) && tenures.joining(**it).is_some()).count();
+        let to_hand_on =
+            self.partitions_to_hand_off(layout).into_iter().filter(|(partition, epoch)| {
+                !state.handoffs.get(partition).is_some_and(|cleared| cleared.is_done(*epoch))
+            });
         let fetches = self.blobs.fetcher().stats();
-        let waits = way.waits.iter().take(WAITS_MAX);
-        OwnTransfer {
-            to_copy: count(self.to_learn(layout).count()),
-            copied: count(way.learned.len()),
+        let waits = state.wait_reasons.iter().take(WAIT_REASONS_MAX);
+        TransferProgress {
+            to_copy: count(self.partitions_to_precopy(layout).count()),
+            copied: count(state.precopied.len()),
             joining: count(joining),
             to_hand_on: count(to_hand_on.count()),
             extents_missing: fetches.missing,
@@ -253,46 +255,47 @@ impl Topology {
 
     /// Returns the partitions whose replicas differ from the target layout, or whose reassignment
     /// is unfinished.
-    fn left(&self, layout: &Layout) -> BTreeSet<Partition> {
-        let goal = layout.course().goal.as_deref().unwrap_or(layout);
-        let most = self.copies().last().copied().unwrap_or(1);
-        let is_left = |partition: &Partition| {
-            let owners = |layout| Keepers::of(layout, *partition).owners(most).to_vec();
-            owners(layout) != owners(goal)
+    fn unfinished_partitions(&self, layout: &Layout) -> BTreeSet<Partition> {
+        let target = layout.course().goal.as_deref().unwrap_or(layout);
+        let max_replication_factor = self.replication_factors().last().copied().unwrap_or(1);
+        let is_unfinished = |partition: &Partition| {
+            let replicas =
+                |layout| ReplicaSet::of(layout, *partition).owners(max_replication_factor).to_vec();
+            replicas(layout) != replicas(target)
                 || layout.shift(*partition).is_some_and(|shift| !shift.is_over())
         };
-        layout.partitions().iter().filter(is_left).collect()
+        layout.partitions().iter().filter(is_unfinished).collect()
     }
 
     /// Returns the number of partitions that have not finished moving.
     #[must_use]
     pub fn partitions_left(&self, layout: &Layout) -> u32 {
-        u32::try_from(self.left(layout).len()).unwrap_or(u32::MAX)
+        u32::try_from(self.unfinished_partitions(layout).len()).unwrap_or(u32::MAX)
     }
 
     /// Returns the progress of the running plan, if there is one.
     #[must_use]
     pub fn progress(&self, layout: &Layout) -> Option<PlanProgress> {
-        let course = layout.course();
-        let commit = course.history.last().filter(|_| is_under_way(layout))?;
-        let left = self.left(layout);
+        let rebalance = layout.course();
+        let commit = rebalance.history.last().filter(|_| is_rebalancing(layout))?;
+        let remaining = self.unfinished_partitions(layout);
         let is_of_plan = |shift: &Reassignment| shift.epoch.version() >= commit.version;
-        let changed = course.shifts.iter().filter(|(_, shift)| is_of_plan(shift));
-        let done = changed.filter(|(partition, _)| !left.contains(partition)).count() as u64;
+        let changed = rebalance.shifts.iter().filter(|(_, shift)| is_of_plan(shift));
+        let done = changed.filter(|(partition, _)| !remaining.contains(partition)).count() as u64;
         let now = self.coordinator.site().clock.wall().0;
-        let (elapsed, left) = (now.saturating_sub(commit.at) / 1_000, left.len() as u64);
-        let stalled = self.stall(layout, Duration::from_secs(elapsed), done);
+        let (elapsed, remaining) = (now.saturating_sub(commit.at) / 1_000, remaining.len() as u64);
+        let stalled = self.stall_reason(layout, Duration::from_secs(elapsed), done);
         let has_rate = stalled.is_none()
             && done > 0
-            && done >= (done + left) / RATED
+            && done >= (done + remaining) / ESTIMATE_DIVISOR
             && !self.awaits_reencoding();
         let count = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         Some(PlanProgress {
             what: commit.what.clone(),
             elapsed_seconds: elapsed,
-            partitions: count(done + left),
+            partitions: count(done + remaining),
             done: count(done),
-            left_seconds: has_rate.then(|| elapsed.saturating_mul(left) / done),
+            left_seconds: has_rate.then(|| elapsed.saturating_mul(remaining) / done),
             stalled,
         })
     }
@@ -300,7 +303,7 @@ impl Topology {
     /// Describes the layout, its staged changes and its plan history.
     #[must_use]
     pub fn info(&self, layout: &Layout) -> LayoutInfo {
-        let (course, deciders) = (layout.course(), layout.deciders().nodes);
+        let (rebalance, voters) = (layout.course(), layout.deciders().nodes);
         let report = layout.report();
         let members = report.nodes.iter().map(|node| MemberInfo {
             name: self.name(node.node),
@@ -308,8 +311,11 @@ impl Topology {
             zone: node.zone.clone(),
             capacity: ByteCount(u64::from(node.capacity.0) << 30),
             partitions: u32::try_from(node.partitions).unwrap_or(u32::MAX),
-            decides: deciders.contains(&node.node),
-            leaves: course.goal.as_ref().is_some_and(|goal| goal.member(node.node).is_none()),
+            decides: voters.contains(&node.node),
+            leaves: rebalance
+                .goal
+                .as_ref()
+                .is_some_and(|target| target.member(node.node).is_none()),
         });
         let mut members: Vec<MemberInfo> = members.collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -317,10 +323,10 @@ impl Topology {
             version: layout.version().0,
             partitions: layout.partitions().get(),
             members,
-            is_moving: is_under_way(layout),
+            is_moving: is_rebalancing(layout),
             partitions_left: self.partitions_left(layout),
             staged: self.staged(layout),
-            history: course
+            history: rebalance
                 .history
                 .iter()
                 .map(|commit| CommitInfo {
@@ -339,18 +345,20 @@ impl Topology {
 
     /// Returns this node's transfer progress.
     #[must_use]
-    pub fn own_progress(&self, layout: &Layout) -> OwnTransfer {
-        self.tell(layout).1
+    pub fn own_progress(&self, layout: &Layout) -> TransferProgress {
+        self.local_progress(layout).1
     }
 
     /// Collects the transfer progress of all members, and of removed nodes that are still running.
     pub async fn transfers(&self, layout: &Layout) -> Transfers {
-        let mut answers = self.ask_members(layout).await;
+        let mut responses = self.query_members(layout).await;
         let (mut nodes, mut silent) = (Vec::new(), Vec::new());
         for member in layout.members() {
-            match answers.remove(&member.node) {
-                Some(answer) => nodes
-                    .push(NodeTransfer { name: self.name(member.node), transfer: answer.transfer }),
+            match responses.remove(&member.node) {
+                Some(response) => nodes.push(NodeTransfer {
+                    name: self.name(member.node),
+                    transfer: response.transfer,
+                }),
                 None if layout.course().lost.contains(&member.node) => {}
                 None => silent.push(self.name(member.node)),
             }
@@ -359,12 +367,12 @@ impl Topology {
         silent.sort();
         let peers = self.membership.gossip().peers().into_iter();
         let removed = peers.filter(|peer| is_removed(layout, peer)).map(|peer| peer.node);
-        for (node, Answer { transfer, .. }) in self.ask_all(layout, removed).await {
+        for (node, MemberProgress { transfer, .. }) in self.query_nodes(layout, removed).await {
             nodes.push(NodeTransfer { name: self.name(node), transfer });
         }
         Transfers {
             version: layout.version().0,
-            is_moving: is_under_way(layout),
+            is_moving: is_rebalancing(layout),
             progress: self.progress(layout),
             partitions_left: self.partitions_left(layout),
             partitions: layout.partitions().get(),

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use crate::membership::facts;
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::ring::{Layout, NodeReport};
 use crate::types::NodeId;
 
-use super::decide::TopologyError;
-use super::loss::Casualties;
-use super::service::{COPIES, Topology};
+use super::loss::UnavailableNodes;
+use super::proposal::TopologyError;
+use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 
 /// A node is overloaded if it holds this multiple of the partitions that its capacity justifies.
 const OVERLOAD_FACTOR: f64 = 1.25;
@@ -22,10 +22,14 @@ impl Topology {
     /// Describes the acknowledged data that abandoning these nodes would lose, with one message for
     /// each kind of loss.
     #[must_use]
-    pub fn losses(&self, layout: &Layout, given_up: &BTreeSet<NodeId>) -> Vec<String> {
-        let buckets = self.directory.buckets();
-        let casualties = Casualties { given_up, rebuilding: &self.rebuilding_nodes() };
-        casualties.losses(layout, buckets.iter().map(|bucket| &**bucket), &self.name_list(given_up))
+    pub fn losses(&self, layout: &Layout, abandoned: &BTreeSet<NodeId>) -> Vec<String> {
+        let buckets = self.registry.buckets();
+        let unavailable = UnavailableNodes { abandoned, rebuilding: &self.rebuilding_nodes() };
+        unavailable.losses(
+            layout,
+            buckets.iter().map(|bucket| &**bucket),
+            &self.name_list(abandoned),
+        )
     }
 
     /// Returns the nodes that gossip reports as rebuilding.
@@ -44,7 +48,7 @@ impl Topology {
 
     /// Returns warnings for nodes that gain partitions and end up with far more than their share by
     /// capacity.
-    pub(super) fn overload_warnings(&self, layout: &Layout, goal: &Layout) -> Vec<String> {
+    pub(super) fn overload_warnings(&self, layout: &Layout, target: &Layout) -> Vec<String> {
         let warning = |Overload { node, before, factor }: Overload| {
             format!(
                 "{} would hold {} partitions instead of {before}, which is {factor:.1} times its \
@@ -55,7 +59,7 @@ impl Topology {
                 node.zone
             )
         };
-        overloads(layout, goal).into_iter().map(warning).collect()
+        overloads(layout, target).into_iter().map(warning).collect()
     }
 }
 
@@ -67,8 +71,8 @@ struct Overload {
     factor: f64,
 }
 
-fn overloads(layout: &Layout, goal: &Layout) -> Vec<Overload> {
-    let (current, target) = (layout.report().nodes, goal.report().nodes);
+fn overloads(layout: &Layout, target: &Layout) -> Vec<Overload> {
+    let (current, target) = (layout.report().nodes, target.report().nodes);
     let capacity: f64 = target.iter().map(|node| f64::from(node.capacity.0)).sum();
     let replicas: usize = target.iter().map(|node| node.partitions).sum();
     let overload = |node: NodeReport| {
@@ -83,20 +87,20 @@ fn overloads(layout: &Layout, goal: &Layout) -> Vec<Overload> {
 }
 
 /// Describes each way in which the target layout has fewer replicas or zones than the current one.
-pub(super) fn reduced_redundancy(layout: &Layout, goal: &Layout) -> Vec<String> {
+pub(super) fn reduced_redundancy(layout: &Layout, target: &Layout) -> Vec<String> {
     let mut reductions = Vec::new();
-    let (before, after) = (layout.storage_nodes(), goal.storage_nodes());
-    if after < before && after < COPIES {
+    let (before, after) = (layout.storage_nodes(), target.storage_nodes());
+    if after < before && after < DEFAULT_REPLICATION_FACTOR {
         reductions.push(format!(
             "the number of storage nodes would drop to {after}, so the replica count of buckets \
-             with replication factor {COPIES} would drop to {after}"
+             with replication factor {DEFAULT_REPLICATION_FACTOR} would drop to {after}"
         ));
     }
-    let spread = |layout: &Layout| layout.copies_report(COPIES).zone_spread;
-    let (was, is) = (spread(layout), spread(goal));
-    if is < was {
+    let spread = |layout: &Layout| layout.copies_report(DEFAULT_REPLICATION_FACTOR).zone_spread;
+    let (current_spread, target_spread) = (spread(layout), spread(target));
+    if target_spread < current_spread {
         reductions.push(format!(
-            "the minimum number of zones per partition would drop from {was} to {is}"
+            "the minimum number of zones per partition would drop from {current_spread} to {target_spread}"
         ));
     }
     reductions
@@ -106,7 +110,7 @@ pub(super) fn reduced_redundancy(layout: &Layout, goal: &Layout) -> Vec<String> 
 /// before its first assignment.
 pub(super) fn may_store_data(layout: &Layout, node: NodeId) -> bool {
     layout.partitions().iter().any(|partition| {
-        Keepers::of(layout, partition).may_hold(node)
+        ReplicaSet::of(layout, partition).may_hold(node)
             || layout.shift(partition).is_some_and(|shift| shift.leaving.contains(&node))
     })
 }
@@ -140,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_in_another_zone_overloads_the_node_that_is_left_alone() {
+    fn replacement_in_another_zone_overloads_the_last_node_of_the_old_zone() {
         let staying = [(2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "c")];
         let with = |last| members(&[&staying[..], &[last]].concat());
         let (cluster, partitions) = (ClusterId::from_bytes([9; 16]), PartitionCount::new(256));
@@ -156,8 +160,8 @@ mod tests {
     #[test]
     fn a_cluster_does_not_grow_beyond_the_member_limit() {
         assert!(check_size(439, 440, MEMBERS_MAX).is_ok());
-        let refusal = check_size(440, 441, MEMBERS_MAX).unwrap_err().to_string();
-        assert!(refusal.contains("441 members") && refusal.contains("at most 440"), "{refusal}");
+        let error = check_size(440, 441, MEMBERS_MAX).unwrap_err().to_string();
+        assert!(error.contains("441 members") && error.contains("at most 440"), "{error}");
         assert!(check_size(450, 450, MEMBERS_MAX).is_ok(), "a member can still be replaced");
     }
 }

@@ -16,28 +16,28 @@ use crate::directory::Directory;
 use crate::env::{Worker, deadline_in};
 use crate::membership::{Liveness, Membership};
 use crate::net::{HandlerError, Message, ServiceId};
-use crate::replication::{Coordinator, EVERYBODY, Hints, Repair};
+use crate::reconfiguration::{MoveProgress, ReplicaAssignments};
+use crate::replication::{Coordinator, Hints, METADATA_PARTITION, Repair};
 use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
-use crate::seats::{Seats, Told};
 use crate::types::NodeId;
 
-use super::leaving::{Cleared, Swept};
+use super::handoff::{CompletedSweep, HandoffState};
 use super::reencoding::Reencoder;
-use super::report::OwnTransfer;
-use super::uncounted::Uncounted;
+use super::report::TransferProgress;
+use super::uncounted::UncountedReplicas;
 
 /// The RPC service ID for rebalance progress requests.
 pub const TOPOLOGY_SERVICE: ServiceId = ServiceId(10);
 
 /// The default replication factor of a bucket.
-pub(super) const COPIES: usize = 3;
+pub(super) const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
 /// The timeout of a progress request.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request between members.
 #[derive(Debug, Serialize, Deserialize)]
-enum Question {
+enum TopologyRequest {
     /// Requests the node's progress as of this layout version.
     Tell { version: LayoutVersion },
     /// Requests the partitions in which the node's replica does not count. Earlier releases reject it.
@@ -45,15 +45,16 @@ enum Question {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Reply {
+enum TopologyResponse {
     Told {
-        told: Told,
-        transfer: OwnTransfer,
+        #[serde(rename = "told")]
+        progress: MoveProgress,
+        transfer: TransferProgress,
     },
     /// The node has a different active layout version. Its progress is only for display.
     Elsewhere {
         version: LayoutVersion,
-        transfer: OwnTransfer,
+        transfer: TransferProgress,
     },
     Uncounted {
         partitions: BTreeSet<Partition>,
@@ -61,31 +62,31 @@ enum Reply {
 }
 
 /// A member's response to a progress request.
-pub(super) struct Answer {
+pub(super) struct MemberProgress {
     /// The progress, or `None` if the member has a different layout version than requested.
-    pub(super) told: Option<Told>,
-    pub(super) transfer: OwnTransfer,
+    pub(super) progress: Option<MoveProgress>,
+    pub(super) transfer: TransferProgress,
 }
 
 /// This node's in-memory rebalance state. All of it can be rebuilt after a restart.
 #[derive(Default)]
-pub(super) struct Way {
+pub(super) struct RebalanceState {
     /// Partitions to gain whose rows have been copied at least once.
-    pub(super) met: BTreeSet<Partition>,
+    pub(super) copied_once: BTreeSet<Partition>,
     /// Partitions to gain, with the time at which each was last fully copied.
-    pub(super) learned: BTreeMap<Partition, crate::env::Monotonic>,
+    pub(super) precopied: BTreeMap<Partition, crate::env::Monotonic>,
     /// Assigned partitions, with the epoch in which this node merged the previous replicas.
     pub(super) settled: BTreeMap<Partition, Epoch>,
     /// The handoff state of partitions that this node has left.
-    pub(super) cleared: BTreeMap<Partition, Cleared>,
+    pub(super) handoffs: BTreeMap<Partition, HandoffState>,
     /// The last sweep that found no non-owned rows.
-    pub(super) swept: Option<Swept>,
+    pub(super) swept: Option<CompletedSweep>,
     /// A human-readable reason for each partition that is waiting.
-    pub(super) waits: BTreeMap<Partition, String>,
+    pub(super) wait_reasons: BTreeMap<Partition, String>,
     /// The time at which each unfinished join was first seen.
     pub(super) joining_since: BTreeMap<(Partition, Epoch), crate::env::Monotonic>,
     /// The responses to the last survey of uncounted replicas.
-    pub(super) uncounted: Uncounted,
+    pub(super) uncounted: UncountedReplicas,
     /// The current layout version, and when it was first seen.
     pub(super) last_step: Option<(LayoutVersion, crate::env::Monotonic)>,
 }
@@ -94,18 +95,18 @@ pub(super) struct Way {
 #[derive(Clone)]
 pub struct Topology {
     pub(super) coordinator: Coordinator,
-    pub(super) directory: Directory,
+    pub(super) registry: Directory,
     pub(super) blobs: Blobs,
     pub(super) repair: Arc<Repair>,
     pub(super) hints: Arc<Hints>,
     pub(super) membership: Arc<Membership>,
-    pub(super) way: Arc<Mutex<Way>>,
+    pub(super) state: Arc<Mutex<RebalanceState>>,
     /// A lock that every task that copies rows to this node holds in shared mode, from before it
     /// reads the layout. Acquiring it exclusively guarantees that no more rows arrive for an
     /// earlier layout.
     pub(super) copying: Arc<RwLock<()>>,
     /// One notifier per worker, signalled when the active layout changes.
-    pub(super) news: [Arc<Notify>; 4],
+    pub(super) layout_changed: [Arc<Notify>; 4],
     /// The job that a shrinking plan waits for.
     pub(super) reencoder: Arc<OnceLock<Arc<dyn Reencoder>>>,
 }
@@ -114,23 +115,23 @@ impl Topology {
     /// Creates the service from the node's other components.
     #[must_use]
     pub fn new(
-        directory: &Directory,
+        registry: &Directory,
         blobs: &Blobs,
         repair: &Arc<Repair>,
         hints: &Arc<Hints>,
         membership: &Arc<Membership>,
     ) -> Self {
-        let (way, copying, news) = <_>::default();
+        let (state, copying, layout_changed) = <_>::default();
         Self {
             coordinator: blobs.coordinator().clone(),
-            directory: directory.clone(),
+            registry: registry.clone(),
             blobs: blobs.clone(),
             repair: Arc::clone(repair),
             hints: Arc::clone(hints),
             membership: Arc::clone(membership),
-            way,
+            state,
             copying,
-            news,
+            layout_changed,
             reencoder: Arc::default(),
         }
     }
@@ -138,12 +139,12 @@ impl Topology {
     /// Returns the background workers.
     #[must_use]
     pub fn workers(&self) -> [Worker; 4] {
-        [self.seater(), self.learner(), self.leaver(), self.mover()]
+        [self.catch_up_worker(), self.precopy_worker(), self.handoff_worker(), self.driver_worker()]
     }
 
     /// Wakes the workers after the active layout has changed.
     pub fn heed_layout(&self) {
-        self.news.iter().for_each(|news| news.notify_one());
+        self.layout_changed.iter().for_each(|layout_changed| layout_changed.notify_one());
     }
 
     pub(super) fn me(&self) -> NodeId {
@@ -164,39 +165,44 @@ impl Topology {
 
     /// Returns the replication factors in use. Deleted buckets are included, because their
     /// tombstones remain.
-    pub(super) fn copies(&self) -> BTreeSet<usize> {
-        let ever = self.directory.copies_ever().into_iter().map(usize::from);
-        ever.chain([COPIES]).filter(|copies| *copies > 0).collect()
+    pub(super) fn replication_factors(&self) -> BTreeSet<usize> {
+        let ever = self.registry.copies_ever().into_iter().map(usize::from);
+        ever.chain([DEFAULT_REPLICATION_FACTOR])
+            .filter(|replication_factors| *replication_factors > 0)
+            .collect()
     }
 
     /// Collects the progress of all live members as of `layout`.
-    pub(super) async fn ask_members(&self, layout: &Layout) -> BTreeMap<NodeId, Answer> {
-        self.ask_all(layout, layout.members().iter().map(|member| member.node)).await
+    pub(super) async fn query_members(&self, layout: &Layout) -> BTreeMap<NodeId, MemberProgress> {
+        self.query_nodes(layout, layout.members().iter().map(|member| member.node)).await
     }
 
     /// Collects the progress of those `nodes` that are up.
-    pub(super) async fn ask_all(
+    pub(super) async fn query_nodes(
         &self,
         layout: &Layout,
         nodes: impl Iterator<Item = NodeId>,
-    ) -> BTreeMap<NodeId, Answer> {
+    ) -> BTreeMap<NodeId, MemberProgress> {
         let up = nodes.filter(|node| self.is_up(*node));
-        let asked = up.map(|node| async move { Some((node, self.ask(node, layout).await?)) });
-        join_all(asked).await.into_iter().flatten().collect()
+        let queries =
+            up.map(|node| async move { Some((node, self.query_progress(node, layout).await?)) });
+        join_all(queries).await.into_iter().flatten().collect()
     }
 
-    async fn ask(&self, node: NodeId, layout: &Layout) -> Option<Answer> {
+    async fn query_progress(&self, node: NodeId, layout: &Layout) -> Option<MemberProgress> {
         if node == self.me() {
-            let (told, transfer) = self.tell(layout);
-            return Some(Answer { told: Some(told), transfer });
+            let (progress, transfer) = self.local_progress(layout);
+            return Some(MemberProgress { progress: Some(progress), transfer });
         }
-        match self.call(node, &Question::Tell { version: layout.version() }).await? {
-            Reply::Told { told, transfer } => Some(Answer { told: Some(told), transfer }),
-            Reply::Elsewhere { version, transfer } => {
-                tracing::debug!(%node, %version, "a member reported a different layout version");
-                Some(Answer { told: None, transfer })
+        match self.call(node, &TopologyRequest::Tell { version: layout.version() }).await? {
+            TopologyResponse::Told { progress, transfer } => {
+                Some(MemberProgress { progress: Some(progress), transfer })
             }
-            Reply::Uncounted { .. } => None,
+            TopologyResponse::Elsewhere { version, transfer } => {
+                tracing::debug!(%node, %version, "a member reported a different layout version");
+                Some(MemberProgress { progress: None, transfer })
+            }
+            TopologyResponse::Uncounted { .. } => None,
         }
     }
 
@@ -210,18 +216,23 @@ impl Topology {
         if node == self.me() {
             return Some(self.own_uncounted(layout));
         }
-        match self.call(node, &Question::Uncounted).await? {
-            Reply::Uncounted { partitions } => Some(partitions),
-            Reply::Told { .. } | Reply::Elsewhere { .. } => None,
+        match self.call(node, &TopologyRequest::Uncounted).await? {
+            TopologyResponse::Uncounted { partitions } => Some(partitions),
+            TopologyResponse::Told { .. } | TopologyResponse::Elsewhere { .. } => None,
         }
     }
 
-    async fn call(&self, node: NodeId, question: &Question) -> Option<Reply> {
-        let request = encode_message(question).ok()?;
-        let deadline = deadline_in(&*self.coordinator.site().clock, ANSWER_MAX);
+    async fn call(
+        &self,
+        node: NodeId,
+        topology_request: &TopologyRequest,
+    ) -> Option<TopologyResponse> {
+        let request = encode_message(topology_request).ok()?;
+        let deadline = deadline_in(&*self.coordinator.site().clock, REQUEST_TIMEOUT);
         let transport = self.coordinator.transport();
-        let answer = transport.call(node, TOPOLOGY_SERVICE, Message::from(request), deadline).await;
-        decode_message::<Reply>(&answer.ok()?.body).ok()
+        let response =
+            transport.call(node, TOPOLOGY_SERVICE, Message::from(request), deadline).await;
+        decode_message::<TopologyResponse>(&response.ok()?.body).ok()
     }
 
     /// Handles a request from another member.
@@ -229,13 +240,15 @@ impl Topology {
     /// # Errors
     /// Returns [`HandlerError`] if the request cannot be decoded or served.
     pub async fn serve(&self, request: Message) -> Result<Message, HandlerError> {
-        let question = decode_message::<Question>(&request.body);
-        let reply = match question.map_err(|error| HandlerError::Refused(error.to_string()))? {
-            Question::Tell { version } => self.progress_reply(version),
-            Question::Uncounted => {
+        let topology_request = decode_message::<TopologyRequest>(&request.body);
+        let reply = match topology_request
+            .map_err(|error| HandlerError::Refused(error.to_string()))?
+        {
+            TopologyRequest::Tell { version } => self.progress_reply(version),
+            TopologyRequest::Uncounted => {
                 let layout = self.coordinator.layout();
                 let layout = layout.map_err(|error| HandlerError::Refused(error.to_string()))?;
-                Reply::Uncounted { partitions: self.own_uncounted(&layout) }
+                TopologyResponse::Uncounted { partitions: self.own_uncounted(&layout) }
             }
         };
         encode_message(&reply)
@@ -243,45 +256,49 @@ impl Topology {
             .map_err(|error| HandlerError::Failed(error.to_string()))
     }
 
-    fn progress_reply(&self, version: LayoutVersion) -> Reply {
+    fn progress_reply(&self, version: LayoutVersion) -> TopologyResponse {
         let own = self.membership.holder().current();
-        let (told, transfer) = own.as_ref().map(|own| self.tell(own)).unwrap_or_default();
+        let (progress, transfer) =
+            own.as_ref().map(|own| self.local_progress(own)).unwrap_or_default();
         match own.map_or(LayoutVersion(0), |own| own.version()) {
-            own if own == version => Reply::Told { told, transfer },
+            own if own == version => TopologyResponse::Told { progress, transfer },
             own => {
                 self.membership.holder().hear(version);
-                Reply::Elsewhere { version: own, transfer }
+                TopologyResponse::Elsewhere { version: own, transfer }
             }
         }
     }
 
     /// Returns this node's progress, for the rebalance driver and for operators.
-    pub(super) fn tell(&self, layout: &Layout) -> (Told, OwnTransfer) {
-        let (me, copies) = (self.me(), self.copies());
+    pub(super) fn local_progress(&self, layout: &Layout) -> (MoveProgress, TransferProgress) {
+        let (me, replication_factors) = (self.me(), self.replication_factors());
         let tenures = &self.coordinator.replica().standings().tenures;
-        let way = self.way.lock();
-        let mut told = Told {
-            learned: way.learned.keys().copied().collect(),
-            decides: layout.deciders().nodes.contains(&me) && tenures.joining(EVERYBODY).is_none(),
+        let state = self.state.lock();
+        let mut progress = MoveProgress {
+            learned: state.precopied.keys().copied().collect(),
+            decides: layout.deciders().nodes.contains(&me)
+                && tenures.joining(METADATA_PARTITION).is_none(),
             is_idle: self.hints.figures().values().all(|figures| figures.rows == 0)
-                && self.is_swept(layout, way.swept),
-            ..Told::default()
+                && self.is_swept(layout, state.swept),
+            ..MoveProgress::default()
         };
         let shifts = layout.course().shifts.iter();
         for (&partition, shift) in shifts.filter(|(_, shift)| !Reassignment::is_over(shift)) {
             if tenures.joining(partition).is_none() {
-                told.counting.insert(partition);
+                progress.counting.insert(partition);
             }
-            let needs_settling =
-                copies.iter().any(|n| Seats::of(layout, partition, *n).needs_settling());
-            if !needs_settling || way.settled.get(&partition) == Some(&shift.epoch) {
-                told.settled.insert(partition);
+            let needs_settling = replication_factors
+                .iter()
+                .any(|n| ReplicaAssignments::of(layout, partition, *n).needs_settling());
+            if !needs_settling || state.settled.get(&partition) == Some(&shift.epoch) {
+                progress.settled.insert(partition);
             }
-            if way.cleared.get(&partition).is_some_and(|cleared| cleared.is_done(shift.epoch)) {
-                told.emptied.insert(partition);
+            if state.handoffs.get(&partition).is_some_and(|handoffs| handoffs.is_done(shift.epoch))
+            {
+                progress.emptied.insert(partition);
             }
         }
-        let transfer = self.own_transfer(layout, &way, &copies);
-        (told, transfer)
+        let transfer = self.own_transfer(layout, &state, &replication_factors);
+        (progress, transfer)
     }
 }

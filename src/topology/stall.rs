@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::membership::facts;
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::ring::Layout;
 use crate::types::NodeId;
 
-use super::learning::AT_ONCE;
-use super::service::{COPIES, Topology};
+use super::precopy::CONCURRENT_COPIES;
+use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
 use super::uncounted::joins;
 
 /// The shortest pause that can count as a stall. A handoff alone waits ten seconds for late writes.
@@ -18,22 +18,27 @@ const STALL_MIN: Duration = Duration::from_secs(30);
 /// Returns the longest normal pause of a plan that moved `done` partitions in the time `active`,
 /// `parallel` at a time. Partitions finish in batches, so the limit is the duration of two batches.
 fn longest_pause(active: Duration, done: u64, parallel: u64) -> Duration {
-    let waves = u32::try_from(done / parallel.max(1)).unwrap_or(u32::MAX).max(1);
-    (active.saturating_mul(2) / waves).max(STALL_MIN)
+    let batches = u32::try_from(done / parallel.max(1)).unwrap_or(u32::MAX).max(1);
+    (active.saturating_mul(2) / batches).max(STALL_MIN)
 }
 
 impl Topology {
     /// Records when this node first saw this layout version. Each step of a plan is a new version.
-    pub(super) fn note_step(&self, layout: &Layout) {
+    pub(super) fn record_layout_version(&self, layout: &Layout) {
         let now = self.coordinator.site().clock.monotonic();
-        let mut way = self.way.lock();
-        if way.last_step.is_none_or(|(version, _)| version != layout.version()) {
-            way.last_step = Some((layout.version(), now));
+        let mut state = self.state.lock();
+        if state.last_step.is_none_or(|(version, _)| version != layout.version()) {
+            state.last_step = Some((layout.version(), now));
         }
     }
 
     /// Returns the reason why the plan is stalled, if it is.
-    pub(super) fn stall(&self, layout: &Layout, elapsed: Duration, done: u64) -> Option<String> {
+    pub(super) fn stall_reason(
+        &self,
+        layout: &Layout,
+        elapsed: Duration,
+        done: u64,
+    ) -> Option<String> {
         let members = layout.members().iter().map(|member| member.node);
         let is_awaited = |node: &NodeId| !self.is_up(*node) && !layout.course().lost.contains(node);
         let down: BTreeSet<NodeId> = members.filter(is_awaited).collect();
@@ -50,9 +55,9 @@ impl Topology {
         if self.awaits_reencoding() {
             return None;
         }
-        let (version, since) = self.way.lock().last_step?;
+        let (version, since) = self.state.lock().last_step?;
         let idle = self.coordinator.site().clock.monotonic().since(since);
-        let parallel = (layout.members().len() * AT_ONCE) as u64;
+        let parallel = (layout.members().len() * CONCURRENT_COPIES) as u64;
         if version != layout.version() || idle <= STALL_MIN {
             return None;
         }
@@ -72,10 +77,12 @@ impl Topology {
     /// one step, which is not allowed.
     fn abandoned_joiner(&self, layout: &Layout) -> Option<NodeId> {
         let goal = layout.course().goal.as_deref()?;
-        let widest = self.copies().last().copied().unwrap_or(COPIES);
+        let widest =
+            self.replication_factors().last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
         let mut abandoned = joins(layout).filter(|(.., node)| layout.course().lost.contains(node));
         abandoned.find_map(|(partition, _, node)| {
-            let (current, target) = (Keepers::of(layout, partition), Keepers::of(goal, partition));
+            let (current, target) =
+                (ReplicaSet::of(layout, partition), ReplicaSet::of(goal, partition));
             target.owners(widest).iter().all(|it| current.is_owner(*it, widest)).then_some(node)
         })
     }
@@ -88,7 +95,7 @@ mod tests {
     use super::{STALL_MIN, longest_pause};
 
     #[test]
-    fn a_plan_may_pause_for_two_waves_of_partitions() {
+    fn plan_may_pause_for_two_batches_of_partitions() {
         let minutes = |count: u64| Duration::from_secs(60 * count);
 
         assert_eq!(longest_pause(minutes(600), 960, 16), minutes(20));

@@ -19,21 +19,23 @@ use super::service::Topology;
 const JOIN_GRACE: Duration = Duration::from_millis(2_500);
 
 /// For each node, the partitions in which its replica does not count.
-pub type Uncounted = BTreeMap<NodeId, BTreeSet<Partition>>;
+pub type UncountedReplicas = BTreeMap<NodeId, BTreeSet<Partition>>;
 
 /// Iterates over the unfinished joins, yielding the partition, its reassignment and the joining
 /// node.
 pub(super) fn joins(layout: &Layout) -> impl Iterator<Item = (Partition, &Reassignment, NodeId)> {
-    let open = layout.course().shifts.iter().filter(|(_, shift)| !shift.before.is_empty());
-    open.flat_map(|(partition, shift)| {
-        let joining = shift.tenures.iter().filter(|tenure| tenure.since == shift.epoch);
-        joining.map(move |tenure| (*partition, shift, tenure.node))
+    let open =
+        layout.course().shifts.iter().filter(|(_, reassignment)| !reassignment.before.is_empty());
+    open.flat_map(|(partition, reassignment)| {
+        let joining =
+            reassignment.tenures.iter().filter(|assignment| assignment.since == reassignment.epoch);
+        joining.map(move |assignment| (*partition, reassignment, assignment.node))
     })
 }
 
 impl Topology {
-    fn lacks_a_source(&self, shift: &Reassignment) -> bool {
-        shift.before.iter().any(|tenure| !self.is_up(tenure.node))
+    fn lacks_a_source(&self, reassignment: &Reassignment) -> bool {
+        reassignment.before.iter().any(|assignment| !self.is_up(assignment.node))
     }
 
     /// Returns the partitions in which this node's replica does not count, excluding joins that are
@@ -43,15 +45,15 @@ impl Topology {
         let standings = self.coordinator.replica().standings();
         let mut uncounted: BTreeSet<Partition> =
             layout.partitions().iter().filter(|it| !standings.rebuilt.has(*it)).collect();
-        let mut way = self.way.lock();
-        let known = std::mem::take(&mut way.joining_since);
-        for (partition, shift, node) in joins(layout) {
+        let mut state = self.state.lock();
+        let known = std::mem::take(&mut state.joining_since);
+        for (partition, reassignment, node) in joins(layout) {
             if node != me || standings.tenures.joining(partition).is_none() {
                 continue;
             }
-            let since = known.get(&(partition, shift.epoch)).copied().unwrap_or(now);
-            way.joining_since.insert((partition, shift.epoch), since);
-            if now.since(since) >= JOIN_GRACE || self.lacks_a_source(shift) {
+            let since = known.get(&(partition, reassignment.epoch)).copied().unwrap_or(now);
+            state.joining_since.insert((partition, reassignment.epoch), since);
+            if now.since(since) >= JOIN_GRACE || self.lacks_a_source(reassignment) {
                 uncounted.insert(partition);
             }
         }
@@ -60,11 +62,11 @@ impl Topology {
 
     /// Estimates the uncounted replicas of each joining or rebuilding node. The estimate is used
     /// for nodes that do not respond to the survey, such as nodes on an earlier release.
-    fn estimate_uncounted(&self, layout: &Layout) -> Uncounted {
-        let mut estimate = Uncounted::new();
-        for (partition, shift, node) in joins(layout) {
+    fn estimate_uncounted(&self, layout: &Layout) -> UncountedReplicas {
+        let mut estimate = UncountedReplicas::new();
+        for (partition, reassignment, node) in joins(layout) {
             let partitions = estimate.entry(node).or_default();
-            partitions.extend(self.lacks_a_source(shift).then_some(partition));
+            partitions.extend(self.lacks_a_source(reassignment).then_some(partition));
         }
         for node in self.rebuilding_nodes() {
             estimate.insert(node, layout.partitions().iter().collect());
@@ -79,16 +81,16 @@ impl Topology {
         let queries = nodes
             .map(|node| async move { Some((node, self.query_uncounted(node, layout).await?)) });
         let responses = join_all(queries).await.into_iter().flatten().collect();
-        self.way.lock().uncounted = responses;
+        self.state.lock().uncounted = responses;
     }
 
     /// Returns the uncounted replicas as of the last survey, without sending requests.
     #[must_use]
-    pub fn uncounted(&self, layout: &Layout) -> Uncounted {
+    pub fn uncounted(&self, layout: &Layout) -> UncountedReplicas {
         let mut uncounted = self.estimate_uncounted(layout);
-        let way = self.way.lock();
+        let state = self.state.lock();
         for (node, partitions) in &mut uncounted {
-            if let Some(reported) = way.uncounted.get(node) {
+            if let Some(reported) = state.uncounted.get(node) {
                 partitions.clone_from(reported);
             }
         }

@@ -5,70 +5,78 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde_bytes::{ByteArray, ByteBuf};
 
-use super::exchange::{RowDigest, RowPage};
-use super::message::{Ask, Command, PairReport, RepairReply, RepairRequest, TreeName, TreeRoot};
-use super::proof::{Proof, Proven};
+use super::diff::{RowDigest, RowPage};
+use super::message::{
+    ExchangeReport, OperatorCommand, RepairOperation, RepairReply, RepairRequest, TreeId, TreeRoot,
+};
+use super::verification::{Verification, VerificationState};
 use crate::causality::HybridTime;
 use crate::fuzz::{Target, messages, stored_values};
-use crate::replication::copy::message::ReplicaStanding;
-use crate::replication::copy::table::TableId;
+use crate::replication::replica::message::QuorumStatus;
+use crate::replication::replica::table::TableId;
 use crate::ring::Partition;
 use crate::types::NodeId;
 
 const TIME: HybridTime = HybridTime(1 << 56);
-const TREE: TreeName = TreeName { table: TableId::Objects, n: 3 };
+const TREE: TreeId = TreeId { table: TableId::Objects, n: 3 };
 
 fn node(number: u8) -> NodeId {
     NodeId::from_bytes([number; 16])
 }
 
-fn proof() -> Proof {
+fn proof() -> Verification {
     let owners: BTreeSet<NodeId> = (1..=3).map(node).collect();
-    Proof { at: TIME, copies: owners.clone(), owners, missing: 2 }
+    Verification { at: TIME, copies: owners.clone(), owners, missing: 2 }
 }
 
 #[test]
 fn requests() {
     let root = crate::merkle::LeafSums::default().root();
     let asks = [
-        Ask::Compare { roots: vec![TreeRoot { tree: TREE, root }], exchange: TIME },
-        Ask::Leaves { tree: TREE },
-        Ask::Keys { tree: TREE, leaves: ByteBuf::from(vec![0xff; 128]), from: Bytes::new() },
-        Ask::Records { tree: TREE, keys: vec![Bytes::from_static(b"key")] },
-        Ask::Outlived {
+        RepairOperation::Compare { roots: vec![TreeRoot { tree: TREE, root }], exchange: TIME },
+        RepairOperation::Leaves { tree: TREE },
+        RepairOperation::Keys {
+            tree: TREE,
+            leaves: ByteBuf::from(vec![0xff; 128]),
+            from: Bytes::new(),
+        },
+        RepairOperation::Records { tree: TREE, keys: vec![Bytes::from_static(b"key")] },
+        RepairOperation::ErasePurged {
             tree: TREE,
             rows: vec![(Bytes::from_static(b"key"), ByteArray::new([1; 16]))],
         },
-        Ask::Finish { complete: true, exchange: TIME },
-        Ask::Meet { peer: node(2) },
-        Ask::Proven { proof: proof() },
-        Ask::Fence { fence: TIME },
-        Ask::Purge { purge: TIME },
-        Ask::Inventory,
-        Ask::Control { command: Command::Start { partition: Some(Partition(1)), since: TIME } },
+        RepairOperation::Finish { complete: true, exchange: TIME },
+        RepairOperation::ExchangeWith { peer: node(2) },
+        RepairOperation::RecordVerification { verification: proof() },
+        RepairOperation::Fence { fence: TIME },
+        RepairOperation::Purge { purge: TIME },
+        RepairOperation::Inventory,
+        RepairOperation::Control {
+            command: OperatorCommand::Start { partition: Some(Partition(1)), since: TIME },
+        },
     ];
     let requests = asks.map(|ask| RepairRequest {
         layout: 1,
         partition: Partition(3),
-        floor: TIME,
-        standing: ReplicaStanding::Rebuilding,
-        ask,
+        watermark: TIME,
+        standing: QuorumStatus::Rebuilding,
+        operation: ask,
     });
     messages("repair requests", &requests);
 }
 
 #[test]
 fn answers() {
-    let standing = ReplicaStanding::Counted;
-    let report = PairReport { complete: true, pulled: 3, ..PairReport::default() };
+    let standing = QuorumStatus::Counted;
+    let report = ExchangeReport { complete: true, pulled: 3, ..ExchangeReport::default() };
     messages(
         "repair responses",
         &[
-            RepairReply::Compared { floor: TIME, missing: 1, differing: vec![TREE], standing },
+            RepairReply::Compared { watermark: TIME, missing: 1, differing: vec![TREE], standing },
             RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
-            RepairReply::Records { rows: Vec::new(), looked: 3, damaged: 1 },
+            RepairReply::Records { rows: Vec::new(), examined: 3, corrupt: 1 },
             RepairReply::Pushed { durable: vec![true], pause_millis: 5 },
-            RepairReply::Met { report },
+            RepairReply::ExchangeSummary { report },
             RepairReply::Fenced { oldest: Some(TIME) },
             RepairReply::StaleLayout { version: 3 },
         ],
@@ -98,5 +106,5 @@ fn pages_of_rows() {
 
 #[test]
 fn proofs() {
-    stored_values("proofs", &[Proven { last: proof(), full: Some(TIME) }]);
+    stored_values("proofs", &[VerificationState { last: proof(), full: Some(TIME) }]);
 }

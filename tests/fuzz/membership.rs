@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::address_book::Acquaintance;
+use super::address_book::PeerRecord;
 use super::bootstrap::{MembershipReply, MembershipRequest};
 use super::gossip::Liveness;
 use super::identity::Identity;
-use super::lives::{LifeSign, Remembered};
-use super::rejoin::{FormerMember, Recollection};
+use super::incarnations::{IncarnationRecord, LivenessMarker};
+use super::rejoin::{FormerMember, MemberLookup};
 use crate::env::UnixMillis;
 use crate::fuzz::{Target, messages, stored_values, told};
 use crate::types::{ClusterId, DiskId, NodeId};
@@ -36,14 +36,17 @@ fn requests_and_answers() {
         alive: 4,
         liveness: Liveness::Down,
     };
-    let recollection = Recollection { member: Some(member), others: vec![address] };
+    let recollection = MemberLookup { member: Some(member), others: vec![address] };
     messages(
         "membership responses",
         &[
             MembershipReply::Proposed { layout: layout.clone() },
             MembershipReply::Layout { layout: Some(layout) },
             MembershipReply::Refused { reason: "why".to_owned() },
-            MembershipReply::Clock { wall: UnixMillis(7), remembered: Some(Remembered::default()) },
+            MembershipReply::Clock {
+                wall: UnixMillis(7),
+                remembered: Some(IncarnationRecord::default()),
+            },
             MembershipReply::Was { recollection },
             MembershipReply::RebuildApproval { is_approved: true },
         ],
@@ -52,9 +55,9 @@ fn requests_and_answers() {
 
 #[test]
 fn acquaintances_and_identities() {
-    let lives = Remembered { boot: 1, life: 2, alive: 3, before: 4 };
+    let lives = IncarnationRecord { boot: 1, life: 2, alive: 3, before: 4 };
     let address = "[::1]:9002".parse().unwrap();
-    let known = Acquaintance {
+    let known = PeerRecord {
         node: NODE,
         name: "n1".to_owned(),
         address,
@@ -84,10 +87,10 @@ fn signs_of_life() {
     let words = [".", "-1", "4294967296", "18446744073709551616", "f", "+"];
     Target::text("heartbeats", corpus, words).run(|input| {
         let Ok(text) = std::str::from_utf8(input) else { return "invalid UTF-8".to_owned() };
-        match text.parse::<LifeSign>() {
+        match text.parse::<LivenessMarker>() {
             Ok(sign) => {
                 assert_eq!(
-                    sign.to_string().parse::<LifeSign>().unwrap().to_string(),
+                    sign.to_string().parse::<LivenessMarker>().unwrap().to_string(),
                     sign.to_string()
                 );
                 "accepted".to_owned()

@@ -3,20 +3,20 @@
 use bytes::Bytes;
 use serde_bytes::ByteArray;
 
-use super::copy::companion::Purpose;
-use super::copy::error::Outcome;
-use super::copy::floors::Floor;
-use super::copy::hint::{HintName, HintRow};
-use super::copy::message::{
-    HandedRow, ReplicaReply, ReplicaRequest, ReplicaStanding, RowName, ScanRequest, Shown,
-    SliceRequest, Want,
+use super::quorum::level::{Level, ServiceLevel};
+use super::quorum::message::{CoordinateReply, CoordinateRequest};
+use super::replica::error::Outcome;
+use super::replica::hint::{HintKey, HintRow};
+use super::replica::hooks::WritePurpose;
+use super::replica::message::{
+    HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
+    ScanVisibility, SliceRequest, WireRowKey,
 };
-use super::copy::scan::{ScanItem, SliceRows, Tombstone, decode_slices, encode_slices};
-use super::copy::stored::{RowFlags, parse_sum_key, record_in, stored_value};
-use super::copy::table::{Presence, RowKey, TableId};
-use super::copy::version::Version;
-use super::stamps::level::{Level, Served};
-use super::stamps::message::{CoordinateReply, CoordinateRequest};
+use super::replica::row_format::{RowFlags, parse_sum_key, record_in, stored_value};
+use super::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices, encode_slices};
+use super::replica::table::{Presence, RowKey, TableId};
+use super::replica::version::Version;
+use super::replica::watermarks::Watermark;
 use crate::causality::HybridTime;
 use crate::fuzz::{Target, messages, stored_values};
 use crate::ring::Partition;
@@ -32,12 +32,12 @@ fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn row() -> RowName {
-    RowName { table: TableId::Objects, routing: bytes("routing"), sort: bytes("sort") }
+fn row() -> WireRowKey {
+    WireRowKey { table: TableId::Objects, routing: bytes("routing"), sort: bytes("sort") }
 }
 
-fn handed() -> HandedRow {
-    HandedRow { row: row(), n: 3, record: bytes("record"), inline_length: 5 }
+fn handed() -> HandoffRow {
+    HandoffRow { row: row(), n: 3, record: bytes("record"), inline_length: 5 }
 }
 
 #[test]
@@ -48,24 +48,24 @@ fn requests_to_replicas() {
             routing: bytes("r"),
             from: bytes("f"),
             limit: 1_000,
-            takes_runs: true,
+            accepts_runs: true,
         }],
         prefix: bytes("p"),
         delimiter: Some(bytes("/")),
-        want: Want::Record,
-        shown: Shown::All,
+        want: ReadDetail::Record,
+        visibility: ScanVisibility::All,
     };
     let begun = TIME;
     let purposes = [
-        Purpose::Client { begun },
-        Purpose::Hinted { owner: node(2), begun },
-        Purpose::Repair,
-        Purpose::Exchange { floor: TIME },
+        WritePurpose::Client { begun },
+        WritePurpose::Hinted { owner: node(2), begun },
+        WritePurpose::Repair,
+        WritePurpose::Exchange { floor: TIME },
     ];
     let mut requests = vec![
         ReplicaRequest::Take { layout: 1, rows: vec![handed(), handed()] },
-        ReplicaRequest::Read { layout: 1, row: row(), want: Want::RecordAndBytes },
-        ReplicaRequest::Kept,
+        ReplicaRequest::Read { layout: 1, row: row(), want: ReadDetail::RecordAndBytes },
+        ReplicaRequest::HintStats,
         ReplicaRequest::Rescue { layout: 1, row: row() },
         ReplicaRequest::Scan { layout: 1, scan },
     ];
@@ -81,7 +81,7 @@ fn requests_to_replicas() {
 
 #[test]
 fn answers_of_replicas() {
-    let standing = ReplicaStanding::Counted;
+    let standing = QuorumStatus::Counted;
     let newer = Some(Box::new(Version::unminted()));
     messages(
         "replica responses",
@@ -91,7 +91,7 @@ fn answers_of_replicas() {
             ReplicaReply::Row { record: Some(bytes("record")) },
             ReplicaReply::Digest { digest: Some(ByteArray::new([7; 16])) },
             ReplicaReply::Rows,
-            ReplicaReply::Kept { owners: vec![(node(1), super::HintFigures::default())] },
+            ReplicaReply::HintStats { owners: vec![(node(1), super::HintStats::default())] },
             ReplicaReply::StaleLayout { version: 2 },
             ReplicaReply::Damaged { reason: "rot".to_owned() },
         ],
@@ -108,11 +108,11 @@ fn writes_to_be_coordinated() {
         level,
         begun: TIME,
         sent: TIME,
-        patience_millis: 1_000,
+        timeout_millis: 1_000,
     };
     let levels = [Level::Eventual, Level::Strict, Level::Numbers { r: 1, w: 2 }];
     messages("coordinator requests", &levels.map(request));
-    let served = Served { level: Level::Quorum, degraded: true };
+    let served = ServiceLevel { level: Level::Quorum, degraded: true };
     let (outcome, reason) = (Outcome::Unknown, "two of three".to_owned());
     messages(
         "coordinator responses",
@@ -162,23 +162,25 @@ fn pages_of_scans() {
 
 #[test]
 fn keys_and_values_of_stored_rows() {
-    let hint = HintName { owner: node(1), partition: Partition(3), row: row().key() };
-    let sum = super::copy::stored::sum_key(
+    let hint = HintKey { target: node(1), partition: Partition(3), row: row().key() };
+    let sum = super::replica::row_format::sum_key(
         TableId::Kv,
         3,
         Partition(7),
-        super::copy::stored::Sum::Count(super::copy::stored::Count::Missing),
+        super::replica::row_format::TreeEntry::RowCounter(
+            super::replica::row_format::RowCounter::Missing,
+        ),
     );
-    let flags = RowFlags { presence: Presence::Gone, missing: false, n: 3 };
+    let flags = RowFlags { presence: Presence::Deleted, missing: false, n: 3 };
     let corpus =
         [hint.key(), sum, stored_value(flags, b"record"), row().key().stored(Partition(3))];
     Target::binary("keys of stored rows", corpus.map(|bytes| bytes.to_vec())).run(|input| {
         let all = Bytes::copy_from_slice(input);
-        if let Some(name) = HintName::parse(input) {
+        if let Some(name) = HintKey::parse(input) {
             assert_eq!(name.key(), all);
         }
         if let Some((table, n, partition, sum)) = parse_sum_key(input) {
-            assert_eq!(super::copy::stored::sum_key(table, n, partition, sum), all);
+            assert_eq!(super::replica::row_format::sum_key(table, n, partition, sum), all);
         }
         for table in TableId::ALL {
             let _too_short = RowKey::parse(table, &all);
@@ -196,7 +198,10 @@ fn keys_and_values_of_stored_rows() {
 fn hints_and_floors() {
     let hint = |bytes| HintRow { n: 3, since: TIME, bytes };
     stored_values("hints", &[hint(Some(1_000)), hint(None)]);
-    stored_values("floors", &[Floor { fence: TIME, purged: HybridTime(7) }, Floor::default()]);
+    stored_values(
+        "floors",
+        &[Watermark { fence: TIME, purged: HybridTime(7) }, Watermark::default()],
+    );
 }
 
 #[test]

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
-use quorate::topology::{Dangers, Wish};
+use quorate::topology::{DangerPolicy, StagedChange};
 use tokio::sync::oneshot;
 
 use crate::arena::settle;
@@ -158,14 +158,14 @@ impl Run<'_> {
         self.store().await?;
         self.begin(folder).await?;
         self.leave_alone("one node").await;
-        let add = |number| Wish::Add { node: name_of(number) };
-        let remove = |number| Wish::Remove { node: name_of(number) };
+        let add = |number| StagedChange::Add { node: name_of(number) };
+        let remove = |number| StagedChange::Remove { node: name_of(number) };
         self.change("grow from one node to three", vec![add(2), add(3)]).await?;
         self.leave_alone("three nodes").await;
         self.change("grow from three nodes to six", vec![add(4), add(5), add(6)]).await?;
         self.leave_alone("six nodes").await;
         self.kill(4).await?;
-        let replace = Wish::Replace { node: name_of(4), by: name_of(7) };
+        let replace = StagedChange::Replace { node: name_of(4), by: name_of(7) };
         self.change("replace the killed node", vec![replace]).await?;
         self.change("remove three nodes", vec![remove(1), remove(2), remove(5)]).await?;
         self.leave_alone("three remaining nodes").await;
@@ -253,7 +253,7 @@ impl Run<'_> {
         let through = self.cluster.members().first().copied().unwrap_or(1);
         let name = name_of(number);
         loop {
-            let wishes = vec![Wish::Remove { node: name.clone() }];
+            let wishes = vec![StagedChange::Remove { node: name.clone() }];
             let plan = self.operator.stage(through, wishes).await.map_err(anyhow::Error::msg)?;
             if plan.warnings.iter().any(|line| line.starts_with(&format!("{name} is down"))) {
                 let until = self.now();
@@ -273,7 +273,7 @@ impl Run<'_> {
     }
 
     /// Applies a membership change and waits until the rebalance completes.
-    async fn change(&mut self, name: &str, wishes: Vec<Wish>) -> anyhow::Result<()> {
+    async fn change(&mut self, name: &str, wishes: Vec<StagedChange>) -> anyhow::Result<()> {
         let from = self.now();
         let through = self.cluster.members().first().copied().unwrap_or(1);
         let (operator, before) = (Arc::clone(&self.operator), self.cluster.members().to_vec());
@@ -281,7 +281,7 @@ impl Run<'_> {
         println!("{name}: replicas to move: {} (minimum: {})", plan.moved, plan.minimum);
         // Force the commit. Overwritten data uses space until garbage collection, which exceeds the
         // configured capacity of these nodes.
-        let committed = operator.commit(through, Dangers::Accepted).await;
+        let committed = operator.commit(through, DangerPolicy::Accepted).await;
         let layout = committed.map_err(anyhow::Error::msg)?;
         let stays = who_stays(&layout);
         self.ask(before.iter().copied().filter(|node| stays.contains(node)).collect());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
-use quorate::topology::{Dangers, LayoutInfo, PlanReport, Wish};
+use quorate::topology::{DangerPolicy, LayoutInfo, PlanReport, StagedChange};
 use tokio::sync::oneshot;
 
 use super::act::Nemesis;
@@ -95,7 +95,10 @@ impl Errand {
                 && !plan.dangers.is_empty()
                 && plan.dangers.iter().all(is_expected);
             operator
-                .commit(through, if is_forced { Dangers::Accepted } else { Dangers::Refused })
+                .commit(
+                    through,
+                    if is_forced { DangerPolicy::Accepted } else { DangerPolicy::Refused },
+                )
                 .await
                 .map_err(|reason| format!("{told}: {reason}"))?;
             done.push(told);
@@ -127,7 +130,7 @@ impl Errand {
     }
 
     /// Chooses the change to stage for this layout and number of machines.
-    fn wish(&self, layout: &LayoutInfo, machines: usize) -> Option<Wish> {
+    fn wish(&self, layout: &LayoutInfo, machines: usize) -> Option<StagedChange> {
         let members = who_stays(layout);
         let is_free = |node: &usize| !members.contains(node) && Some(*node) != self.gone;
         let free: Vec<usize> = (1..=machines).filter(is_free).collect();
@@ -144,9 +147,9 @@ impl Errand {
             kind => kind,
         };
         match (kind, new) {
-            (Kind::Add, Some(node)) => Some(Wish::Add { node }),
-            (Kind::Remove, _) | (_, None) if may_go => Some(Wish::Remove { node }),
-            (_, Some(by)) => Some(Wish::Replace { node, by }),
+            (Kind::Add, Some(node)) => Some(StagedChange::Add { node }),
+            (Kind::Remove, _) | (_, None) if may_go => Some(StagedChange::Remove { node }),
+            (_, Some(by)) => Some(StagedChange::Replace { node, by }),
             (_, None) => None,
         }
     }
@@ -211,12 +214,12 @@ fn pick<T: Copy>(from: &[T], draw: u64) -> Option<T> {
     from.get(usize::try_from(place).ok()?).copied()
 }
 
-fn describe(wish: &Wish) -> String {
+fn describe(wish: &StagedChange) -> String {
     match wish {
-        Wish::Add { node } => format!("add {node}"),
-        Wish::Remove { node } => format!("remove {node}"),
-        Wish::Replace { node, by } => format!("replace {node} by {by}"),
-        Wish::Set { node, .. } => format!("set {node}"),
+        StagedChange::Add { node } => format!("add {node}"),
+        StagedChange::Remove { node } => format!("remove {node}"),
+        StagedChange::Replace { node, by } => format!("replace {node} by {by}"),
+        StagedChange::Set { node, .. } => format!("set {node}"),
     }
 }
 
@@ -225,7 +228,7 @@ mod tests {
     use std::time::Duration;
 
     use quorate::env::Monotonic;
-    use quorate::topology::{LayoutInfo, MemberInfo, PlanReport, Wish};
+    use quorate::topology::{LayoutInfo, MemberInfo, PlanReport, StagedChange};
     use quorate::types::{ByteCount, NodeId, Zone};
 
     use super::{Errand, Kind, describe, mix};
@@ -257,7 +260,7 @@ mod tests {
             errand.wish(&layout(members), 5)
         };
         let mut wishes: Vec<String> =
-            (0..100).filter_map(wish).map(|wish: Wish| describe(&wish)).collect();
+            (0..100).filter_map(wish).map(|wish: StagedChange| describe(&wish)).collect();
         wishes.sort_unstable();
         wishes.dedup();
         wishes

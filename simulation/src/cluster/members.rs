@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use parking_lot::Mutex;
 use quorate::node::Node;
 use quorate::ring::Layout;
-use quorate::topology::{Dangers, StageRequest, TopologyError, Wish};
+use quorate::topology::{DangerPolicy, StageRequest, StagedChange, TopologyError};
 use quorate::types::{ByteCount, NodeId};
 
 use super::{Cluster, LOOK_AGAIN};
@@ -185,13 +185,13 @@ async fn operate(node: &Node, fault: Fault) -> Result<(), TopologyError> {
     let gib = |amount: i64| ByteCount::gib(amount.unsigned_abs());
     let wish = match fault.kind {
         Kind::Cancel => return topology.cancel().await.map(drop),
-        Kind::Join => Wish::Add { node: name },
-        Kind::Leave => Wish::Remove { node: name },
-        Kind::Replace => Wish::Replace { node: name, by: fault.other.to_string() },
-        _ => Wish::Set { node: name, capacity: Some(gib(fault.amount)), zone: None },
+        Kind::Join => StagedChange::Add { node: name },
+        Kind::Leave => StagedChange::Remove { node: name },
+        Kind::Replace => StagedChange::Replace { node: name, by: fault.other.to_string() },
+        _ => StagedChange::Set { node: name, capacity: Some(gib(fault.amount)), zone: None },
     };
     topology.stage(&StageRequest { wishes: vec![wish] }).await?;
-    let committed = topology.commit(Dangers::Refused).await;
+    let committed = topology.commit(DangerPolicy::Refused).await;
     if let Err(TopologyError::Dangerous(_) | TopologyError::Refused(_)) = committed {
         topology.clear_staged().await?;
     }

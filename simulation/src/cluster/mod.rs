@@ -16,10 +16,10 @@ use quorate::blob::UpkeepSettings;
 use quorate::catalog::{CatalogLimits, ClassSettings, CollectionSettings, Keeping};
 use quorate::directory::settings::StorageClass;
 use quorate::env::{Tasks, UnixMillis};
-use quorate::membership::{FormerMember, Identity, Liveness, OwnSigns};
+use quorate::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
 use quorate::net::{FrameMetadata, Transport};
 use quorate::node::{Foundation, Node, NodeSettings, Seams, StartError};
-use quorate::replication::{HintLimits, Patience, RepairSettings};
+use quorate::replication::{HintLimits, RepairSettings, Timeouts};
 use quorate::ring::PartitionCount;
 use quorate::store::{Disk, Family};
 use quorate::types::{ByteCount, Code, DiskId, NodeId, Zone};
@@ -68,7 +68,7 @@ pub struct ClusterOptions {
     /// The erasure code for objects that specify no storage class.
     pub code: Option<Code>,
     /// The timeouts of coordinators.
-    pub patience: Patience,
+    pub patience: Timeouts,
     /// The size of a segment file. It is small so that runs exercise segment rollover.
     pub segment_size: ByteCount,
     /// The anti-entropy settings.
@@ -96,15 +96,15 @@ impl Default for ClusterOptions {
             partitions: 32,
             limits,
             code: None,
-            patience: Patience::default(),
+            patience: Timeouts::default(),
             segment_size: ByteCount::mib(1),
             repair: RepairSettings::default(),
             hints: HintLimits::default(),
             upkeep: UpkeepSettings { scrub_interval: Duration::from_secs(60), ..<_>::default() },
             collection: CollectionSettings {
-                read_grace: Patience::default().answer * 6,
-                read_grace_min: Patience::default().answer * 6,
-                uploads_kept: Patience::default().answer * 9,
+                read_grace: Timeouts::default().answer * 6,
+                read_grace_min: Timeouts::default().answer * 6,
+                uploads_kept: Timeouts::default().answer * 9,
                 ..CollectionSettings::default()
             },
         }
@@ -249,7 +249,7 @@ impl Cluster {
         disk[8..].copy_from_slice(&life.0.to_le_bytes());
         let cluster = known.cluster.context("the node has not joined a cluster yet")?;
         // No peer can know a later liveness timestamp than the one on the node's own disk.
-        let alive = OwnSigns::open(Arc::new(machine.meta.clone()))?.last();
+        let alive = LivenessMarkerStore::open(Arc::new(machine.meta.clone()))?.last();
         let member =
             FormerMember { cluster, node, boot: known.boot, alive, liveness: Liveness::Down };
         let boots = machine.boots;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate::blob::UpkeepSettings;
 use quorate::catalog::{CatalogLimits, CollectionSettings};
-use quorate::replication::{HintLimits, Level, Patience, RepairSettings};
+use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
 use quorate::types::{ByteCount, Code, Key, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -162,7 +162,7 @@ impl Plan {
             partitions: self.partitions,
             limits,
             code: self.code,
-            patience: Patience { answer, ..Patience::default() },
+            patience: Timeouts { answer, ..Timeouts::default() },
             segment_size: ByteCount::kib(self.segment_kib),
             repair: RepairSettings {
                 interval: Duration::from_secs(self.interval_seconds),

@@ -27,7 +27,7 @@ use quorate::directory::{
 };
 use quorate::env::metrics;
 use quorate::node::Node;
-use quorate::replication::{Command, Level, Outcome, RepairSettings};
+use quorate::replication::{Level, OperatorCommand, Outcome, RepairSettings};
 use quorate::ring::PartitionCount;
 use quorate::store::Family;
 use quorate::types::{Key, NodeId, UploadId};
@@ -446,7 +446,7 @@ fn a_bucket_counts_as_sloppy_until_every_member_has_heard_that_it_is_not() {
 fn a_bucket_that_just_left_a_sloppy_level_is_not_empty_because_a_majority_says_so() {
     with_cluster(3, 29, |rig| async move {
         let bucket = rig.bucket(Level::Eventual).await;
-        rig.node(1).repair.inventory(Command::Pause).await.unwrap();
+        rig.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
         rig.split(&[3], &[1, 2]);
         rig.pause(6).await;
         put(&rig.node(3), &bucket, "k", 100).await.unwrap();
@@ -481,7 +481,7 @@ fn a_bucket_that_was_sloppy_once_can_be_deleted_while_a_member_is_away() {
         let strict = set_level(&rig, &bucket, Level::Strict).await;
         let node = rig.node(1);
         let since = node.coordinator.site().now();
-        node.repair.inventory(Command::Start { partition: None, since }).await.unwrap();
+        node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         rig.pause(300).await;
         rig.crash(3);
         rig.pause(6).await;
@@ -562,7 +562,7 @@ fn a_sloppy_bucket_becomes_strong_by_way_of_strict_only() {
         assert!(matches!(&early, DirectoryError::Refused { reason } if reason.contains("repair")));
 
         let since = node.coordinator.site().now();
-        node.repair.inventory(Command::Start { partition: None, since }).await.unwrap();
+        node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         let strong = loop {
             match directory.set_level(&bucket, Level::Strong).await {
                 Ok(strong) => break strong,

@@ -10,7 +10,9 @@ use futures_util::future::join_all;
 use quorate::catalog::{
     CatalogError, Deletion, NamedPart, NewObject, ObjectSettingsChange, WriteCondition,
 };
-use quorate::replication::{Level, Outcome, Purpose, ReplicationError, RowKey, RowWrite, TableId};
+use quorate::replication::{
+    Level, Outcome, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
+};
 use quorate::ring::Partition;
 use quorate::store::Family;
 use quorate_jepsen::checker::register::Action;
@@ -375,7 +377,7 @@ fn anti_entropy_breaks_no_promise() {
         // The record follows a one-byte flags field.
         let (replica, record) = (Arc::clone(lab.node(3).coordinator.replica()), value.slice(1..));
         let partition = Partition(u32::from_be_bytes(*partition));
-        let (row, record, purpose) = (&row, &record, Purpose::Repair);
+        let (row, record, purpose) = (&row, &record, WritePurpose::Repair);
         let refused = replica
             .write(RowWrite { row, partition, n: 3, purpose, record, inline, epoch: None })
             .await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate::catalog::{NewObject, ObjectSettingsChange, WriteCondition};
 use quorate::replication::{
-    CLOCK_DRIFT_MAX, Level, Purpose, ReplicationError, RowKey, RowWrite, TableId,
+    CLOCK_DRIFT_MAX, Level, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
 };
 use quorate::ring::Partition;
 use quorate::store::Family;
@@ -47,7 +47,7 @@ impl Held {
         &self,
         lab: &Lab,
         number: u8,
-        purpose: Purpose,
+        purpose: WritePurpose,
     ) -> Result<(), ReplicationError> {
         let replica = Arc::clone(lab.node(number).coordinator.replica());
         let Self { row, record, inline, .. } = self;
@@ -74,10 +74,10 @@ fn a_plain_write_is_refused_where_a_round_decided_what_stands() {
             .put_object(&bucket, key("k"), object, WriteCondition::Always, &mut body)
             .await
             .unwrap();
-        Held::by(&lab, 2).bring_to(&lab, 3, Purpose::Repair).await.unwrap();
+        Held::by(&lab, 2).bring_to(&lab, 3, WritePurpose::Repair).await.unwrap();
 
         let begun = lab.node(3).coordinator.site().now();
-        let refused = plain.bring_to(&lab, 3, Purpose::Client { begun }).await;
+        let refused = plain.bring_to(&lab, 3, WritePurpose::Client { begun }).await;
 
         assert!(matches!(refused, Err(ReplicationError::StaleBucket)), "{refused:?}");
     });

@@ -18,7 +18,7 @@ use crate::blob::wire::Rival;
 use crate::codec::{decode_format, encode_format};
 use crate::env::probe;
 use crate::membership::Liveness;
-use crate::replication::{Keepers, ReplicationError, Want};
+use crate::replication::{ReadDetail, ReplicaSet, ReplicationError};
 use crate::types::{ExtentId, NodeId};
 
 use super::gathering::{Gathering, windows};
@@ -87,9 +87,9 @@ impl FragmentRebuilder {
     fn owners_with_me(&self, routing: &[u8], n: usize) -> Result<Vec<NodeId>, ReplicationError> {
         let layout = self.context.coordinator.layout()?;
         let partition = layout.partition_of(routing);
-        let now = Keepers::of(&layout, partition).owners(n).to_vec();
+        let now = ReplicaSet::of(&layout, partition).owners(n).to_vec();
         let goal = layout.course().goal.as_deref().filter(|_| !now.contains(&self.context.me()));
-        let then = goal.map(|goal| Keepers::of(goal, partition).owners(n).to_vec());
+        let then = goal.map(|goal| ReplicaSet::of(goal, partition).owners(n).to_vec());
         Ok(then.filter(|then| then.contains(&self.context.me())).unwrap_or(now))
     }
 
@@ -214,8 +214,12 @@ impl FragmentRebuilder {
         let taken = async {
             let row = extent_row(routing.clone(), extent);
             let partition = row.partition(&*self.context.coordinator.layout()?);
-            let held =
-                self.context.coordinator.replica().fetch(&row, partition, Want::Record).await?;
+            let held = self
+                .context
+                .coordinator
+                .replica()
+                .fetch(&row, partition, ReadDetail::Record)
+                .await?;
             let row = held.record.map(|record| decode_format::<ExtentRow>(&record)).transpose();
             let row = row.map_err(|error| ReplicationError::Damaged(error.to_string()))?;
             let live = row.filter(|row| row.state == ExtentState::Live);

@@ -15,7 +15,7 @@ use crate::catalog::service::{Catalog, Copies};
 use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
 use crate::env::probe;
-use crate::replication::{Level, Want};
+use crate::replication::{Level, ReadDetail};
 use crate::types::Key;
 
 impl Catalog {
@@ -97,7 +97,7 @@ impl Catalog {
         begun: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         let row = object_row(bucket, key);
-        let held = self.read(&row, Copies::of(bucket), Want::RecordAndBytes).await?;
+        let held = self.read(&row, Copies::of(bucket), ReadDetail::RecordAndBytes).await?;
         let new = make(held.row.as_ref(), &held.inline)?;
         self.write_head_blindly(bucket, key, &new, begun).await
     }

@@ -11,11 +11,11 @@ use crate::catalog::rows::{ObjectRow, VersionId};
 use crate::catalog::service::Catalog;
 use crate::catalog::versions::{Deletion, Removal};
 use crate::directory::BucketRecord;
-use crate::replication::{Level, Served};
+use crate::replication::{Level, ServiceLevel};
 use crate::types::Key;
 
 /// Returns the result of a deletion that involves no version ID and no delete marker.
-const fn nothing_left(served: Served) -> Removal {
+const fn nothing_left(served: ServiceLevel) -> Removal {
     Removal { version: None, is_marker: false, served }
 }
 
@@ -53,7 +53,7 @@ impl Catalog {
             Some(VersionId::Named(_))
                 if !bucket.is_versioned() && bucket.level != Level::Strong =>
             {
-                Ok(nothing_left(Served { level: bucket.level, degraded: false }))
+                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
             }
             // This node may not know yet that versioning is enabled, so a strong bucket always
             // checks the record.
@@ -84,7 +84,7 @@ impl Catalog {
         match deleted {
             // A missing object satisfies any deletion condition that does not require an ETag.
             Err(CatalogError::NoSuchKey) if !needs_object => {
-                Ok(nothing_left(Served { level: bucket.level, degraded: false }))
+                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
             }
             deleted => {
                 let receipt = deleted?;
@@ -113,7 +113,7 @@ impl Catalog {
         {
             // A missing version counts as already deleted.
             Err(CatalogError::NoSuchKey) => {
-                Ok(nothing_left(Served { level: bucket.level, degraded: false }))
+                Ok(nothing_left(ServiceLevel { level: bucket.level, degraded: false }))
             }
             deleted => deleted.map(|receipt| nothing_left(receipt.served)),
         }

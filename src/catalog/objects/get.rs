@@ -15,7 +15,7 @@ use crate::catalog::versions::FoundVersion;
 use crate::cipher::Decryptor;
 use crate::codec::decode_message;
 use crate::directory::{BucketRecord, routing_of};
-use crate::replication::{Served, Want};
+use crate::replication::{ReadDetail, ServiceLevel};
 use crate::types::Key;
 
 /// A stream of an object's bytes. Each piece has been verified against its checksum.
@@ -26,7 +26,7 @@ pub struct ObjectReader {
     /// The object's metadata.
     pub head: ObjectHead,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
     blobs: Blobs,
     n: usize,
     routing: Bytes,
@@ -48,7 +48,7 @@ impl Catalog {
         key: &Key,
         version: Option<VersionId>,
     ) -> Result<ObjectReader, CatalogError> {
-        let found = self.find_version(bucket, key, version, Want::RecordAndBytes).await?;
+        let found = self.find_version(bucket, key, version, ReadDetail::RecordAndBytes).await?;
         let head = found.head(key);
         let FoundVersion { object: LiveObject { body: place, .. }, inline, served, .. } = found;
         if let BodyPlace::Inline { crc, .. } = place
@@ -71,8 +71,8 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         version: Option<VersionId>,
-    ) -> Result<(ObjectHead, Served), CatalogError> {
-        let found = self.find_version(bucket, key, version, Want::Record).await?;
+    ) -> Result<(ObjectHead, ServiceLevel), CatalogError> {
+        let found = self.find_version(bucket, key, version, ReadDetail::Record).await?;
         Ok((found.head(key), found.served))
     }
 }

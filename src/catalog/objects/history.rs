@@ -12,7 +12,7 @@ use crate::catalog::lost_writes::LostWrite;
 use crate::catalog::service::Catalog;
 use crate::causality::{Dot, Stamp, VersionVector};
 use crate::directory::BucketRecord;
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::types::{Key, NodeId};
 
 /// The current write of a key.
@@ -60,7 +60,7 @@ impl Catalog {
             object: row.object.map(|object| (object.size, object.etag)),
         });
         let layout = self.coordinator.layout()?;
-        let keepers = Keepers::of(&layout, row.partition(&layout));
+        let keepers = ReplicaSet::of(&layout, row.partition(&layout));
         let owners = keepers.owners(n);
         let told = join_all(owners.iter().map(|owner| self.lost_at(*owner, &row))).await;
         let mut lost: BTreeMap<Dot, LostWrite> = BTreeMap::new();

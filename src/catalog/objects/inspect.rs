@@ -18,7 +18,7 @@ use crate::codec::decode_format;
 use crate::directory::BucketRecord;
 use crate::membership::Liveness;
 use crate::replication::{
-    Level, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, Shown, TableId, Want,
+    Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
 use crate::ring::Partition;
 use crate::types::NodeId;
@@ -248,7 +248,7 @@ impl Catalog {
             max: PAGE_OBJECTS,
             n: usize::from(bucket.n),
             level: Level::Eventual,
-            shown: Shown::Ordinary,
+            shown: ScanVisibility::Ordinary,
         };
         let page = self.coordinator.scan(&query).await?;
         let mut stored = Vec::with_capacity(page.entries.len());
@@ -332,7 +332,8 @@ impl Catalog {
         let Some((sort, name)) = version_of(&stored.row.sort) else { return false };
         let row = RowKey { table: TableId::Objects, routing: stored.row.routing.clone(), sort };
         let n = usize::from(bucket.n);
-        let Ok(read) = self.coordinator.read(&row, n, Level::Strict, Want::Record).await else {
+        let Ok(read) = self.coordinator.read(&row, n, Level::Strict, ReadDetail::Record).await
+        else {
             return false;
         };
         let head = read.record.and_then(|record| decode_format::<ObjectRow>(&record).ok());
@@ -346,7 +347,8 @@ impl Catalog {
     /// replica is trusted.
     async fn is_superseded(&self, bucket: &BucketRecord, stored: &StoredVersion) -> bool {
         let n = usize::from(bucket.n);
-        let Ok(read) = self.coordinator.read(&stored.row, n, Level::Strict, Want::Record).await
+        let Ok(read) =
+            self.coordinator.read(&stored.row, n, Level::Strict, ReadDetail::Record).await
         else {
             return false;
         };

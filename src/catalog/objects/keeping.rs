@@ -8,7 +8,7 @@ use crate::catalog::keys::object_row;
 use crate::catalog::rows::BodyPlace;
 use crate::catalog::service::Catalog;
 use crate::directory::BucketRecord;
-use crate::replication::Want;
+use crate::replication::ReadDetail;
 use crate::types::{Key, NodeId};
 
 /// An extent of an object and the data that each of its replicas holds.
@@ -56,7 +56,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<KeptBody, CatalogError> {
-        let object = self.find_version(bucket, key, None, Want::Record).await?.object;
+        let object = self.find_version(bucket, key, None, ReadDetail::Record).await?.object;
         let all = self.extents_of(bucket, &object.body).await?;
         let is_attached = matches!(object.body, BodyPlace::Attached(_));
         let mut extents = Vec::new();

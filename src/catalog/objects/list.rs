@@ -9,7 +9,7 @@ use crate::catalog::records::ObjectHead;
 use crate::catalog::rows::ObjectRow;
 use crate::catalog::service::Catalog;
 use crate::directory::{BucketRecord, shards};
-use crate::replication::{ScanEntry, ScanPage, ScanQuery, Served, Shown, TableId};
+use crate::replication::{ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId};
 use crate::types::Key;
 
 /// A request for one page of a bucket's keys.
@@ -44,7 +44,7 @@ pub struct ListPage {
     /// The [`ListObjects::after`] of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 impl Catalog {
@@ -66,7 +66,7 @@ impl Catalog {
             max: request.max,
             n: usize::from(bucket.n),
             level: bucket.level,
-            shown: Shown::Ordinary,
+            shown: ScanVisibility::Ordinary,
         };
         let ScanPage { entries, next, served } =
             scan_to_something(&self.coordinator, query).await?;

@@ -7,7 +7,7 @@ use crate::catalog::service::Catalog;
 use crate::causality::Stamp;
 use crate::codec::decode_format;
 use crate::directory::BucketRecord;
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::ring::{Partition, Token};
 use crate::types::{Key, NodeId};
 
@@ -76,7 +76,7 @@ impl Catalog {
             partition,
             layout_version: layout.version().0,
             owners,
-            fallbacks: Keepers::of(&layout, partition).fallbacks(n).to_vec(),
+            fallbacks: ReplicaSet::of(&layout, partition).fallbacks(n).to_vec(),
         })
     }
 }

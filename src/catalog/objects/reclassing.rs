@@ -34,7 +34,7 @@ use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::env::{UnixMillis, deadline_in, probe};
-use crate::replication::{Outcome, Want};
+use crate::replication::{Outcome, ReadDetail};
 use crate::types::{Code, Key};
 
 /// How long extents are copied before the record is updated. Replicas reject writes that started
@@ -86,7 +86,7 @@ impl Catalog {
         let version = bucket.is_versioned().then_some(listed.id);
         let subject = Subject { bucket, key, version };
         loop {
-            let found = self.find_version(bucket, key, subject.version, Want::Record).await?;
+            let found = self.find_version(bucket, key, subject.version, ReadDetail::Record).await?;
             if found.object.class == class {
                 return Ok(());
             }
@@ -97,7 +97,7 @@ impl Catalog {
             }
             // Take the start time before storing any data, because replicas use it to reject
             // records whose data may have been garbage collected.
-            let begun = self.coordinator.site().beginning();
+            let begun = self.coordinator.site().start_time();
             let bytes = self.new_bytes_of(class, bucket, key, begun)?;
             let mut extents = match &found.object.body {
                 // Small bodies are stored with their record in every class.

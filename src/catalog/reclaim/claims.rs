@@ -17,7 +17,9 @@ use crate::causality::HybridTime;
 use crate::codec::decode_format;
 use crate::directory::bucket_of;
 use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::{HeldBy, Level, ScanEntry, ScanQuery, Shown, TableId, Want};
+use crate::replication::{
+    HeldBy, Level, ReadDetail, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
 use crate::types::ExtentId;
 
 use super::handle::GarbageCollector;
@@ -77,7 +79,8 @@ impl GarbageCollector {
             })
             .await?;
         }
-        let read = self.catalog.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?;
+        let read =
+            self.catalog.read::<ObjectRow>(&head_of(object), copies, ReadDetail::Record).await?;
         if read.held_by != HeldBy::Quorum {
             return Ok(None);
         }
@@ -126,7 +129,7 @@ impl GarbageCollector {
         single.dedup();
         for name in single {
             let row = version_row_of(object, name);
-            let read = self.catalog.read::<VersionRow>(&row, copies, Want::Record).await?;
+            let read = self.catalog.read::<VersionRow>(&row, copies, ReadDetail::Record).await?;
             if read.held_by != HeldBy::Quorum {
                 return Ok(false);
             }
@@ -154,7 +157,7 @@ impl GarbageCollector {
                 max: PAGE,
                 n,
                 level: Level::Strict,
-                shown: Shown::Ordinary,
+                shown: ScanVisibility::Ordinary,
             };
             let page = self.catalog.coordinator.scan(&query).await?;
             for entry in page.entries {

@@ -41,7 +41,7 @@ use crate::codec::{decode_format, encode_format};
 use crate::directory::settings::lifecycle::DAY;
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
-use crate::replication::{Level, ReplicaPlan, ReplicationError, RowKey, Want};
+use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey};
 use crate::ring::{Partition, Reassignment};
 use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
 use crate::types::ExtentId;
@@ -450,13 +450,22 @@ impl GarbageCollector {
     async fn is_gone(&self, due: &Due, candidate: &Candidate) -> Result<bool, CatalogError> {
         let row = row_of(&due.object, candidate);
         let partition = row.partition(&*self.catalog.coordinator.layout()?);
-        let held =
-            self.catalog.coordinator.replica().fetch(&row, partition, Want::Record).await?.record;
+        let held = self
+            .catalog
+            .coordinator
+            .replica()
+            .fetch(&row, partition, ReadDetail::Record)
+            .await?
+            .record;
         let record = match held {
             Some(record) => Some(record),
             None if due.is_late => {
                 let n = candidate.extent.owners(due.n);
-                self.catalog.coordinator.read(&row, n, Level::Strict, Want::Record).await?.record
+                self.catalog
+                    .coordinator
+                    .read(&row, n, Level::Strict, ReadDetail::Record)
+                    .await?
+                    .record
             }
             None => None,
         };

@@ -24,7 +24,7 @@ use crate::catalog::service::Copies;
 use crate::catalog::versions::NewVersion;
 use crate::codec::encode_format;
 use crate::directory::bucket_of;
-use crate::replication::{Level, NewWrite, RowKey, TableId, Version, Want};
+use crate::replication::{Level, NewWrite, ReadDetail, RowKey, TableId, Version};
 use crate::types::{Key, UploadId};
 
 use super::handle::GarbageCollector;
@@ -130,7 +130,7 @@ impl GarbageCollector {
         };
         let copies = Copies::of(&bucket);
         let head =
-            self.catalog.read::<ObjectRow>(&head_of(object), copies, Want::Record).await?.row;
+            self.catalog.read::<ObjectRow>(&head_of(object), copies, ReadDetail::Record).await?.row;
         let lineup = head.as_ref().and_then(Lineup::of);
         if lineup.is_some_and(|lineup| lineup.null() == Some(name) || lineup.name == name) {
             return Ok(());
@@ -138,7 +138,7 @@ impl GarbageCollector {
         // A write that lost a race as a `null` version may have been retried with a version ID.
         let is_forgotten = |row: &VersionRow| row.kept.as_ref().is_some_and(|kept| kept.is_null);
         let place = version_row_of(object, name);
-        let row = self.catalog.read::<VersionRow>(&place, copies, Want::Record).await?.row;
+        let row = self.catalog.read::<VersionRow>(&place, copies, ReadDetail::Record).await?.row;
         if !row.as_ref().is_some_and(is_forgotten) {
             return Ok(());
         }
@@ -166,7 +166,7 @@ impl GarbageCollector {
             sort: [&uploads[..], upload.as_bytes()].concat().into(),
         };
         let copies = Copies { n, level: Level::Strict };
-        let held = self.catalog.read(&row, copies, Want::Record).await?.row;
+        let held = self.catalog.read(&row, copies, ReadDetail::Record).await?.row;
         Ok((row, held))
     }
 

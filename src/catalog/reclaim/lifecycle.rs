@@ -17,7 +17,7 @@
 //!   write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
 //! - *This node's clock is ahead.* The worker uses the time checked against its peers
-//!   (`Site::time_of_day`).
+//!   (`NodeContext::time_of_day`).
 //! - *A shard has no quorum, or an action fails.* The scan continues with the rest, and the next
 //!   scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for

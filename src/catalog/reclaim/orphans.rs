@@ -46,7 +46,7 @@ use crate::codec::{Format, decode_format, encode_format};
 use crate::directory::{ask, bucket_of};
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::replication::{Level, ReplicaPlan, ReplicationError, RowKey, TableId, Want};
+use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
 use crate::ring::Partition;
 use crate::store::{Batch, Family, KeyRange, Visit};
 use crate::types::ExtentId;
@@ -230,8 +230,12 @@ impl GarbageCollector {
         for key in rows {
             let partition = key.partition(&layout);
             let begun = clock.monotonic();
-            let held =
-                self.catalog.coordinator.replica().fetch(&key, partition, Want::Record).await?;
+            let held = self
+                .catalog
+                .coordinator
+                .replica()
+                .fetch(&key, partition, ReadDetail::Record)
+                .await?;
             round.reading += clock.monotonic().since(begun);
             let Some(record) = held.record else { continue };
             let row = decode_format::<ExtentRow>(&record)?;

@@ -12,7 +12,7 @@ use crate::catalog::service::Catalog;
 use crate::directory::settings::{Amount, StorageClass};
 use crate::directory::{BucketRecord, ask, shards};
 use crate::membership::Liveness;
-use crate::replication::Keepers;
+use crate::replication::ReplicaSet;
 use crate::ring::{Layout, LayoutVersion};
 use crate::types::{Code, NodeId, ReencodingProgress};
 
@@ -46,7 +46,7 @@ impl Catalog {
     /// such nodes. Differing liveness views therefore never leave a shard unchecked.
     pub(super) fn shards_to_reencode(&self, layout: &Layout, bucket: &BucketRecord) -> Vec<Bytes> {
         let is_own = |shard: &Bytes| {
-            let keepers = Keepers::of(layout, layout.partition_of(shard));
+            let keepers = ReplicaSet::of(layout, layout.partition_of(shard));
             let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
             let up = replicas.filter(|node| self.is_node_up(*node));
             up.min_by_key(|node| layout.course().lost.contains(node))
@@ -99,7 +99,7 @@ impl Catalog {
         let Ok(layout) = self.coordinator.layout() else { return left };
         let mut nodes = BTreeSet::new();
         for shard in shards(bucket) {
-            let keepers = Keepers::of(&layout, layout.partition_of(&shard));
+            let keepers = ReplicaSet::of(&layout, layout.partition_of(&shard));
             let replicas = keepers.owners(usize::from(bucket.n)).iter().copied();
             nodes.extend(replicas.filter(|node| self.is_node_up(*node)));
         }

@@ -13,7 +13,7 @@ use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::directory::settings::Amount;
 use crate::env::{deadline_in, probe};
-use crate::replication::{Level, Outcome, Record, RowKey, Want};
+use crate::replication::{Level, Outcome, ReadDetail, Record, RowKey};
 use crate::types::ByteCount;
 
 use super::scan::{Body, Holder, Shard};
@@ -50,7 +50,7 @@ impl Catalog {
     ) -> Result<Rewritten, CatalogError> {
         // Take the start time before storing any data, because replicas use it to reject records
         // whose extents may have been garbage collected.
-        let begun = self.coordinator.site().beginning();
+        let begun = self.coordinator.site().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
             matches!(body.place, BodyPlace::Extents(_) | BodyPlace::Manifest(_))
                 && !matches!(body.holder, Holder::Completion)
@@ -186,7 +186,7 @@ impl Catalog {
         (before, after): (BodyPlace, BodyPlace),
         begun: HybridTime,
     ) -> Result<(), CatalogError> {
-        let read = self.read::<R>(row, shard.copies(), Want::Record).await?;
+        let read = self.read::<R>(row, shard.copies(), ReadDetail::Record).await?;
         let mut record = read.row.ok_or(CatalogError::ConditionFailed)?;
         let body = body_of(&mut record).filter(|body| **body == before);
         *body.ok_or(CatalogError::ConditionFailed)? = after;

@@ -16,7 +16,9 @@ use crate::catalog::service::{Catalog, Copies};
 use crate::codec::decode_format;
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
-use crate::replication::{Level, RowKey, ScanEntry, ScanQuery, Shown, TableId, Want};
+use crate::replication::{
+    Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
 use crate::ring::Reassignment;
 use crate::types::{Key, UploadId};
 
@@ -136,7 +138,7 @@ impl Catalog {
             max: PAGE,
             n: usize::from(shard.bucket.n),
             level: shard.level,
-            shown: Shown::Ordinary,
+            shown: ScanVisibility::Ordinary,
         };
         let page = self.coordinator.scan(&query).await?;
         let (mut bodies, mut upload) = (Vec::new(), None);
@@ -188,7 +190,7 @@ impl Catalog {
         upload: UploadId,
     ) -> Result<Option<StorageClass>, CatalogError> {
         let row = upload_row(shard.bucket, key, upload);
-        let read = self.read::<UploadRow>(&row, shard.copies(), Want::Record).await?;
+        let read = self.read::<UploadRow>(&row, shard.copies(), ReadDetail::Record).await?;
         Ok(match read.row.map(|row| row.kind) {
             Some(UploadKind::Upload {
                 object,
@@ -209,14 +211,14 @@ impl Catalog {
         let found = match &body.holder {
             Holder::Completion => Some((body.class, body.place.clone())),
             Holder::Part(row) => {
-                let read = self.read::<UploadRow>(row, shard.copies(), Want::Record).await?;
+                let read = self.read::<UploadRow>(row, shard.copies(), ReadDetail::Record).await?;
                 match read.row.map(|row| row.kind) {
                     Some(UploadKind::Part { body: place, .. }) => Some((body.class, place)),
                     _ => None,
                 }
             }
             Holder::Object(id) if bucket.is_versioned() => {
-                match self.find_version(bucket, key, Some(*id), Want::Record).await {
+                match self.find_version(bucket, key, Some(*id), ReadDetail::Record).await {
                     Ok(found) => Some((found.object.class, found.object.body)),
                     Err(CatalogError::NoSuchVersion | CatalogError::DeleteMarker { .. }) => None,
                     Err(error) => return Err(error),
@@ -224,7 +226,7 @@ impl Catalog {
             }
             Holder::Object(_) => {
                 let row = object_row(bucket, key);
-                let read = self.read::<ObjectRow>(&row, shard.copies(), Want::Record).await?;
+                let read = self.read::<ObjectRow>(&row, shard.copies(), ReadDetail::Record).await?;
                 read.row.and_then(|row| row.object).map(|object| (object.class, object.body))
             }
         };

@@ -17,7 +17,7 @@ use crate::directory::BucketRecord;
 use crate::directory::settings::Amount;
 use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
 use crate::membership::facts;
-use crate::replication::{Keepers, Level, Repair};
+use crate::replication::{Level, Repair, ReplicaSet};
 use crate::ring::{LIST_LENGTH_MAX, Layout};
 use crate::types::NodeId;
 
@@ -442,7 +442,7 @@ fn judge(policy: &EncodingPolicy, written: Written) -> Option<Mismatch> {
 /// replica with the old body. Both therefore read all replicas, unless the operator has declared
 /// one of them lost.
 fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Level {
-    let keepers = Keepers::of(layout, layout.partition_of(routing));
+    let keepers = ReplicaSet::of(layout, layout.partition_of(routing));
     let replicas = keepers.owners(usize::from(task.bucket.n));
     let has_lost = replicas.iter().any(|node| layout.course().lost.contains(node));
     let is_strong = task.bucket.level == Level::Strong;
@@ -460,7 +460,7 @@ fn level_of(layout: &Layout, routing: &Bytes, task: &Task, kind: PassKind) -> Le
 /// Returns the maximum number of fragments that can be written to the nodes in `up`.
 fn usable_width(layout: &Layout, up: &BTreeSet<NodeId>) -> usize {
     let width = |partition| {
-        let keepers = Keepers::of(layout, partition);
+        let keepers = ReplicaSet::of(layout, partition);
         let nodes = keepers.owners(LIST_LENGTH_MAX);
         nodes.iter().position(|node| !up.contains(node)).unwrap_or(LIST_LENGTH_MAX)
     };

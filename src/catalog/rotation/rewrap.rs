@@ -20,7 +20,7 @@ use crate::catalog::rows::VersionId;
 use crate::codec::{decode_message, encode_message};
 use crate::directory::BucketRecord;
 use crate::env::deadline_in;
-use crate::replication::{Keepers, LocalRow, Outcome, Revision};
+use crate::replication::{LocalRow, Outcome, ReplicaSet, Revision};
 use crate::types::{BucketId, NodeId};
 
 use super::handle::KeyRotation;
@@ -187,7 +187,7 @@ impl KeyRotation<'_> {
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {
-            let keepers = Keepers::of(&layout, row.partition);
+            let keepers = ReplicaSet::of(&layout, row.partition);
             let replicas = keepers.owners(usize::from(row.n));
             done.seen += u64::from(replicas.first() == Some(&site.node));
             match result {

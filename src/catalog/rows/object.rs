@@ -15,7 +15,7 @@ use crate::codec::{
 use crate::directory::BucketRecord;
 use crate::directory::settings::StorageClass;
 use crate::env::UnixMillis;
-use crate::replication::{InlineFacts, Order, Record, TableId, Version, era_of};
+use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
 use crate::types::{BucketId, Key, UploadId};
 
 /// The location of an object's data.
@@ -65,7 +65,7 @@ pub(crate) struct LiveObject {
     /// The write that stored the data. It is set only if the headers or settings have changed
     /// since.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) first: Option<Order>,
+    pub(crate) first: Option<VersionOrder>,
     /// The storage class. Releases without storage classes drop this field, which resets it to
     /// `STANDARD`.
     #[serde(rename = "g", default, skip_serializing_if = "StorageClass::is_standard")]
@@ -211,9 +211,9 @@ impl Record for ObjectRow {
         )
     }
 
-    fn inline(&self) -> Option<InlineFacts> {
+    fn inline(&self) -> Option<InlineInfo> {
         match self.object.as_ref()?.body {
-            BodyPlace::Inline { crc, length } => Some(InlineFacts { length, crc }),
+            BodyPlace::Inline { crc, length } => Some(InlineInfo { length, crc }),
             _ => None,
         }
     }
@@ -271,7 +271,7 @@ impl ObjectRow {
     /// Returns the write that stored the data, which is unaffected by header and settings changes.
     /// For a versioned object, it returns this record's own write, because an older version may
     /// have become current again.
-    pub(crate) fn first_write(&self) -> Order {
+    pub(crate) fn first_write(&self) -> VersionOrder {
         let object = self.object.as_ref().filter(|_| self.lineup.is_none());
         object.and_then(|object| object.first).unwrap_or_else(|| self.version.first_order())
     }

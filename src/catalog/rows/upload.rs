@@ -11,7 +11,7 @@ use crate::cipher::Salt;
 use crate::codec::Format;
 use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
-use crate::replication::{Order, Record, TableId, Version};
+use crate::replication::{Record, TableId, Version, VersionOrder};
 use crate::types::{BucketId, Key, OperationId, UploadId};
 
 use super::object::{BodyPlace, LiveObject};
@@ -31,7 +31,7 @@ pub(crate) enum UploadState {
         head: Box<LiveObject>,
         /// The write that was current under the key when this state was recorded. While that write
         /// is still current, the object has not been created.
-        base: Option<Order>,
+        base: Option<VersionOrder>,
         /// Whether the upload was also aborted concurrently. If so, no object may be created.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         aborted: bool,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::encryption::Encryption;
 use crate::causality::HybridTime;
 use crate::codec::Format;
-use crate::replication::{Order, Record, TableId, Version};
+use crate::replication::{Record, TableId, Version, VersionOrder};
 use crate::types::{BucketId, UploadId};
 
 use super::object::{BodyPlace, Lineup, LiveObject, ObjectRow};
@@ -47,7 +47,7 @@ pub(in crate::catalog) struct VersionRow {
     pub(in crate::catalog) bucket_epoch: u64,
     /// The write of the object record that this row copies, or that the deletion applied to.
     #[serde(rename = "s")]
-    pub(in crate::catalog) source: Order,
+    pub(in crate::catalog) source: VersionOrder,
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
     pub(in crate::catalog) kept: Option<KeptVersion>,

@@ -6,7 +6,7 @@ use crate::catalog::error::CatalogError;
 use crate::catalog::keys::upload_row;
 use crate::catalog::rows::{Progress, UploadKind, UploadRow, UploadState};
 use crate::directory::BucketRecord;
-use crate::replication::{Outcome, Served};
+use crate::replication::{Outcome, ServiceLevel};
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
@@ -27,7 +27,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-    ) -> Result<Served, CatalogError> {
+    ) -> Result<ServiceLevel, CatalogError> {
         let (row, _) = self.read_upload(bucket, key, upload).await?;
         let UploadKind::Upload { initiated, object, state } = row.kind else {
             return Err(CatalogError::NoSuchUpload);

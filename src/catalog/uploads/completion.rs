@@ -47,7 +47,7 @@ use crate::causality::{HybridTime, Stamp};
 use crate::directory::BucketRecord;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
-use crate::replication::{HeldBy, Level, Order, Outcome, Record, Served};
+use crate::replication::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
 use crate::types::{Key, UploadId};
 
 use super::assembly::{Completion, same_parts};
@@ -89,7 +89,7 @@ struct Begun {
     /// The object to create.
     live: LiveObject,
     /// The write that was current under the key at the first step.
-    base: Option<Order>,
+    base: Option<VersionOrder>,
     /// The HLC timestamp of the first step.
     stamp: Stamp,
 }
@@ -166,7 +166,7 @@ impl Uploads<'_> {
         // If the object has since been overwritten or deleted, its creation time is unknown.
         let now = self.catalog.coordinator.site().clock.wall();
         let modified = own.map_or(now, |head| head.modified);
-        let served = Served { level: bucket.level, degraded: false };
+        let served = ServiceLevel { level: bucket.level, degraded: false };
         let version = self.catalog.version_made_of(bucket, key, live).await.map_err(unknown)?;
         Ok(PutReceipt { head: ObjectHead { version, ..live.head(key, modified) }, served })
     }
@@ -202,7 +202,7 @@ impl Uploads<'_> {
         for _ in 0..ASSEMBLIES_MAX {
             let read = clock.monotonic();
             // Take the start time before a manifest is stored.
-            let begun = self.catalog.coordinator.site().beginning();
+            let begun = self.catalog.coordinator.site().start_time();
             let (live, extents) =
                 self.assemble(bucket, key, upload, &started.object, asked).await?;
             let bytes = new_bytes(bucket, key, begun);
@@ -296,7 +296,7 @@ impl Uploads<'_> {
         asked: &BucketRecord,
         begun: Begun,
     ) -> Result<PutReceipt, CatalogError> {
-        let served = Served { level: bucket.level, degraded: false };
+        let served = ServiceLevel { level: bucket.level, degraded: false };
         let receipt = match self.standing_head(asked, key).await? {
             _ if bucket.level == Level::Strong => self.make_in_round(bucket, key, &begun).await?,
             Some(head)
@@ -402,7 +402,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         begun: &Begun,
-        base: Option<Order>,
+        base: Option<VersionOrder>,
     ) -> Result<PutReceipt, CatalogError> {
         let live = begun.live.clone();
         // A versioned bucket retains every write, so the base does not matter there. A resuming

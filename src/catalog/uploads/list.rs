@@ -8,7 +8,7 @@ use crate::catalog::records::{PartSummary, UploadSummary};
 use crate::catalog::rows::UploadRow;
 use crate::codec::decode_format;
 use crate::directory::{BucketRecord, shards};
-use crate::replication::{ScanEntry, ScanQuery, Served, Shown, TableId};
+use crate::replication::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
@@ -35,7 +35,7 @@ pub struct PartsPage {
     /// Whether more parts follow.
     pub truncated: bool,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// A request for one page of open uploads.
@@ -63,7 +63,7 @@ pub struct UploadsPage {
     /// The key and upload after which the next page starts, or `None` on the last page.
     pub next: Option<(Bytes, Option<UploadId>)>,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 impl Uploads<'_> {
@@ -104,7 +104,7 @@ impl Uploads<'_> {
         } else {
             after_upload(&request.after_key, request.after_upload)
         };
-        let served = Served { level: bucket.level, degraded: false };
+        let served = ServiceLevel { level: bucket.level, degraded: false };
         let mut page =
             UploadsPage { uploads: Vec::new(), prefixes: Vec::new(), next: None, served };
         let mut skipped = after_prefix(request);
@@ -118,7 +118,7 @@ impl Uploads<'_> {
                 max: UPLOADS_PER_SCAN,
                 n: usize::from(bucket.n),
                 level: bucket.level,
-                shown: Shown::Ordinary,
+                shown: ScanVisibility::Ordinary,
             };
             let scanned = self.catalog.coordinator.scan(&query).await?;
             page.served.degraded |= scanned.served.degraded;

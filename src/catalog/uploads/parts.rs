@@ -37,7 +37,9 @@ use crate::cipher::{Salt, WrappingKey};
 use crate::codec::decode_format;
 use crate::directory::settings::Amount;
 use crate::directory::{BucketRecord, routing_of};
-use crate::replication::{RowKey, ScanEntry, ScanQuery, Served, Shown, TableId, Want};
+use crate::replication::{
+    ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId,
+};
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
@@ -94,7 +96,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: Key,
         object: NewObject,
-    ) -> Result<(UploadId, Served), CatalogError> {
+    ) -> Result<(UploadId, ServiceLevel), CatalogError> {
         let site = self.catalog.coordinator.site();
         let initiated = site.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
@@ -122,7 +124,7 @@ impl Uploads<'_> {
         row: &RowKey,
         kind: UploadKind,
         begun: HybridTime,
-    ) -> Result<(UploadRow, Served), CatalogError> {
+    ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
         let make = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
         let receipt = self.catalog.write_current(bucket, row, make, &Bytes::new(), begun).await?;
         Ok((decode_format(&receipt.record)?, receipt.served))
@@ -133,9 +135,9 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-    ) -> Result<(UploadRow, Served), CatalogError> {
+    ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let read = self.catalog.read(&row, Copies::of(bucket), Want::Record).await?;
+        let read = self.catalog.read(&row, Copies::of(bucket), ReadDetail::Record).await?;
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
     }
 
@@ -225,8 +227,8 @@ impl Uploads<'_> {
         let _one_of_many = self.catalog.bodies.try_acquire()?;
         // Another node's clock will timestamp the version, so this node's clock must not be far
         // ahead.
-        self.catalog.coordinator.site().check_lead(CLOCKS_DIFFER_MAX / 2)?;
-        let begun = self.catalog.coordinator.site().beginning();
+        self.catalog.coordinator.site().check_clock_lead(CLOCKS_DIFFER_MAX / 2)?;
+        let begun = self.catalog.coordinator.site().start_time();
         // Parts of any size are stored as standalone extents, so that a completion only has to
         // reference them.
         let class = open.object.class.unwrap_or_default();
@@ -299,7 +301,7 @@ impl Uploads<'_> {
                 max: (max - parts.len()).min(1000),
                 n: usize::from(bucket.n),
                 level: bucket.level,
-                shown: Shown::Ordinary,
+                shown: ScanVisibility::Ordinary,
             };
             let page = self.catalog.coordinator.scan(&query).await?;
             for entry in page.entries {

@@ -4,7 +4,7 @@ use crate::catalog::error::CatalogError;
 use crate::causality::Stamp;
 use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
-use crate::replication::{HeldBy, Order};
+use crate::replication::{HeldBy, VersionOrder};
 use crate::types::{Key, UploadId};
 
 use super::handle::Uploads;
@@ -16,7 +16,7 @@ const LOOKS_MAX: usize = 10;
 /// A summary of the current object record or tombstone of a key.
 pub(super) struct StandingHead {
     /// The write that stored the object's data, ignoring later metadata changes.
-    pub(super) order: Order,
+    pub(super) order: VersionOrder,
     /// The HLC timestamp of that write.
     pub(super) stamp: Stamp,
     pub(super) modified: UnixMillis,

@@ -16,7 +16,8 @@ use crate::codec::{Crc32c, decode_format, encode_format};
 use crate::directory::settings::KvMode;
 use crate::directory::{BucketRecord, shards};
 use crate::replication::{
-    Level, NewWrite, RowKey, ScanEntry, ScanQuery, Served, Shown, TableId, Want,
+    Level, NewWrite, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel,
+    TableId,
 };
 use crate::store::next_prefix;
 use crate::types::{ByteCount, Key};
@@ -70,7 +71,7 @@ pub struct KvRead {
     /// The causal context of the read, or `None` if the key has neither a value nor a tombstone.
     pub context: Option<CausalContext>,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// The result of reading a key whose values may be permanently undecryptable.
@@ -83,7 +84,7 @@ pub(crate) struct PartialRead {
 }
 
 impl PartialRead {
-    pub(super) const fn empty(context: Option<CausalContext>, served: Served) -> Self {
+    pub(super) const fn empty(context: Option<CausalContext>, served: ServiceLevel) -> Self {
         let read = KvRead { values: Vec::new(), deletions: 0, context, served };
         Self { read, undecryptable: None }
     }
@@ -114,7 +115,7 @@ pub struct KvWritten {
     /// must read first.
     pub context: Option<CausalContext>,
     /// The consistency level that the write achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// A request for one page of keys.
@@ -156,7 +157,7 @@ pub struct KvPage {
     /// The [`KvScan::from`] of the next page, or `None` on the last page.
     pub next: Option<Bytes>,
     /// The consistency level that the scan achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// A permit for one request body in flight. Dropping it releases the permit.
@@ -208,7 +209,7 @@ impl<'a> KvStore<'a> {
         }
         let row = kv_row(bucket, key);
         let copies = Copies { n: usize::from(bucket.n), level };
-        let read = read_row::<KvRow>(self.coordinator, &row, copies, Want::Record).await?;
+        let read = read_row::<KvRow>(self.coordinator, &row, copies, ReadDetail::Record).await?;
         let mut found = PartialRead::empty(read.row.as_ref().map(KvRow::context), read.served);
         for KvSibling { dot, stamp, value } in read.row.into_iter().flat_map(|row| row.siblings) {
             match value {
@@ -266,9 +267,13 @@ impl<'a> KvStore<'a> {
             KvBase::Nothing => return Err(CatalogError::Unconditional { level }),
             KvBase::Anything => {
                 let copies = Copies { n: usize::from(bucket.n), level };
-                let found =
-                    read_row::<KvRow>(self.coordinator, &kv_row(bucket, key), copies, Want::Record)
-                        .await?;
+                let found = read_row::<KvRow>(
+                    self.coordinator,
+                    &kv_row(bucket, key),
+                    copies,
+                    ReadDetail::Record,
+                )
+                .await?;
                 match found.row {
                     Some(row) if row.values().next().is_some() => row.context(),
                     // There is nothing to delete.
@@ -336,7 +341,7 @@ impl<'a> KvStore<'a> {
             max: scan.max,
             n: usize::from(bucket.n),
             level,
-            shown: Shown::Ordinary,
+            shown: ScanVisibility::Ordinary,
         };
         let page = scan_to_something(self.coordinator, query)
             .await
@@ -388,10 +393,10 @@ mod tests {
     use crate::causality::{Actor, CausalContext, HybridTime, Stamp};
     use crate::codec::{decode_format, encode_format};
     use crate::env::{Clock, OsClock, OsEntropy, TokioTasks};
-    use crate::membership::{Folder, LayoutHolder};
+    use crate::membership::{DataDirectoryState, LayoutHolder};
     use crate::replication::{
-        Guard, OwnStandings, Purpose, Record, Replica, ReplicaParts, ReplicationError, RowKey,
-        RowWrite, Site, TableId, Version, Want,
+        Guard, LocalStatus, NodeContext, ReadDetail, Record, Replica, ReplicaParts,
+        ReplicationError, RowKey, RowWrite, TableId, Version, WritePurpose,
     };
     use crate::ring::Partition;
     use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
@@ -399,7 +404,7 @@ mod tests {
 
     const HERE: Partition = Partition(3);
     const FLOOR: HybridTime = HybridTime(50);
-    const CLIENT: Purpose = Purpose::Client { begun: HybridTime(100) };
+    const CLIENT: WritePurpose = WritePurpose::Client { begun: HybridTime(100) };
 
     /// Returns the row that a replica creates for a blind write.
     fn written(time: u64, held: Option<&KvRow>, value: &'static str) -> KvRow {
@@ -416,7 +421,7 @@ mod tests {
     /// A replica that receives rows whose versions another replica assigned.
     struct Owner {
         replica: Arc<Replica>,
-        standings: Arc<OwnStandings>,
+        standings: Arc<LocalStatus>,
         row: RowKey,
         _folder: tempfile::TempDir,
     }
@@ -429,9 +434,11 @@ mod tests {
             let rows = Rows::start(Arc::new(meta), tasks.clone(), CommitLimits::default());
             let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
             let seams = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
-            let site = Site::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
+            let site =
+                NodeContext::new(NodeId::from_bytes([2; 16]), 1, HybridTime::default(), seams);
             let layout = LayoutHolder::open(Arc::clone(rows.meta())).unwrap();
-            let standings = OwnStandings::open(&rows, &site, Folder::Whole, &layout).await.unwrap();
+            let standings =
+                LocalStatus::open(&rows, &site, DataDirectoryState::Whole, &layout).await.unwrap();
             let replica = Replica::new(ReplicaParts {
                 rows,
                 tables: Catalog::tables(),
@@ -446,7 +453,11 @@ mod tests {
             Self { replica, standings, row, _folder: folder }
         }
 
-        async fn take(&self, purpose: Purpose, record: &KvRow) -> Result<(), ReplicationError> {
+        async fn take(
+            &self,
+            purpose: WritePurpose,
+            record: &KvRow,
+        ) -> Result<(), ReplicationError> {
             let record = Bytes::from(encode_format(record).unwrap());
             let (row, partition, inline) = (&self.row, HERE, Bytes::new());
             let write = RowWrite {
@@ -463,7 +474,7 @@ mod tests {
 
         /// Returns the values that a read from this replica yields.
         async fn told(&self) -> Result<Vec<Bytes>, ReplicationError> {
-            let held = self.replica.tell(&self.row, HERE, Want::Record).await?;
+            let held = self.replica.fetch_verified(&self.row, HERE, ReadDetail::Record).await?;
             let row = decode_format::<KvRow>(&held.record.unwrap()).unwrap();
             Ok(row.values().filter_map(|(_, value)| value.bytes.clone()).collect())
         }
@@ -495,7 +506,7 @@ mod tests {
     async fn an_old_value_that_nobody_deleted_stays_beside_a_new_one() {
         let owner = Owner::new().await;
         let old = written(10, None, "old");
-        owner.take(Purpose::Repair, &old).await.unwrap();
+        owner.take(WritePurpose::Repair, &old).await.unwrap();
         owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
 
         owner.take(CLIENT, &written(100, Some(&old), "new")).await.unwrap();
@@ -507,15 +518,15 @@ mod tests {
     async fn a_value_that_rotted_is_told_to_nobody_and_replaced_however_old_it_is() {
         let owner = Owner::new().await;
         let old = written(10, None, "old");
-        owner.take(Purpose::Repair, &old).await.unwrap();
+        owner.take(WritePurpose::Repair, &old).await.unwrap();
         owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
         owner.rot().await;
 
         let told = owner.told().await;
 
         assert!(matches!(told, Err(ReplicationError::Damaged(_))), "{told:?}");
-        assert_eq!(owner.replica.damaged().count(), 1, "the row must be queued for repair");
-        owner.take(Purpose::Repair, &old).await.unwrap();
+        assert_eq!(owner.replica.corrupt_rows().count(), 1, "the row must be queued for repair");
+        owner.take(WritePurpose::Repair, &old).await.unwrap();
         assert_eq!(owner.told().await.unwrap(), ["old"]);
     }
 
@@ -524,14 +535,14 @@ mod tests {
         let owner = Owner::new().await;
         owner.standings.floors.raise_purged(HERE, FLOOR).await.unwrap();
         let anew = written(100, None, "anew");
-        owner.take(Purpose::Repair, &anew).await.unwrap();
+        owner.take(WritePurpose::Repair, &anew).await.unwrap();
         owner.rot().await;
         let purged = written(10, None, "deleted and purged since");
 
-        let taken = owner.take(Purpose::Repair, &purged.merge(anew.clone())).await;
+        let taken = owner.take(WritePurpose::Repair, &purged.merge(anew.clone())).await;
 
         assert!(matches!(taken, Err(ReplicationError::Damaged(_))), "{taken:?}");
-        owner.take(Purpose::Repair, &anew).await.unwrap();
+        owner.take(WritePurpose::Repair, &anew).await.unwrap();
         assert_eq!(owner.told().await.unwrap(), ["anew"]);
     }
 }

@@ -15,8 +15,8 @@ use crate::codec::{decode_format, encode_format};
 use crate::directory::BucketRecord;
 use crate::env::probe;
 use crate::replication::{
-    Changed, Level, NewRow, Question, ReplicationError, Resolution, Resolved, RowToChange, Want,
-    Wanted, era_of,
+    ChangeOutcome, Level, NewRow, OperationKind, PaxosOperation, PaxosReceipt, ReadDetail,
+    ReplicationError, Resolution, RowToChange, era_of,
 };
 use crate::types::Key;
 
@@ -52,7 +52,7 @@ impl KvStore<'_> {
         key: &Key,
     ) -> Result<PartialRead, CatalogError> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
-        let receipt = self.coordinator.read(&row, n, Level::Strong, Want::Record).await;
+        let receipt = self.coordinator.read(&row, n, Level::Strong, ReadDetail::Record).await;
         let receipt = receipt.map_err(busy_if_overtaken)?;
         let standing = receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
         let context: Option<CausalContext> = standing.as_ref().and_then(RegisterRow::context);
@@ -100,13 +100,15 @@ impl KvStore<'_> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
         let (era, begun) = (era_of(bucket.epoch), self.coordinator.site().now());
         let (record, served) = if base == KvBase::Anything {
-            let wanted = Wanted::Write(encode_format(&new)?.into(), Bytes::new());
+            let wanted = OperationKind::Write(encode_format(&new)?.into(), Bytes::new());
             let tombstone = encode_format(&nothing)?.into();
-            let question = Question { n, era, begun, wanted, tombstone };
+            let question = PaxosOperation { n, era, begun, wanted, tombstone };
             let resolved = self.coordinator.resolve(&row, question).await;
             match resolved.map_err(busy_if_overtaken)? {
-                Resolved { resolution: Resolution::Written(record), served } => (record, served),
-                Resolved { .. } => return Err(ReplicationError::Contested.into()),
+                PaxosReceipt { resolution: Resolution::Written(record), served } => {
+                    (record, served)
+                }
+                PaxosReceipt { .. } => return Err(ReplicationError::Contested.into()),
             }
         } else {
             let tombstone = nothing;
@@ -117,8 +119,8 @@ impl KvStore<'_> {
             };
             let changed = self.coordinator.change_row(subject, make).await;
             match changed.map_err(busy_if_overtaken)? {
-                Changed::Written { record, served } => (record, served),
-                Changed::Refused { why, .. } => return Err(why),
+                ChangeOutcome::Written { record, served } => (record, served),
+                ChangeOutcome::Refused { why, .. } => return Err(why),
             }
         };
         let context = decode_format::<RegisterRow>(&record)?.context();

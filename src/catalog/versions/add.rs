@@ -18,7 +18,7 @@ use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{Monotonic, probe};
-use crate::replication::Want;
+use crate::replication::ReadDetail;
 use crate::types::{Key, UploadId};
 
 use super::rows::{NewVersion, version_row};
@@ -92,7 +92,7 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         let row = object_row(bucket, key);
         let ReadRow { row: standing, inline, .. } =
-            self.read::<ObjectRow>(&row, Copies::of(bucket), Want::RecordAndBytes).await?;
+            self.read::<ObjectRow>(&row, Copies::of(bucket), ReadDetail::RecordAndBytes).await?;
         let before = standing.as_ref().and_then(Lineup::of);
         // Run the update function early, so that a write that would fail stores nothing.
         let new = make(standing.as_ref(), &inline)?;
@@ -172,7 +172,7 @@ impl Catalog {
         live: &LiveObject,
     ) -> Result<bool, CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let row = self.read::<UploadRow>(&row, Copies::of(bucket), Want::Record).await?.row;
+        let row = self.read::<UploadRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
         let Some(UploadKind::Upload { state, .. }) = row.map(|row| row.kind) else {
             return Err(CatalogError::NoSuchUpload);
         };

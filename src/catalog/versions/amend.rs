@@ -16,7 +16,7 @@ use crate::catalog::service::Catalog;
 use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
 use crate::env::probe;
-use crate::replication::Want;
+use crate::replication::ReadDetail;
 use crate::types::Key;
 
 use super::rows::{NewVersion, version_row};
@@ -88,7 +88,7 @@ impl Catalog {
         (change, begun): (&Arc<ChangeObject>, HybridTime),
     ) -> Result<PutReceipt, CatalogError> {
         // This lookup also finishes an interrupted deletion.
-        let found = self.find_version(bucket, key, asked, Want::Record).await?;
+        let found = self.find_version(bucket, key, asked, ReadDetail::Record).await?;
         let standing = self.read_head(bucket, key).await?.row;
         let lineup = standing.as_ref().and_then(Lineup::of).ok_or(CatalogError::Overtaken)?;
         let head = found.head(key);

@@ -10,7 +10,7 @@ use crate::catalog::rows::{VersionName, VersionRow, version_of, versions_of_key,
 use crate::catalog::service::Copies;
 use crate::codec::decode_format;
 use crate::directory::BucketRecord;
-use crate::replication::{Coordinator, ScanEntry, ScanQuery, Shown, TableId};
+use crate::replication::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
 
 /// The number of rows requested per scan of a single key.
 const PAGE: usize = 64;
@@ -52,7 +52,7 @@ impl VersionCursor {
             max,
             n: copies.n,
             level: copies.level,
-            shown: Shown::Ordinary,
+            shown: ScanVisibility::Ordinary,
         };
         Self { query, from: Some(prefix), ready: VecDeque::new(), is_degraded: false }
     }

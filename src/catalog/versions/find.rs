@@ -15,7 +15,7 @@ use crate::catalog::service::{Catalog, Copies};
 use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
 use crate::env::UnixMillis;
-use crate::replication::{Served, Want};
+use crate::replication::{ReadDetail, ServiceLevel};
 use crate::types::{Key, UploadId};
 
 use super::cursor::VersionCursor;
@@ -47,7 +47,7 @@ pub(in crate::catalog) struct FoundVersion {
     pub(in crate::catalog) object: LiveObject,
     /// The inline data, if it was requested.
     pub(in crate::catalog) inline: Bytes,
-    pub(in crate::catalog) served: Served,
+    pub(in crate::catalog) served: ServiceLevel,
     written: HybridTime,
     id: Option<VersionId>,
 }
@@ -71,7 +71,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
         asked: Option<VersionId>,
-        want: Want,
+        want: ReadDetail,
     ) -> Result<FoundVersion, CatalogError> {
         let row = object_row(bucket, key);
         let nothing =

@@ -15,7 +15,9 @@ use crate::codec::decode_format;
 use crate::directory::settings::lifecycle::Rank;
 use crate::directory::{BucketRecord, shards};
 use crate::env::UnixMillis;
-use crate::replication::{Order, ScanEntry, ScanQuery, Served, Shown, TableId, Version};
+use crate::replication::{
+    ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
+};
 use crate::types::Key;
 
 use super::cursor::VersionCursor;
@@ -49,7 +51,7 @@ pub struct ListedVersion {
     /// Whether this version is a delete marker.
     pub is_marker: bool,
     /// The write of the object record that was listed. It is set only for the current version.
-    pub(in crate::catalog) seen: Option<Order>,
+    pub(in crate::catalog) seen: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
     name: VersionName,
 }
@@ -92,7 +94,7 @@ pub struct VersionsPage {
     /// `None` on the last page.
     pub next: Option<(Bytes, Option<VersionId>)>,
     /// The consistency level that the read achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// A page under construction.
@@ -110,7 +112,7 @@ struct Listed<'a> {
     key: &'a Key,
     lineup: Lineup,
     /// The write that stored the object record.
-    seen: Order,
+    seen: VersionOrder,
 }
 
 impl Catalog {
@@ -138,7 +140,7 @@ impl Catalog {
         let mut from = if after.is_some() { request.after_key.clone() } else { start };
         let rows =
             || VersionCursor::of_slices(bucket, slices.clone(), &request.prefix, request.max);
-        let served = Served { level: bucket.level, degraded: false };
+        let served = ServiceLevel { level: bucket.level, degraded: false };
         let page = VersionsPage { entries: Vec::new(), next: None, served };
         let mut filling = Filling { page, max: request.max, rows: rows(), after };
         loop {
@@ -151,7 +153,7 @@ impl Catalog {
                 max: request.max + 1 - filling.page.entries.len().min(request.max),
                 n: usize::from(bucket.n),
                 level: bucket.level,
-                shown: Shown::All,
+                shown: ScanVisibility::All,
             };
             let heads = self.coordinator.scan(&query).await?;
             // Restart the cursor. Rows read before these object records may lack versions that

@@ -19,7 +19,7 @@ use crate::directory::BucketRecord;
 use crate::directory::settings::lifecycle::Rank;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{UnixMillis, probe};
-use crate::replication::{Order, Served, Want};
+use crate::replication::{ReadDetail, ServiceLevel, VersionOrder};
 use crate::types::{Key, UploadId};
 
 use super::cursor::VersionCursor;
@@ -33,7 +33,7 @@ pub struct Removal {
     /// Whether `version` is a delete marker.
     pub is_marker: bool,
     /// The consistency level that the deletion achieved.
-    pub served: Served,
+    pub served: ServiceLevel,
 }
 
 /// A request to delete an object or one of its versions.
@@ -64,7 +64,7 @@ struct Burial<'a> {
     name: VersionName,
     /// The write of the object record that still holds the version, if any. The tombstone applies
     /// only to that write.
-    in_head: Option<Order>,
+    in_head: Option<VersionOrder>,
     deletion: &'a Deletion,
 }
 
@@ -224,7 +224,7 @@ impl Catalog {
         kept: &KeptVersion,
     ) -> Result<(), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let found = self.read::<UploadRow>(&row, Copies::of(bucket), Want::Record).await?.row;
+        let found = self.read::<UploadRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
         let (Some(UploadKind::Upload { initiated, object, state }), Some(made)) =
             (found.map(|row| row.kind), &kept.object)
         else {
@@ -301,7 +301,8 @@ impl Catalog {
         let lineup = standing.as_ref().and_then(Lineup::of);
         let (Some(standing), Some(lineup)) = (standing, lineup) else { return Ok(()) };
         let row = version_row(bucket, key, lineup.name);
-        let current = self.read::<VersionRow>(&row, Copies::of(bucket), Want::Record).await?.row;
+        let current =
+            self.read::<VersionRow>(&row, Copies::of(bucket), ReadDetail::Record).await?.row;
         let seen = standing.version.first_order();
         let is_deleted = match (lineup.place, &current) {
             (Place::Row, current) => current.as_ref().is_none_or(|row| row.kept.is_none()),

@@ -8,14 +8,14 @@ use crate::catalog::rows::{KeptVersion, VersionName, VersionRow, version_row_of}
 use crate::catalog::service::{Catalog, Copies};
 use crate::causality::HybridTime;
 use crate::directory::BucketRecord;
-use crate::replication::{NewRow, Order, RowKey, RowToChange, Version, Want, era_of};
+use crate::replication::{NewRow, ReadDetail, RowKey, RowToChange, Version, VersionOrder, era_of};
 use crate::types::Key;
 
 /// The new contents of a version row.
 #[derive(Clone, Debug)]
 pub(in crate::catalog) struct NewVersion {
     /// The new value of [`VersionRow::source`].
-    pub(in crate::catalog) source: Order,
+    pub(in crate::catalog) source: VersionOrder,
     /// The new value of [`VersionRow::kept`].
     pub(in crate::catalog) kept: Option<KeptVersion>,
 }
@@ -66,7 +66,7 @@ impl Catalog {
         bucket: &BucketRecord,
         row: &RowKey,
     ) -> Result<Option<KeptVersion>, CatalogError> {
-        let read = self.read::<VersionRow>(row, Copies::of(bucket), Want::Record).await?;
+        let read = self.read::<VersionRow>(row, Copies::of(bucket), ReadDetail::Record).await?;
         Ok(read.row.and_then(|row| row.kept))
     }
 }

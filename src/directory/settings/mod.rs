@@ -172,7 +172,7 @@ pub enum SettingsChange {
 }
 
 impl SettingsChange {
-    /// Returns whether releases older than [`facts::KEPT`](crate::membership::facts::KEPT) lack
+    /// Returns whether releases older than [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES) lack
     /// this setting. Such releases would drop it when they change another setting.
     pub(in crate::directory) fn is_new(&self) -> bool {
         match self {

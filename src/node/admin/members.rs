@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::admin::{AdminError, CommitRequest, ErrorKind, LayoutChange};
 use crate::replication::Outcome;
 use crate::ring::Layout;
-use crate::topology::{Dangers, LayoutInfo, TopologyError};
+use crate::topology::{DangerPolicy, LayoutInfo, TopologyError};
 
 use super::control::Control;
 use super::founding::{first_step, is_left_out};
@@ -62,11 +62,11 @@ impl Control {
             LayoutChange::Stage(request) => topology.stage(&request).await,
             LayoutChange::Clear => topology.clear_staged().await,
             LayoutChange::Commit(CommitRequest { force: true }) => {
-                topology.commit(Dangers::Accepted).await
+                topology.commit(DangerPolicy::Accepted).await
             }
-            LayoutChange::Commit(_) => topology.commit(Dangers::Refused).await,
+            LayoutChange::Commit(_) => topology.commit(DangerPolicy::Refused).await,
             LayoutChange::Cancel => topology.cancel().await,
-            LayoutChange::ForceCancel => topology.cancel_with(Dangers::Accepted).await,
+            LayoutChange::ForceCancel => topology.cancel_with(DangerPolicy::Accepted).await,
         };
         changed.map_err(|error| match error {
             TopologyError::Dangerous(_) if is_cancellation => self.unchanged(error).next(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::admin::{PartitionInfo, PartitionsReport};
 use crate::node::start::{COPIES, Node};
-use crate::replication::{Command, Keepers};
+use crate::replication::{OperatorCommand, ReplicaSet};
 use crate::ring::Layout;
 use crate::types::NodeId;
 
@@ -13,7 +13,7 @@ impl Node {
     /// Reports all partitions of `layout`. The verification times are gathered from the nodes that
     /// are up.
     pub(super) async fn partitions_report(&self, layout: &Layout) -> PartitionsReport {
-        let inventory = self.repair.inventory(Command::Tell).await.unwrap_or_default();
+        let inventory = self.repair.inventory(OperatorCommand::Tell).await.unwrap_or_default();
         let proofs: BTreeMap<_, _> =
             inventory.partitions.iter().map(|it| (it.partition, it.fully_proven_at)).collect();
         let now = self.seams.clock.wall().0;
@@ -28,7 +28,7 @@ impl Node {
         let mut partitions = Vec::new();
         for partition in layout.partitions().iter() {
             let mut owners_in = |layout: &Layout| -> Vec<usize> {
-                Keepers::of(layout, partition).owners(COPIES).iter().map(&mut place).collect()
+                ReplicaSet::of(layout, partition).owners(COPIES).iter().map(&mut place).collect()
             };
             let owners = owners_in(layout);
             let goal = layout.course().goal.as_deref().map(owners_in).filter(|it| *it != owners);

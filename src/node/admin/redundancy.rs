@@ -9,7 +9,7 @@ use crate::admin::{
 };
 use crate::causality::HybridTime;
 use crate::node::start::Node;
-use crate::replication::{Command, Inventory, PartitionRedundancy, ReplicationError};
+use crate::replication::{Inventory, OperatorCommand, PartitionRedundancy, ReplicationError};
 use crate::ring::Partition;
 use crate::types::{NodeId, name_of};
 
@@ -64,8 +64,8 @@ impl Node {
         })
     }
 
-    fn command(&self, request: Option<RepairRequest>) -> Result<Command, AdminError> {
-        let Some(request) = request else { return Ok(Command::Tell) };
+    fn command(&self, request: Option<RepairRequest>) -> Result<OperatorCommand, AdminError> {
+        let Some(request) = request else { return Ok(OperatorCommand::Tell) };
         let partitions =
             self.membership.holder().current().map_or(0, |layout| layout.partitions().get());
         if let Some(partition) = request.partition.filter(|partition| *partition >= partitions) {
@@ -77,10 +77,10 @@ impl Node {
         Ok(match request.action {
             RepairAction::Start => {
                 let partition = request.partition.map(Partition::from);
-                Command::Start { partition, since: self.coordinator.site().now() }
+                OperatorCommand::Start { partition, since: self.coordinator.site().now() }
             }
-            RepairAction::Pause => Command::Pause,
-            RepairAction::Resume => Command::Resume,
+            RepairAction::Pause => OperatorCommand::Pause,
+            RepairAction::Resume => OperatorCommand::Resume,
         })
     }
 }
@@ -151,7 +151,7 @@ mod tests {
 
     use super::run;
     use crate::causality::HybridTime;
-    use crate::replication::{Inventory, NodeRepair, PartitionRedundancy};
+    use crate::replication::{Inventory, NodeRepairStatus, PartitionRedundancy};
     use crate::ring::Partition;
     use crate::types::NodeId;
 
@@ -174,7 +174,7 @@ mod tests {
             partition(1, at(20), at(5)),
             partition(2, at(5), at(5)),
         ];
-        let repair = NodeRepair { started: at(10), ..NodeRepair::default() };
+        let repair = NodeRepairStatus { started: at(10), ..NodeRepairStatus::default() };
         let nodes = BTreeMap::from([(NodeId::from_bytes([1; 16]), repair)]);
 
         let run = run(&Inventory { partitions, nodes }, 30_000).unwrap();

@@ -10,7 +10,7 @@ use crate::admin::{
 use crate::membership::{Liveness, PeerState, facts};
 use crate::node::disk;
 use crate::node::start::{COPIES, Node};
-use crate::replication::{Keepers, Level};
+use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Capacity, Layout, Member};
 use crate::topology::is_removed;
 use crate::types::{ByteCount, NodeId, Zone};
@@ -38,7 +38,7 @@ fn capacity_bytes(capacity: Capacity) -> ByteCount {
 fn shares(layout: &Layout) -> BTreeMap<NodeId, f64> {
     let mut counts: BTreeMap<NodeId, u32> = BTreeMap::new();
     for partition in layout.partitions().iter() {
-        for &owner in Keepers::of(layout, partition).owners(COPIES) {
+        for &owner in ReplicaSet::of(layout, partition).owners(COPIES) {
             *counts.entry(owner).or_default() += 1;
         }
     }
@@ -65,7 +65,7 @@ fn well_spread(layout: &Layout) -> usize {
     layout
         .partitions()
         .iter()
-        .filter(|&partition| zones(Keepers::of(layout, partition).owners(COPIES)) >= wanted)
+        .filter(|&partition| zones(ReplicaSet::of(layout, partition).owners(COPIES)) >= wanted)
         .count()
 }
 

@@ -1,7 +1,7 @@
 //! Repair of diverged replicas through hinted handoff, anti-entropy, and the recovery of corrupt
 //! rows.
 
-pub(super) mod antientropy;
+pub(super) mod anti_entropy;
+mod contested;
+mod corrupt_rows;
 pub(super) mod hints;
-mod mend;
-mod settling;

@@ -8,7 +8,7 @@ use crate::catalog::{
     ObjectSettingsChange, PutReceipt, VersionId, WriteCondition,
 };
 use crate::directory::settings::Tags;
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::conditions;
 use crate::types::Key;
@@ -55,7 +55,7 @@ impl Permit {
         &self,
         catalog: &Catalog,
         key: &Key,
-    ) -> Result<(ObjectHead, Served), S3Error> {
+    ) -> Result<(ObjectHead, ServiceLevel), S3Error> {
         let found = catalog.head_object(self.bucket_to_search(), key, self.version()).await;
         let (head, served) = found.map_err(|error| self.or_absent(error))?;
         self.judge(&head.settings)?;

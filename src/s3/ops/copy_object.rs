@@ -5,7 +5,7 @@ use crate::catalog::{
     WriteCondition,
 };
 use crate::directory::settings::StorageClass;
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::access::permission::Action;
 use crate::s3::body::{self, BODY_BYTES_MAX, UnreadBody};
 use crate::s3::call::Call;
@@ -209,7 +209,7 @@ fn compute(head: &ObjectHead, asked: Option<ChecksumAlgorithm>) -> Vec<ChecksumA
     }
 }
 
-fn render(receipt: &PutReceipt) -> (Xml, Served) {
+fn render(receipt: &PutReceipt) -> (Xml, ServiceLevel) {
     let mut xml = Xml::document("CopyObjectResult");
     xml.text("LastModified", &dates::iso_seconds(receipt.head.modified)).etag(&receipt.head.etag);
     reply::checksum_elements(&mut xml, &receipt.head.checksums);

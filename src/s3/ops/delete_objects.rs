@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, stream};
 
 use crate::catalog::{Deletion, Removal, VersionId, WriteCondition};
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::error::{Code, S3Error};
@@ -82,8 +82,8 @@ impl DeleteObjects {
                 Ok(removal) => {
                     let served = removal.served;
                     // The response is marked as degraded if any deletion was degraded.
-                    let before = worst.is_some_and(|worst: Served| worst.degraded);
-                    worst = Some(Served { degraded: served.degraded || before, ..served });
+                    let before = worst.is_some_and(|worst: ServiceLevel| worst.degraded);
+                    worst = Some(ServiceLevel { degraded: served.degraded || before, ..served });
                     if !quiet {
                         tell_deleted(&mut xml, &victim, &removal);
                     }

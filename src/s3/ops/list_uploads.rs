@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::catalog::{ListUploads, UploadSummary, UploadsPage};
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::body;
 use crate::s3::call::Call;
 use crate::s3::dates;
@@ -74,7 +74,7 @@ impl ListMultipartUploads {
 
     async fn page(&self, call: &Call) -> Result<UploadsPage, S3Error> {
         if self.listing.max == 0 {
-            let served = Served { level: call.bucket()?.level, degraded: false };
+            let served = ServiceLevel { level: call.bucket()?.level, degraded: false };
             let (uploads, prefixes, next) = (Vec::new(), Vec::new(), None);
             return Ok(UploadsPage { uploads, prefixes, next, served });
         }

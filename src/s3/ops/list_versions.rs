@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::catalog::{ListVersions, ListedVersion, VersionEntry, VersionId, VersionsPage};
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::body::UnreadBody;
 use crate::s3::call::Call;
 use crate::s3::dates;
@@ -77,7 +77,7 @@ impl ListObjectVersions {
         let bucket = call.bucket()?;
         if self.listing.max == 0 {
             // No read is needed, so report the bucket's consistency level.
-            let served = Served { level: bucket.level, degraded: false };
+            let served = ServiceLevel { level: bucket.level, degraded: false };
             return Ok(VersionsPage { entries: Vec::new(), next: None, served });
         }
         let request = ListVersions {

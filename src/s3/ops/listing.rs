@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::catalog::{ListEntry, ListObjects, ListPage, ObjectHead, ObjectSettings};
 use crate::codec::Crc32c;
 use crate::directory::BucketRecord;
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::access::permission::Action;
 use crate::s3::body;
 use crate::s3::call::Call;
@@ -106,7 +106,7 @@ impl Listing {
         let bucket = call.bucket()?;
         if self.max == 0 {
             // No read is needed, so report the bucket's consistency level.
-            let served = Served { level: bucket.level, degraded: false };
+            let served = ServiceLevel { level: bucket.level, degraded: false };
             return Ok(ListPage { entries: Vec::new(), next: None, served });
         }
         let request = ListObjects {

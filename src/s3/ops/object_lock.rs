@@ -5,7 +5,7 @@ use http::StatusCode;
 
 use crate::catalog::{LegalHold, ObjectLock, PutReceipt};
 use crate::directory::Retention;
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
 use crate::s3::dates;
@@ -32,7 +32,7 @@ const RETENTION: Shape = Shape::of(
 const LEGAL_HOLD: Shape = Shape::of("LegalHold", &[Shape::text("Status")]);
 
 /// Reads the lock of the version that the call's permit selects.
-async fn read(call: &Call, key: &Key) -> Result<(ObjectLock, Served), S3Error> {
+async fn read(call: &Call, key: &Key) -> Result<(ObjectLock, ServiceLevel), S3Error> {
     let permit = call.access.target()?;
     locks::check_bucket(permit.bucket_to_search())?;
     let (head, served) = permit.head(call.catalog(), key).await?;

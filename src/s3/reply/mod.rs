@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 
 use crate::catalog::{Checksum, ChecksumKind};
 use crate::env::{Entropy, UnixMillis};
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::body;
 use crate::s3::dates;
 use crate::s3::error::S3Error;
@@ -79,7 +79,7 @@ pub(crate) fn set_stored(reply: &mut Reply, name: &str, value: &str) {
 }
 
 /// Sets the headers that report the consistency level, and whether a replica was unavailable.
-pub(crate) fn served(reply: &mut Reply, served: Served) {
+pub(crate) fn served(reply: &mut Reply, served: ServiceLevel) {
     set(reply, "x-quorate-level", &served.level.to_string());
     if served.degraded {
         set(reply, "x-quorate-degraded", "true");

@@ -11,7 +11,7 @@ use futures_util::future::{Either, select};
 use futures_util::stream;
 use http::{HeaderValue, Response, StatusCode, header};
 
-use crate::replication::Served;
+use crate::replication::ServiceLevel;
 use crate::s3::call::Call;
 use crate::s3::error::S3Error;
 use crate::s3::reply::{self, Reply};
@@ -58,13 +58,13 @@ pub(crate) struct Done {
     /// The response document.
     pub(crate) document: Xml,
     /// The consistency level at which the operation was served.
-    pub(crate) served: Served,
+    pub(crate) served: ServiceLevel,
     /// Additional headers. They are sent only if the response has not started yet.
     pub(crate) headers: Vec<(&'static str, String)>,
 }
 
-impl From<(Xml, Served)> for Done {
-    fn from((document, served): (Xml, Served)) -> Self {
+impl From<(Xml, ServiceLevel)> for Done {
+    fn from((document, served): (Xml, ServiceLevel)) -> Self {
         Self { document, served, headers: Vec::new() }
     }
 }

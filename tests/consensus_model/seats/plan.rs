@@ -5,7 +5,7 @@ use quorate::causality::HybridTime;
 use quorate::consensus::rules::Rules;
 use quorate::consensus::{Ballot, majority};
 use quorate::ring::{Epoch, LayoutVersion};
-use quorate::seats::{Place, Seats};
+use quorate::seats::{ProposedReplica, ReplicaAssignments};
 use quorate::types::DiskId;
 
 use crate::plan::{Op, node};
@@ -130,12 +130,16 @@ impl Plan {
     }
 
     /// Builds the proposal for an epoch with these replicas, given the previous assignments.
-    pub(crate) fn places(&self, owners: &[u8], before: &Seats) -> Vec<Place> {
+    pub(crate) fn places(
+        &self,
+        owners: &[u8],
+        before: &ReplicaAssignments,
+    ) -> Vec<ProposedReplica> {
         let place = |name: &u8| {
             let id = node(name & !ANEW);
             match before.seat(id).is_some() && name & ANEW == 0 {
-                true => Place::Kept(id),
-                false => Place::Given { node: id, disk: disk(*name) },
+                true => ProposedReplica::Kept(id),
+                false => ProposedReplica::Given { node: id, disk: disk(*name) },
             }
         };
         owners.iter().map(place).collect()
@@ -164,15 +168,15 @@ pub(crate) const fn disk(name: u8) -> DiskId {
 pub(crate) const MOVERS: [u8; 2] = [0x30, 0x31];
 
 /// Returns the next epoch, with the nonce of the given proposer.
-pub(crate) const fn epoch_after(seats: &Seats, mover: u8) -> Epoch {
+pub(crate) const fn epoch_after(seats: &ReplicaAssignments, mover: u8) -> Epoch {
     Epoch::of(LayoutVersion(seats.epoch.version().0 + 1), mover as u32)
 }
 
 /// Returns assignments that remove several replicas at once, bypassing the rules.
-pub(crate) fn forced(before: &Seats, owners: &[u8]) -> Seats {
+pub(crate) fn forced(before: &ReplicaAssignments, owners: &[u8]) -> ReplicaAssignments {
     let epoch = epoch_after(before, MOVERS[0]);
     let kept = |name: &u8| before.seat(node(*name)).copied();
-    Seats {
+    ReplicaAssignments {
         epoch,
         owners: owners.iter().filter_map(kept).collect(),
         before: before.owners.clone(),

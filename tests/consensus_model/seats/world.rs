@@ -1,5 +1,5 @@
 //! The reconfiguration model's state and transitions. It runs the production acceptors and
-//! proposers, and keeps each replica's state in a `Holding`.
+//! proposers, and keeps each replica's state in a `ReplicaState`.
 //!
 //! A rejected or lost request is not a transition unless the plan enables rejections. A node learns
 //! an epoch from the first request that carries it, because learning it earlier would only cause
@@ -13,7 +13,9 @@ use quorate::consensus::{
     Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Outcome,
     PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, majority,
 };
-use quorate::seats::{Agreement, Holding, Progress, Seats, Vote, Worth};
+use quorate::seats::{
+    PurgeAgreement, ReplicaAssignments, ReplicaProgress, ReplicaState, ReplicaStatus, Vote,
+};
 use quorate::types::{NodeId, OperationId};
 use stateright::{Model, Property};
 
@@ -34,7 +36,7 @@ type Coordinator = Proposer<Content, Edit, Terse>;
 /// One storage node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
-    holding: Holding,
+    holding: ReplicaState,
     acceptor: Acceptor<Content>,
     fence: HybridTime,
     purged: HybridTime,
@@ -108,7 +110,7 @@ pub(crate) struct World {
     nodes: Vec<Arc<Node>>,
     clients: Vec<Arc<Client>>,
     /// The decided assignments in order, followed by the competing proposal if there is one.
-    seats: Vec<Arc<Seats>>,
+    seats: Vec<Arc<ReplicaAssignments>>,
     /// The number of decided entries in `seats`.
     decided: usize,
     /// The node whose disk was wiped.
@@ -171,12 +173,12 @@ fn each(mask: u8) -> impl Iterator<Item = usize> {
 
 impl Plan {
     /// Returns whether a replica counts under assignments that its node has adopted or will adopt.
-    fn counts_in(&self, at: &Node, seats: &Seats) -> bool {
+    fn counts_in(&self, at: &Node, seats: &ReplicaAssignments) -> bool {
         let told = || at.holding.serves(seats.epoch) && !at.holding.merged().is_empty();
         match at.holding.worth_in(seats) {
-            Worth::Counts => true,
-            Worth::Spare => false,
-            Worth::Joins => match self.fault {
+            ReplicaStatus::Counts => true,
+            ReplicaStatus::Spare => false,
+            ReplicaStatus::Joins => match self.fault {
                 Some(Fault::NewcomerCounts) => true,
                 Some(Fault::TenureOverlooked) => self.founded(at),
                 Some(Fault::MergeFromOne) => told(),
@@ -203,7 +205,7 @@ impl Plan {
     fn decide(&self, world: &mut World) -> Option<()> {
         let (at, now) = (world.decided, &world.seats[world.decided - 1]);
         let owners = self.owners.get(at)?;
-        let mut progress = Progress::default();
+        let mut progress = ReplicaProgress::default();
         let serves = |at: &&Arc<Node>| at.holding.serves(now.epoch);
         for at in world.nodes.iter().filter(serves) {
             let id = at.holding.node();
@@ -373,7 +375,7 @@ impl Plan {
         let at = Arc::make_mut(&mut world.nodes[to]);
         follow(at, &seats);
         let known = at.holding.merged().contains(&source.holding.node());
-        if !at.holding.serves(seats.epoch) || at.holding.worth() == Worth::Spare || known {
+        if !at.holding.serves(seats.epoch) || at.holding.worth() == ReplicaStatus::Spare || known {
             return self.slow.then_some(());
         }
         let voted = self.counts(at);
@@ -461,7 +463,7 @@ impl Plan {
         if source.accepted() < Some(at.acceptor.promised()) && source.accepted() > at.accepted() {
             return None;
         }
-        if self.take(at, &source) && source.holding.worth() == Worth::Spare {
+        if self.take(at, &source) && source.holding.worth() == ReplicaStatus::Spare {
             Arc::make_mut(&mut world.nodes[from]).handed |= bit(to);
         }
         Some(())
@@ -475,7 +477,8 @@ impl Plan {
         let counting = world.nodes.iter().filter(counts).map(|at| at.holding.node()).collect();
         let merged_by = each(leaver.handed).map(|place| node(place as u8 + 1)).collect();
         let may = leaver.holding.may_drop(&counting, &merged_by)
-            || leaver.holding.worth() == Worth::Spare && self.broken(Fault::DropBeforeProof);
+            || leaver.holding.worth() == ReplicaStatus::Spare
+                && self.broken(Fault::DropBeforeProof);
         if !may {
             return None;
         }
@@ -486,7 +489,8 @@ impl Plan {
             world.breach = Some(Breach::Dropped);
         }
         let left = Arc::new(seats.without_copy_of(leaver.holding.node()));
-        let holding = Holding::empty(leaver.holding.node(), leaver.holding.disk(), (*left).clone());
+        let holding =
+            ReplicaState::empty(leaver.holding.node(), leaver.holding.disk(), (*left).clone());
         world.nodes[name] = Arc::new(fresh(holding));
         let last = world.decided - 1;
         world.seats[last] = left;
@@ -514,7 +518,7 @@ impl Plan {
         let at = Arc::make_mut(&mut world.nodes[name]);
         at.holding.follow(&seats);
         let owners = seats.owners.iter().map(|seat| seat.node).collect();
-        let may = at.holding.may_purge(&Agreement { epoch: seats.epoch, owners })
+        let may = at.holding.may_purge(&PurgeAgreement { epoch: seats.epoch, owners })
             || self.broken(Fault::PurgeWhileMoving) && seats.seat(at.holding.node()).is_some();
         if at.purged >= floor || !may {
             return None;
@@ -546,7 +550,7 @@ impl Plan {
                 let id = node(name as u8 + 1);
                 let again = self.broken(Fault::EmptiedJoinsAgain);
                 let disk = disk((name as u8 + 1) | if again { 0 } else { ANEW });
-                world.nodes[name] = Arc::new(fresh(Holding::empty(id, disk, seats)));
+                world.nodes[name] = Arc::new(fresh(ReplicaState::empty(id, disk, seats)));
                 world.emptied = Some(name as u8 + 1);
                 Some(())
             }
@@ -663,7 +667,7 @@ fn open(coordinator: &mut Coordinator, start: Start, ballot: Ballot) -> Step<Con
 }
 
 /// Makes a node adopt the assignments if they are later than its own.
-fn follow(at: &mut Node, seats: &Seats) {
+fn follow(at: &mut Node, seats: &ReplicaAssignments) {
     let before = at.holding.seats().epoch;
     at.holding.follow(seats);
     if at.holding.seats().epoch != before {
@@ -675,7 +679,7 @@ fn is_purged(held: &Accepted<Content>, floor: HybridTime) -> bool {
     held.ballot.time <= floor && held.cell.is_deleted()
 }
 
-fn fresh(holding: Holding) -> Node {
+fn fresh(holding: ReplicaState) -> Node {
     let none = HybridTime(0);
     Node { holding, acceptor: Acceptor::default(), fence: none, purged: none, handed: 0 }
 }
@@ -781,15 +785,15 @@ impl Model for Plan {
 
     fn init_states(&self) -> Vec<World> {
         let names: Vec<NodeId> = self.owners[0].iter().map(|name| node(*name)).collect();
-        let seats = Seats::first(&names);
+        let seats = ReplicaAssignments::first(&names);
         let stage = Stage::Waiting;
         let waiting = Client { after: 0, epoch: 0, stage, tries: 0, sent: Vec::new() };
         let world = |held: &u8| {
             let node = |name: u8| {
                 let (id, disk) = (node(name), disk(name));
                 let holding = match seats.seat(id) {
-                    Some(_) => Holding::founding(id, disk, seats.clone()),
-                    None => Holding::empty(id, disk, seats.clone()),
+                    Some(_) => ReplicaState::founding(id, disk, seats.clone()),
+                    None => ReplicaState::empty(id, disk, seats.clone()),
                 };
                 let mut at = fresh(holding);
                 if held & bit(usize::from(name) - 1) != 0 {

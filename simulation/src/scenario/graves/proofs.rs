@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::replication::Command;
+use quorate::replication::OperatorCommand;
 
 use super::State;
 use crate::cluster::Cluster;
@@ -30,10 +30,10 @@ pub(super) async fn name_no_one_away(
     let nodes = cluster.these_up(&others, Duration::from_secs(5)).await?;
     let Some(node) = nodes.first() else { return Ok(()) };
     let since = node.coordinator.site().now();
-    node.repair.inventory(Command::Start { partition: None, since }).await?;
+    node.repair.inventory(OperatorCommand::Start { partition: None, since }).await?;
     time.sleep(Duration::from_secs(3 * plan.interval_seconds + 10)).await;
     let layout = node.coordinator.layout()?;
-    let inventory = node.repair.inventory(Command::Tell).await?;
+    let inventory = node.repair.inventory(OperatorCommand::Tell).await?;
     for partition in &inventory.partitions {
         let list = layout.preference_list(partition.partition);
         let owns = list.owners(usize::from(plan.copies)).contains(&away);

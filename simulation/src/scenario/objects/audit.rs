@@ -11,7 +11,7 @@ use quorate::codec::decode_format;
 use quorate::directory::BucketRecord;
 use quorate::env::{Clock, Entropy};
 use quorate::node::Node;
-use quorate::replication::Want;
+use quorate::replication::ReadDetail;
 use quorate::store::{Family, KeyRange, Visit};
 use quorate::types::{ExtentId, Key, NodeId};
 
@@ -192,7 +192,7 @@ fn should_hold(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
     let record = decode_format::<ExtentRecord>(&record)?;
     let row = extent_row(record.routing.into(), extent);
     let partition = row.partition(&*node.coordinator.layout()?);
-    let held = node.coordinator.replica().read(&row, partition, Want::Record)?.record;
+    let held = node.coordinator.replica().read(&row, partition, ReadDetail::Record)?.record;
     let held = held.with_context(|| format!("extent {extent} has no row"))?;
     if decode_format::<ExtentRow>(&held)?.state == ExtentState::Gone {
         bail!("extent {extent} is deleted, but its data is still stored");

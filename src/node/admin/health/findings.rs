@@ -3,7 +3,7 @@
 
 use crate::admin::{DiskState, Finding, NodeStatus, Rebuilt};
 use crate::catalog::ClassFault;
-use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, alike, facts};
+use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict};
 use crate::node::admin::status::name_of;
 use crate::node::start::Node;
 use crate::node::vault;
@@ -126,7 +126,7 @@ pub(super) fn some_of(names: &[String]) -> String {
 /// Returns a finding if two running nodes have the same name or address.
 fn alike_finding(peers: &[PeerState]) -> Option<Finding> {
     let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).cloned().collect::<Vec<_>>();
-    alike(&up).map(|alike| {
+    find_node_conflict(&up).map(|alike| {
         HealthCode::DuplicateNodes.finding(
             format!(
                 "{alike}: if one of them loses its disk, the cluster cannot tell which member to \

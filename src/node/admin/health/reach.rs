@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::admin::{Finding, Lacking, WithoutQuorum};
 use crate::directory::settings::KvMode;
 use crate::node::start::{COPIES, Node};
-use crate::replication::{Keepers, Level};
+use crate::replication::{Level, ReplicaSet};
 use crate::ring::{Layout, Partition};
-use crate::topology::Uncounted;
+use crate::topology::UncountedReplicas;
 use crate::types::{NodeId, counted};
 
 use super::codes::HealthCode;
@@ -104,7 +104,7 @@ pub(in crate::node) fn reach(
     layout: &Layout,
     demands: &Demands,
     of: &dyn Fn(NodeId) -> Ability,
-    uncounted: &Uncounted,
+    uncounted: &UncountedReplicas,
 ) -> Reach {
     let members = layout.members().iter();
     let members: BTreeMap<NodeId, Ability> =
@@ -116,7 +116,7 @@ pub(in crate::node) fn reach(
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(Ability::Down);
     let widest = demands.majorities.last().copied().unwrap_or(COPIES);
     for partition in layout.partitions().iter() {
-        let keepers = Keepers::of(layout, partition);
+        let keepers = ReplicaSet::of(layout, partition);
         let of_replica = |node: &NodeId| {
             let counts = uncounted.get(node).is_none_or(|it| !it.contains(&partition));
             (*node, if counts { of_member(node) } else { Ability::Down })
@@ -260,7 +260,7 @@ mod tests {
     use crate::directory::settings::KvMode;
     use crate::replication::Level;
     use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::topology::Uncounted;
+    use crate::topology::UncountedReplicas;
     use crate::types::{ClusterId, NodeId, Zone};
 
     fn node(number: u8) -> NodeId {
@@ -272,10 +272,10 @@ mod tests {
     fn without(down: &[u8], copies: &[usize]) -> Reach {
         let demands =
             Demands { majorities: copies.iter().copied().collect(), levels: BTreeSet::new() };
-        judged(down, &demands, &Uncounted::new())
+        judged(down, &demands, &UncountedReplicas::new())
     }
 
-    fn judged(down: &[u8], demands: &Demands, uncounted: &Uncounted) -> Reach {
+    fn judged(down: &[u8], demands: &Demands, uncounted: &UncountedReplicas) -> Reach {
         let member = |number| Member {
             node: node(number),
             zone: Zone::new("a"),
@@ -297,7 +297,8 @@ mod tests {
     #[test]
     fn a_replica_that_is_up_and_does_not_count_is_not_part_of_a_quorum() {
         let demands = Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::new() };
-        let joining = Uncounted::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
+        let joining =
+            UncountedReplicas::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
 
         assert_eq!(judged(&[], &demands, &joining).unreadable.count(), 0);
         let named = judged(&[1], &demands, &joining).named(&|id| id.as_bytes()[0].to_string());
@@ -310,7 +311,7 @@ mod tests {
         let short = |n: usize, level| {
             let demands =
                 Demands { majorities: BTreeSet::from([3]), levels: BTreeSet::from([(n, level)]) };
-            let reach = judged(&[1], &demands, &Uncounted::new());
+            let reach = judged(&[1], &demands, &UncountedReplicas::new());
             (reach.unreadable.count(), reach.unwritable.count())
         };
 

@@ -3,7 +3,7 @@
 use crate::admin::{Finding, Redundancy};
 use crate::node::start::Node;
 use crate::object_health::ClusterObjects;
-use crate::replication::Command;
+use crate::replication::OperatorCommand;
 use crate::types::counted;
 
 use super::codes::HealthCode;
@@ -53,7 +53,7 @@ impl Node {
     /// Gathers the state of anti-entropy and the object counts from all nodes. Returns `None`
     /// before the first layout.
     pub(in crate::node) async fn proof(&self) -> Option<(Proof, ClusterObjects)> {
-        let mut inventory = self.repair.inventory(Command::Tell).await.ok()?;
+        let mut inventory = self.repair.inventory(OperatorCommand::Tell).await.ok()?;
         let objects = self.check_objects(&mut inventory).await;
         let paused = inventory.nodes.values().filter(|node| node.paused).count();
         Some((Proof { redundancy: self.redundancy(&inventory), paused }, objects))

@@ -14,33 +14,35 @@ use crate::causality::HybridTime;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::env::{NextStep, Step, Worker, metrics, probe};
 use crate::membership::Liveness;
-use crate::replication::ballots::Coordinator;
-use crate::replication::copy::digest::digest_of;
-use crate::replication::copy::error::{Outcome, ReplicationError};
-use crate::replication::copy::guests::Guest;
-use crate::replication::copy::held::HeldRow;
-use crate::replication::copy::keepers::Keepers;
-use crate::replication::copy::message::{HandedRow, ReplicaReply, ReplicaRequest, RowName, Want};
-use crate::replication::copy::table::{RowKey, TableId};
-use crate::replication::stamps::level::Level;
-use crate::replication::stamps::plan::ReplicaPlan;
+use crate::replication::paxos::Coordinator;
+use crate::replication::quorum::level::Level;
+use crate::replication::quorum::plan::ReplicaPlan;
+use crate::replication::replica::digest::digest_of;
+use crate::replication::replica::error::{Outcome, ReplicationError};
+use crate::replication::replica::message::{
+    HandoffRow, ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey,
+};
+use crate::replication::replica::non_owned::NonOwnedRow;
+use crate::replication::replica::read::RowContents;
+use crate::replication::replica::replica_set::ReplicaSet;
+use crate::replication::replica::table::{RowKey, TableId};
 use crate::ring::{Epoch, Partition};
 use crate::store::{Batch, Family, KeyRange, StoreError, Visit, next_prefix};
 use crate::types::NodeId;
 
+use super::backoff::{DeliveryBackoff, PassOutcome};
+use super::corrupt::CorruptHints;
 use super::count::{count, first_of_each};
-use super::damaged::DamagedHints;
-use super::pace::{Pace, Pass};
-use crate::replication::copy::hint::{HintName, HintRow};
-use crate::replication::copy::hint_ledger::{HintFigures, HintLedger};
+use crate::replication::replica::hint::{HintKey, HintRow};
+use crate::replication::replica::hint_ledger::{HintLedger, HintStats};
 
 /// The maximum number of rows in one message. The next constant limits their size in bytes.
 const BATCH_ROWS: usize = 64;
 const BATCH_BYTES: usize = 1 << 20;
 /// The interval at which the worker checks for deliverable hints.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of checks between two full counts of the hints.
-const COUNT_AGAIN: u32 = 30;
+const POLLS_PER_COUNT: u32 = 30;
 /// The minimum pause between two batches to the same replica.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
@@ -52,12 +54,12 @@ static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyL
 });
 
 /// The transfer of an extent's data to a replica of that extent.
-pub trait BytesPusher: Send + Sync {
+pub trait ExtentPusher: Send + Sync {
     /// Sends the data that `record`, a row of [`TableId::Extents`], refers to. Completes when the
     /// data is on the peer's stable storage, or when it is clear that there is no data to send.
     fn push(
         &self,
-        owner: NodeId,
+        target: NodeId,
         row: RowKey,
         record: Bytes,
     ) -> BoxFuture<'static, Result<(), String>>;
@@ -69,46 +71,46 @@ pub trait BytesPusher: Send + Sync {
 }
 
 /// A hint and its row, ready for delivery.
-struct Parcel {
-    name: HintName,
+struct HintDelivery {
+    name: HintKey,
     hint: HintRow,
     record: Bytes,
     inline: Bytes,
 }
 
 /// The part of a page of hints that fits in one message.
-struct Load {
-    parcels: Vec<Parcel>,
+struct HintBatch {
+    deliveries: Vec<HintDelivery>,
     /// The key of the last included hint, if the message filled up before the end of the page.
     full_at: Option<Bytes>,
     /// The hints that were skipped because their rows are corrupt.
-    damaged: Vec<(HintName, HintRow)>,
+    corrupt: Vec<(HintKey, HintRow)>,
 }
 
 /// The hinted handoff service of a node.
 pub struct Hints {
     coordinator: Coordinator,
     ledger: Arc<HintLedger>,
-    pusher: Arc<dyn BytesPusher>,
+    pusher: Arc<dyn ExtentPusher>,
     /// The delivery backoff for each target replica.
-    pace: Mutex<Pace>,
+    backoff: Mutex<DeliveryBackoff>,
     /// The hints whose rows are corrupt.
-    damaged: Mutex<DamagedHints>,
+    corrupt: Mutex<CorruptHints>,
     /// Serializes counts, because the ledger can track the additions during only one count.
-    counting: tokio::sync::Mutex<()>,
+    count_lock: tokio::sync::Mutex<()>,
 }
 
 impl Hints {
     /// Creates the service. [`Hints::worker`] returns the worker that delivers hints, and `pusher`
     /// transfers the data of extents.
     #[must_use]
-    pub fn new(coordinator: Coordinator, pusher: Arc<dyn BytesPusher>) -> Arc<Self> {
+    pub fn new(coordinator: Coordinator, pusher: Arc<dyn ExtentPusher>) -> Arc<Self> {
         let ledger = Arc::clone(coordinator.kept());
         let rows = coordinator.replica().rows();
         let found = first_of_each(&**rows.meta()).unwrap_or_else(|error| {
             tracing::error!(%error, "failed to scan the stored hints");
             // Report a placeholder hint until the first count, so that the total is not zero.
-            let unknown = HintFigures { rows: 1, ..HintFigures::default() };
+            let unknown = HintStats { rows: 1, ..HintStats::default() };
             BTreeMap::from([(coordinator.site().node, unknown)])
         });
         ledger.end_count(None, found);
@@ -116,9 +118,9 @@ impl Hints {
             coordinator,
             ledger,
             pusher,
-            pace: Mutex::default(),
-            damaged: Mutex::default(),
-            counting: tokio::sync::Mutex::default(),
+            backoff: Mutex::default(),
+            corrupt: Mutex::default(),
+            count_lock: tokio::sync::Mutex::default(),
         })
     }
 
@@ -128,15 +130,15 @@ impl Hints {
             async move {
                 let hints = hints.upgrade()?;
                 let mut counted = Ok(());
-                if round.is_multiple_of(COUNT_AGAIN) {
+                if round.is_multiple_of(POLLS_PER_COUNT) {
                     counted = hints.count(None).await;
                 }
                 if let Err(error) = &counted {
                     tracing::error!(%error, "failed to count the stored hints");
                 }
-                hints.look();
+                hints.start_deliveries();
                 *round = round.wrapping_add(1);
-                Some(NextStep::after(LOOK_AGAIN).telling(&counted))
+                Some(NextStep::after(POLL_INTERVAL).telling(&counted))
             }
             .boxed()
         };
@@ -146,7 +148,7 @@ impl Hints {
 
     /// Returns approximate statistics per target replica, never empty while a hint exists.
     #[must_use]
-    pub fn figures(&self) -> BTreeMap<NodeId, HintFigures> {
+    pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
         self.ledger.figures()
     }
 
@@ -162,22 +164,22 @@ impl Hints {
         // Wait for pending commits, so that the scan sees every write admitted before this call.
         self.coordinator.replica().rows().barrier().await?;
         let mut oldest = None;
-        let mut damaged = None;
+        let mut corrupt = None;
         let found = self.coordinator.replica().rows().scan_with(move |meta| {
             let everything = KeyRange { start: Vec::new(), end: None };
             meta.scan(Family::Hints, &everything, &mut |key, value| {
-                let (name, hint) = match (HintName::parse(key), HintRow::decode(value)) {
+                let (name, hint) = match (HintKey::parse(key), HintRow::decode(value)) {
                     (Some(name), Ok(hint)) => (name, hint),
                     _ => {
-                        damaged = Some("a stored hint is corrupt".to_owned());
+                        corrupt = Some("a stored hint is corrupt".to_owned());
                         return Visit::Next;
                     }
                 };
                 // The hints of each target are sorted by partition.
-                let owner = name.owner.as_bytes();
+                let target = name.target.as_bytes();
                 match name.partition.cmp(&partition) {
-                    Ordering::Less => Visit::Seek([&owner[..], &partition.to_be_bytes()].concat()),
-                    Ordering::Greater => next_prefix(owner).map_or(Visit::Stop, Visit::Seek),
+                    Ordering::Less => Visit::Seek([&target[..], &partition.to_be_bytes()].concat()),
+                    Ordering::Greater => next_prefix(target).map_or(Visit::Stop, Visit::Seek),
                     Ordering::Equal => {
                         let least =
                             oldest.map_or(hint.since, |oldest: HybridTime| oldest.min(hint.since));
@@ -186,51 +188,51 @@ impl Hints {
                     }
                 }
             })?;
-            Ok((oldest, damaged))
+            Ok((oldest, corrupt))
         });
         match found.await? {
-            (_, Some(damaged)) => Err(ReplicationError::Damaged(damaged)),
+            (_, Some(corrupt)) => Err(ReplicationError::Damaged(corrupt)),
             (oldest, None) => Ok(oldest),
         }
     }
 
     /// Counts the hints for the replica `of`, or for all replicas if it is `None`.
     async fn count(&self, of: Option<NodeId>) -> Result<(), ReplicationError> {
-        let _one_at_a_time = self.counting.lock().await;
+        let _one_at_a_time = self.count_lock.lock().await;
         let rows = self.coordinator.replica().rows();
         self.ledger.begin_count();
         // Wait for pending commits, so that the scan sees every hint added so far.
         rows.barrier().await?;
-        let damaged = self.damaged.lock().keys();
-        let counted = rows.scan_with(move |meta| count(meta, of, &damaged));
+        let corrupt = self.corrupt.lock().keys();
+        let counted = rows.scan_with(move |meta| count(meta, of, &corrupt));
         self.ledger.end_count(of, counted.await?);
         Ok(())
     }
 
     /// Starts a delivery for every target that has hints due.
-    fn look(self: &Arc<Self>) {
+    fn start_deliveries(self: &Arc<Self>) {
         let clock = &self.coordinator.site().clock;
-        for (owner, figures) in self.ledger.figures() {
-            let liveness = self.coordinator.peers().liveness(owner);
-            if self.pace.lock().see(owner, liveness) {
-                self.damaged.lock().wake(owner);
+        for (target, stats) in self.ledger.figures() {
+            let liveness = self.coordinator.peers().liveness(target);
+            if self.backoff.lock().observe_liveness(target, liveness) {
+                self.corrupt.lock().wake(target);
             }
             let now = clock.monotonic();
-            let aged = self.ledger.is_aged(owner) || self.ledger.is_full();
-            let is_due = liveness == Liveness::Up || aged || !self.is_member(owner);
+            let is_over_limit = self.ledger.is_expired(target) || self.ledger.is_full();
+            let is_due = liveness == Liveness::Up || is_over_limit || !self.is_member(target);
             // If only corrupt hints remain, do not scan them again until one is due.
-            let is_owed = figures.rows > figures.damaged
-                || (figures.damaged > 0 && self.damaged.lock().is_due(owner, now));
-            if !is_due || !is_owed || !self.pace.lock().begin(owner, now) {
+            let has_deliverable = stats.rows > stats.damaged
+                || (stats.damaged > 0 && self.corrupt.lock().is_due(target, now));
+            if !is_due || !has_deliverable || !self.backoff.lock().try_start(target, now) {
                 continue;
             }
             let (hints, clock) = (Arc::clone(self), Arc::clone(clock));
             let work = async move {
-                let pass = hints.deliver(owner).await.unwrap_or_else(|error| {
-                    tracing::debug!(%owner, %error, "deferred hint delivery");
-                    Pass::LeftUndone
+                let pass = hints.deliver(target).await.unwrap_or_else(|error| {
+                    tracing::debug!(%target, %error, "deferred hint delivery");
+                    PassOutcome::Incomplete
                 });
-                hints.pace.lock().ended(owner, clock.monotonic(), pass);
+                hints.backoff.lock().record_outcome(target, clock.monotonic(), pass);
             };
             let tasks = &self.coordinator.site().tasks;
             tasks.spawn("hint delivery", work.boxed()).detach();
@@ -238,47 +240,48 @@ impl Hints {
     }
 
     /// Delivers all hints for a replica in batches.
-    async fn deliver(&self, owner: NodeId) -> Result<Pass, ReplicationError> {
+    async fn deliver(&self, target: NodeId) -> Result<PassOutcome, ReplicationError> {
         let clock = Arc::clone(&self.coordinator.site().clock);
-        let mut from = owner.as_bytes().to_vec();
-        let mut pass = Pass::Complete;
+        let mut from = target.as_bytes().to_vec();
+        let mut pass = PassOutcome::Complete;
         // Check first, because a pass during which the disk stops may miss some hints.
         let had_stopped = self.has_stopped();
         loop {
-            let (names, more) = self.page(owner, from).await?;
+            let (names, more) = self.page(target, from).await?;
             let Some(last) = names.last().map(|(name, _)| name.key()) else { break };
-            let Load { parcels, full_at, damaged } = self.pack(names).await?;
-            let up = self.coordinator.peers().liveness(owner) == Liveness::Up;
+            let HintBatch { deliveries, full_at, corrupt } = self.build_batch(names).await?;
+            let up = self.coordinator.peers().liveness(target) == Liveness::Up;
             // If the target is down or is no longer a replica, its hints go to the other replicas.
-            let (own, others): (Vec<_>, Vec<_>) =
-                parcels.into_iter().partition(|parcel| up && self.is_owed(parcel));
-            let (mut taken, pause) = self.hand_over(owner, own).await?;
-            taken &= self.hand_to_others(others).await?;
-            if !taken {
-                pass = Pass::LeftUndone;
+            let (own, others): (Vec<_>, Vec<_>) = deliveries
+                .into_iter()
+                .partition(|delivery| up && self.is_target_a_replica(delivery));
+            let (mut all_accepted, pause) = self.deliver_to_target(target, own).await?;
+            all_accepted &= self.deliver_to_other_replicas(others).await?;
+            if !all_accepted {
+                pass = PassOutcome::Incomplete;
             }
             // Corrupt hints can be resolved only by querying the target, so it must be up.
             if up {
-                self.see_to_damaged(damaged).await?;
+                self.handle_corrupt(corrupt).await?;
             }
-            let through = !more && full_at.is_none();
+            let is_finished = !more && full_at.is_none();
             from = full_at.unwrap_or(last).to_vec();
             from.push(0);
             clock.sleep(pause.max(PAUSE_MIN)).await;
-            if through {
+            if is_finished {
                 break;
             }
         }
-        if pass == Pass::Complete && had_stopped {
+        if pass == PassOutcome::Complete && had_stopped {
             tracing::warn!(
-                %owner,
+                %target,
                 "delivered all readable hints for a node, but could not delete them because the \
                  local disk has stopped"
             );
-            return Ok(Pass::Stuck);
+            return Ok(PassOutcome::DiskStopped);
         }
         // Recount, to include both the undelivered hints and those added during the pass.
-        self.count(Some(owner)).await?;
+        self.count(Some(target)).await?;
         Ok(pass)
     }
 
@@ -287,19 +290,21 @@ impl Hints {
     }
 
     /// Returns whether the target of a hint is still a replica of its row.
-    fn is_owed(&self, parcel: &Parcel) -> bool {
-        let (partition, n) = (parcel.name.partition, usize::from(parcel.hint.n));
+    fn is_target_a_replica(&self, delivery: &HintDelivery) -> bool {
+        let (partition, n) = (delivery.name.partition, usize::from(delivery.hint.n));
         let layout = self.coordinator.layout();
-        layout.is_ok_and(|layout| Keepers::of(&layout, partition).is_owner(parcel.name.owner, n))
+        layout.is_ok_and(|layout| {
+            ReplicaSet::of(&layout, partition).is_owner(delivery.name.target, n)
+        })
     }
 
-    /// Returns the next page of hints for `owner`, and whether more follow.
+    /// Returns the next page of hints for `target`, and whether more follow.
     async fn page(
         &self,
-        owner: NodeId,
+        target: NodeId,
         from: Vec<u8>,
-    ) -> Result<(Vec<(HintName, HintRow)>, bool), ReplicationError> {
-        let range = KeyRange { start: from, end: next_prefix(owner.as_bytes()) };
+    ) -> Result<(Vec<(HintKey, HintRow)>, bool), ReplicationError> {
+        let range = KeyRange { start: from, end: next_prefix(target.as_bytes()) };
         let page = self.coordinator.replica().rows().scan_with(move |meta| {
             let mut names = Vec::new();
             let mut more = false;
@@ -308,7 +313,7 @@ impl Hints {
                     more = true;
                     return Visit::Stop;
                 }
-                match (HintName::parse(key), HintRow::decode(value)) {
+                match (HintKey::parse(key), HintRow::decode(value)) {
                     (Some(name), Ok(hint)) => names.push((name, hint)),
                     _ => {
                         tracing::error!(
@@ -324,42 +329,50 @@ impl Hints {
     }
 
     /// Reads the rows of these hints until one message is full.
-    async fn pack(&self, names: Vec<(HintName, HintRow)>) -> Result<Load, ReplicationError> {
-        let mut load = Load { parcels: Vec::new(), full_at: None, damaged: Vec::new() };
+    async fn build_batch(
+        &self,
+        names: Vec<(HintKey, HintRow)>,
+    ) -> Result<HintBatch, ReplicationError> {
+        let mut batch = HintBatch { deliveries: Vec::new(), full_at: None, corrupt: Vec::new() };
         let mut bytes = 0;
         let count = names.len();
         for (index, (name, hint)) in names.into_iter().enumerate() {
             let key = name.key();
             let now = self.coordinator.site().clock.monotonic();
-            if self.damaged.lock().rests(&key, now) {
+            if self.corrupt.lock().is_backing_off(&key, now) {
                 continue;
             }
-            let Some(held) = self.read(&name).await? else {
-                load.damaged.push((name, hint));
+            let Some(contents) = self.read(&name).await? else {
+                batch.corrupt.push((name, hint));
                 continue;
             };
-            match held.record {
+            match contents.record {
                 Some(record) => {
-                    bytes += record.len() + held.inline.len() + key.len();
-                    load.parcels.push(Parcel { name, hint, record, inline: held.inline });
+                    bytes += record.len() + contents.inline.len() + key.len();
+                    batch.deliveries.push(HintDelivery {
+                        name,
+                        hint,
+                        record,
+                        inline: contents.inline,
+                    });
                 }
-                None => self.drop_empty(&name).await?,
+                None => self.delete_dangling_hint(&name).await?,
             }
             if bytes >= BATCH_BYTES && index + 1 < count {
-                load.full_at = Some(key);
+                batch.full_at = Some(key);
                 break;
             }
         }
-        Ok(load)
+        Ok(batch)
     }
 
     /// Reads the row of a hint. If the row is corrupt, records the failure and returns `None`.
-    async fn read(&self, name: &HintName) -> Result<Option<HeldRow>, ReplicationError> {
+    async fn read(&self, name: &HintKey) -> Result<Option<RowContents>, ReplicationError> {
         let (replica, key) = (self.coordinator.replica(), name.key());
-        match replica.fetch(&name.row, name.partition, Want::RecordAndBytes).await {
-            Ok(held) => {
-                self.damaged.lock().forget(&key);
-                Ok(Some(held))
+        match replica.fetch(&name.row, name.partition, ReadDetail::RecordAndBytes).await {
+            Ok(contents) => {
+                self.corrupt.lock().forget(&key);
+                Ok(Some(contents))
             }
             Err(
                 error @ (ReplicationError::Damaged(_)
@@ -367,9 +380,9 @@ impl Hints {
                     StoreError::Damaged { .. } | StoreError::Io { .. },
                 )),
             ) => {
-                tracing::error!(owner = %name.owner, %error, "found a corrupt hinted row");
+                tracing::error!(owner = %name.target, %error, "found a corrupt hinted row");
                 let now = self.coordinator.site().clock.monotonic();
-                self.damaged.lock().note(key, now);
+                self.corrupt.lock().record_failure(key, now);
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -378,46 +391,48 @@ impl Hints {
 
     /// Handles hints whose rows are corrupt and cannot be delivered. A hint is deleted only if its
     /// target already holds the write or a newer one. Otherwise it is retried later.
-    async fn see_to_damaged(
+    async fn handle_corrupt(
         &self,
-        damaged: Vec<(HintName, HintRow)>,
+        corrupt: Vec<(HintKey, HintRow)>,
     ) -> Result<(), ReplicationError> {
-        for (name, hint) in damaged {
-            if let Some(parcel) = self.made_good(name, hint).await?
-                && self.retire(&parcel).await?
+        for (name, hint) in corrupt {
+            if let Some(delivery) = self.covered_by_target(name, hint).await?
+                && self.retire(&delivery).await?
             {
-                self.damaged.lock().forget(&parcel.name.key());
+                self.corrupt.lock().forget(&delivery.name.key());
             }
         }
         Ok(())
     }
 
     /// Returns the corrupt local row if its target already has every write in it.
-    async fn made_good(
+    async fn covered_by_target(
         &self,
-        name: HintName,
+        name: HintKey,
         hint: HintRow,
-    ) -> Result<Option<Parcel>, ReplicationError> {
+    ) -> Result<Option<HintDelivery>, ReplicationError> {
         let replica = self.coordinator.replica();
         // The target may have an extent's row and still need the data from this node.
         if name.row.table == TableId::Extents {
             return Ok(None);
         }
         // This kind of read skips the checksums. The record's version may still be intact.
-        let held = replica.fetch(&name.row, name.partition, Want::Record).await;
-        let Some(record) = held.ok().and_then(|held| held.record) else { return Ok(None) };
+        let contents = replica.fetch(&name.row, name.partition, ReadDetail::Record).await;
+        let Some(record) = contents.ok().and_then(|contents| contents.record) else {
+            return Ok(None);
+        };
         let Epoch(layout) = self.coordinator.layout()?.epoch(name.partition);
-        let row = RowName::of(&name.row);
-        let request = ReplicaRequest::Read { layout, row, want: Want::RecordAndBytes };
-        let told = self.coordinator.ask(name.owner, &request, Bytes::new()).await;
-        let (reply, _) = told.map_err(|error| unheard(error.to_string()))?;
+        let row = WireRowKey::of(&name.row);
+        let request = ReplicaRequest::Read { layout, row, want: ReadDetail::RecordAndBytes };
+        let response = self.coordinator.call_replica(name.target, &request, Bytes::new()).await;
+        let (reply, _) = response.map_err(|error| unacknowledged(error.to_string()))?;
         let ReplicaReply::Row { record: Some(theirs) } = reply else { return Ok(None) };
         let is_covered = replica.schema(name.row.table)?.covers(&theirs, &record);
-        Ok(is_covered.then(|| Parcel { name, hint, record, inline: Bytes::new() }))
+        Ok(is_covered.then(|| HintDelivery { name, hint, record, inline: Bytes::new() }))
     }
 
     /// Deletes a hint whose row has been purged or erased.
-    async fn drop_empty(&self, name: &HintName) -> Result<(), ReplicationError> {
+    async fn delete_dangling_hint(&self, name: &HintKey) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
         batch.delete(Family::Hints, name.key());
         let replica = self.coordinator.replica();
@@ -425,31 +440,31 @@ impl Hints {
     }
 
     /// Delivers rows to their target. Returns whether all were accepted, and the next pause.
-    async fn hand_over(
+    async fn deliver_to_target(
         &self,
-        owner: NodeId,
-        parcels: Vec<Parcel>,
+        target: NodeId,
+        deliveries: Vec<HintDelivery>,
     ) -> Result<(bool, Duration), ReplicationError> {
-        let all = parcels.len();
+        let all = deliveries.len();
         let mut ready = Vec::with_capacity(all);
-        for parcel in parcels {
-            match self.push_bytes(owner, &parcel).await {
-                Ok(()) => ready.push(parcel),
+        for delivery in deliveries {
+            match self.push_bytes(target, &delivery).await {
+                Ok(()) => ready.push(delivery),
                 Err(reason) => {
-                    tracing::debug!(%owner, reason, "deferred the delivery of extent data")
+                    tracing::debug!(%target, reason, "deferred the delivery of extent data")
                 }
             }
         }
-        let (durable, pause) = match self.send(owner, &ready).await {
+        let (durable, pause) = match self.send(target, &ready).await {
             Err(_) if is_planted(Mutation::HintStruckEarly) => (vec![true; ready.len()], PAUSE_MIN),
             sent => sent?,
         };
         probe::crash_point("hints delivered, not deleted yet");
-        let mut taken = durable.iter().filter(|durable| **durable).count() == all;
+        let mut all_accepted = durable.iter().filter(|durable| **durable).count() == all;
         let delivered = ready.iter().zip(durable).filter(|(_, durable)| *durable);
         // Delete the hints concurrently, so that they share syncs.
-        for struck in join_all(delivered.map(|(parcel, _)| self.retire(parcel))).await {
-            match struck {
+        for deleted in join_all(delivered.map(|(delivery, _)| self.retire(delivery))).await {
+            match deleted {
                 Ok(true) => {
                     DELIVERED.inc();
                     probe::sometimes("a hint is delivered");
@@ -458,19 +473,19 @@ impl Hints {
                 Ok(false) => {}
                 // Continue, so that the target still receives the remaining hints.
                 Err(error) => {
-                    tracing::debug!(%owner, %error, "failed to delete a delivered hint");
-                    taken &= self.has_stopped();
+                    tracing::debug!(%target, %error, "failed to delete a delivered hint");
+                    all_accepted &= self.has_stopped();
                 }
             }
         }
-        Ok((taken, pause))
+        Ok((all_accepted, pause))
     }
 
-    async fn push_bytes(&self, owner: NodeId, parcel: &Parcel) -> Result<(), String> {
-        if parcel.name.row.table != TableId::Extents {
+    async fn push_bytes(&self, target: NodeId, delivery: &HintDelivery) -> Result<(), String> {
+        if delivery.name.row.table != TableId::Extents {
             return Ok(());
         }
-        self.bring_bytes(owner, &parcel.name.row, &parcel.record).await
+        self.push_extent(target, &delivery.name.row, &delivery.record).await
     }
 
     /// Subtracts the unreferenced rows from `missing`, a count of rows that lack their data.
@@ -478,91 +493,94 @@ impl Hints {
         missing.saturating_sub(self.pusher.unreferenced_rows(partition))
     }
 
-    /// Sends the data of an extent to a replica (see [`BytesPusher::push`]).
-    pub(in crate::replication) async fn bring_bytes(
+    /// Sends the data of an extent to a replica (see [`ExtentPusher::push`]).
+    pub(in crate::replication) async fn push_extent(
         &self,
-        owner: NodeId,
+        target: NodeId,
         row: &RowKey,
         record: &Bytes,
     ) -> Result<(), String> {
-        self.pusher.push(owner, row.clone(), record.clone()).await
+        self.pusher.push(target, row.clone(), record.clone()).await
     }
 
     async fn send(
         &self,
         to: NodeId,
-        parcels: &[Parcel],
+        deliveries: &[HintDelivery],
     ) -> Result<(Vec<bool>, Duration), ReplicationError> {
-        if parcels.is_empty() {
+        if deliveries.is_empty() {
             return Ok((Vec::new(), PAUSE_MIN));
         }
         let layout = self.coordinator.layout()?;
-        let epoch = |parcel: &Parcel| layout.epoch(parcel.name.partition);
-        let (mut durable, mut pause) = (Vec::with_capacity(parcels.len()), PAUSE_MIN);
-        for some in parcels.chunk_by(|one, other| epoch(one) == epoch(other)) {
-            let (taken, asked) = self.send_some(to, some, epoch(&some[0])).await?;
-            durable.extend(taken);
-            pause = pause.max(asked);
+        let epoch = |delivery: &HintDelivery| layout.epoch(delivery.name.partition);
+        let (mut durable, mut pause) = (Vec::with_capacity(deliveries.len()), PAUSE_MIN);
+        for some in deliveries.chunk_by(|one, other| epoch(one) == epoch(other)) {
+            let (all_accepted, requested_pause) =
+                self.send_batch(to, some, epoch(&some[0])).await?;
+            durable.extend(all_accepted);
+            pause = pause.max(requested_pause);
         }
         Ok((durable, pause))
     }
 
     /// Sends rows whose partitions all have the same epoch.
-    async fn send_some(
+    async fn send_batch(
         &self,
         to: NodeId,
-        parcels: &[Parcel],
+        deliveries: &[HintDelivery],
         Epoch(layout): Epoch,
     ) -> Result<(Vec<bool>, Duration), ReplicationError> {
         let mut inline = BytesMut::new();
-        let rows = parcels.iter().map(|parcel| {
-            inline.extend_from_slice(&parcel.inline);
-            HandedRow {
-                row: RowName::of(&parcel.name.row),
-                n: parcel.hint.n,
-                record: parcel.record.clone(),
-                inline_length: u32::try_from(parcel.inline.len()).unwrap_or(u32::MAX),
+        let rows = deliveries.iter().map(|delivery| {
+            inline.extend_from_slice(&delivery.inline);
+            HandoffRow {
+                row: WireRowKey::of(&delivery.name.row),
+                n: delivery.hint.n,
+                record: delivery.record.clone(),
+                inline_length: u32::try_from(delivery.inline.len()).unwrap_or(u32::MAX),
             }
         });
         let rows = rows.collect();
         let request = ReplicaRequest::Take { layout, rows };
-        match self.coordinator.ask(to, &request, inline.freeze()).await {
+        match self.coordinator.call_replica(to, &request, inline.freeze()).await {
             Ok((ReplicaReply::Taken { durable, pause_millis }, _)) => {
                 Ok((durable, Duration::from_millis(u64::from(pause_millis))))
             }
-            Ok((other, _)) => Err(unheard(format!("{other:?}"))),
-            Err(error) => Err(unheard(error.to_string())),
+            Ok((other, _)) => Err(unacknowledged(format!("{other:?}"))),
+            Err(error) => Err(unacknowledged(error.to_string())),
         }
     }
 
     /// Delivers a long-unreachable replica's hints to the other replicas. Once they all hold a row,
     /// its hint is deleted, because they will repair the target when it returns.
-    async fn hand_to_others(&self, parcels: Vec<Parcel>) -> Result<bool, ReplicationError> {
+    async fn deliver_to_other_replicas(
+        &self,
+        deliveries: Vec<HintDelivery>,
+    ) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
         let mut all = true;
-        for parcel in parcels {
-            let (partition, n) = (parcel.name.partition, usize::from(parcel.hint.n));
+        for delivery in deliveries {
+            let (partition, n) = (delivery.name.partition, usize::from(delivery.hint.n));
             let plan = ReplicaPlan::for_partition(&layout, partition, n, Level::Strict)?;
             let mut holding = 0;
-            for &owner in plan.owners.iter().filter(|owner| **owner != parcel.name.owner) {
-                if owner == self.coordinator.site().node {
+            for &target in plan.owners.iter().filter(|target| **target != delivery.name.target) {
+                if target == self.coordinator.site().node {
                     holding += 1;
                     continue;
                 }
-                if self.push_bytes(owner, &parcel).await.is_err() {
+                if self.push_bytes(target, &delivery).await.is_err() {
                     continue;
                 }
-                let sent = self.send(owner, std::slice::from_ref(&parcel)).await;
+                let sent = self.send(target, std::slice::from_ref(&delivery)).await;
                 holding += usize::from(sent.is_ok_and(|(durable, _)| durable == [true]));
             }
             // Require all other replicas, because the write's original quorum size is unknown.
-            let is_other = |owner: &&NodeId| **owner != parcel.name.owner;
+            let is_other = |target: &&NodeId| **target != delivery.name.target;
             let others = plan.owners.iter().filter(is_other).count().max(1);
             probe::sometimes("an expired hint is delivered to the other replicas");
             // Continue with the remaining hints even if this one cannot be deleted.
-            let is_settled =
-                |struck: Result<bool, _>| struck.unwrap_or_else(|_| self.has_stopped());
-            all &= holding >= others && is_settled(self.retire(&parcel).await);
+            let is_done = |deleted: Result<bool, _>| deleted.unwrap_or_else(|_| self.has_stopped());
+            all &= holding >= others && is_done(self.retire(&delivery).await);
         }
         Ok(all)
     }
@@ -574,22 +592,23 @@ impl Hints {
 
     /// Deletes a delivered hint, and also its row if this node has no other reason to store it.
     /// Does nothing if the row has changed since it was read.
-    async fn retire(&self, parcel: &Parcel) -> Result<bool, ReplicationError> {
+    async fn retire(&self, delivery: &HintDelivery) -> Result<bool, ReplicationError> {
         let layout = self.coordinator.layout()?;
-        let keepers = Keepers::of(&layout, parcel.name.partition);
-        let owners = keepers.owners(usize::from(parcel.hint.n));
+        let replica_set = ReplicaSet::of(&layout, delivery.name.partition);
+        let replicas = replica_set.owners(usize::from(delivery.hint.n));
         // Include former replicas, whose hints still need the row for their successors.
-        let owed = self.figures().into_keys().chain(owners.iter().copied());
-        let others: Vec<NodeId> = owed.filter(|owner| *owner != parcel.name.owner).collect();
-        let guest = Guest { of: &others, epoch: keepers.epoch() };
-        let is_guest = !owners.contains(&self.coordinator.site().node);
+        let targets = self.figures().into_keys().chain(replicas.iter().copied());
+        let others: Vec<NodeId> =
+            targets.filter(|target| *target != delivery.name.target).collect();
+        let non_owned = NonOwnedRow { hint_targets: &others, epoch: replica_set.epoch() };
+        let is_non_owned = !replicas.contains(&self.coordinator.site().node);
         let replica = self.coordinator.replica();
-        let digest = digest_of(&parcel.record);
-        replica.retire_hint(&parcel.name, digest, is_guest.then_some(guest)).await
+        let digest = digest_of(&delivery.record);
+        replica.retire_hint(&delivery.name, digest, is_non_owned.then_some(non_owned)).await
     }
 }
 
 /// Returns the error for a replica that did not acknowledge a request.
-fn unheard(reason: String) -> ReplicationError {
+fn unacknowledged(reason: String) -> ReplicationError {
     ReplicationError::Unavailable { answered: 0, needed: 1, outcome: Outcome::Unknown, reason }
 }

@@ -29,9 +29,9 @@
 //! - *A bucket is deleted while it has hinted writes.* The hint statistics never report zero while
 //!   a hint exists, even during a delivery or a count.
 
+mod backoff;
+mod corrupt;
 mod count;
-mod damaged;
 mod delivery;
-mod pace;
 
-pub use delivery::{BytesPusher, Hints};
+pub use delivery::{ExtentPusher, Hints};

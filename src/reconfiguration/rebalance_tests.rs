@@ -1,0 +1,180 @@
+//! Liveness tests of the rebalance planner: every plan completes, and can be cancelled if a joining
+//! node dies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proptest::prelude::*;
+
+use super::{MoveProgress, StepInput, advance};
+use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+use crate::types::{ClusterId, NodeId, Zone};
+
+const PARTITIONS: u32 = 8;
+const STEPS_MAX: usize = 1_000;
+
+fn members(names: &BTreeSet<u8>) -> Vec<Member> {
+    let member = |name: &u8| Member {
+        node: node(*name),
+        zone: Zone::new(format!("zone {}", name % 3)),
+        capacity: Capacity(100),
+        tags: Vec::new(),
+    };
+    names.iter().map(member).collect()
+}
+
+fn node(name: u8) -> NodeId {
+    NodeId::from_bytes([name; 16])
+}
+
+/// Returns the report of a member that has finished all of its work.
+fn finished_report() -> MoveProgress {
+    let all: BTreeSet<Partition> = (0..PARTITIONS).map(Partition).collect();
+    MoveProgress {
+        learned: all.clone(),
+        counting: all.clone(),
+        settled: all.clone(),
+        emptied: all,
+        decides: true,
+        is_idle: true,
+    }
+}
+
+/// Returns the layout after committing a plan with the members `names`, which abandons the nodes in
+/// `dead`.
+fn committed(layout: &Layout, names: &BTreeSet<u8>, dead: &BTreeSet<u8>) -> Layout {
+    let (goal, mut next) = (layout.next(members(names)).unwrap(), layout.successor());
+    next.members.retain(|member| goal.member(member.node).is_none());
+    next.members.extend(goal.members().iter().cloned());
+    next.course.lost.extend(dead.iter().copied().map(node));
+    next.course.goal = Some(Box::new(goal));
+    next.course.word = 1;
+    layout.succeeded(next).unwrap()
+}
+
+/// Runs at most `steps` rebalance steps while the nodes in `dead` are down.
+fn run_steps(
+    mut layout: Layout,
+    dead: &BTreeSet<u8>,
+    factors: &BTreeSet<usize>,
+    steps: usize,
+) -> Layout {
+    for _ in 0..steps {
+        let alive = layout.members().iter().map(|member| member.node);
+        let alive = alive.filter(|other| !dead.iter().any(|name| node(*name) == *other));
+        let reports: BTreeMap<NodeId, MoveProgress> =
+            alive.map(|node| (node, finished_report())).collect();
+        let voters = layout.deciders().nodes;
+        let running = voters.iter().filter(|node| reports.contains_key(node)).count();
+        if running < crate::consensus::majority(voters.len()) {
+            break;
+        }
+        let Some(next) = advance(&layout, &StepInput { told: &reports, copies: factors, word: 1 })
+        else {
+            break;
+        };
+        layout = layout.succeeded(next).unwrap();
+    }
+    layout
+}
+
+fn names(least: usize) -> impl Strategy<Value = BTreeSet<u8>> {
+    proptest::collection::btree_set(1_u8..=9, least..=6)
+}
+
+fn factors() -> impl Strategy<Value = BTreeSet<usize>> {
+    proptest::sample::select(vec![vec![3], vec![1, 3], vec![2, 3], vec![3, 5]])
+        .prop_map(|factors| factors.into_iter().collect())
+}
+
+fn assert_members(layout: &Layout, wanted: &BTreeSet<u8>) -> Result<(), TestCaseError> {
+    prop_assert!(layout.course().goal.is_none(), "the plan is stuck at {:?}", layout.course());
+    let actual: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();
+    let voters = layout.deciders().nodes;
+    prop_assert!(!voters.is_empty() && voters.iter().all(|node| actual.contains(node)));
+    prop_assert_eq!(actual, wanted.iter().copied().map(node).collect::<BTreeSet<_>>());
+    Ok(())
+}
+
+#[test]
+fn abandoned_voter_leaves_before_a_running_one() {
+    let (cluster, partitions) = (ClusterId::from_bytes([7; 16]), PartitionCount::new(PARTITIONS));
+    let first = Layout::first(cluster, partitions.unwrap(), members(&BTreeSet::from([1, 2, 3])));
+    let (first, staying) = (first.unwrap(), BTreeSet::from([1]));
+
+    for dead in [2, 3].map(|name| BTreeSet::from([name])) {
+        let layout = committed(&first, &staying, &dead);
+        assert_members(&run_steps(layout, &dead, &BTreeSet::from([3]), STEPS_MAX), &staying)
+            .unwrap();
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    #[test]
+    fn every_plan_completes(
+        before in names(1),
+        after in names(1),
+        copies in factors(),
+        late in names(0),
+    ) {
+        let first = Layout::first(
+            ClusterId::from_bytes([7; 16]),
+            PartitionCount::new(PARTITIONS).unwrap(),
+            members(&before),
+        );
+        let none_down = BTreeSet::new();
+
+        let first = first.unwrap();
+        let layout = committed(&first, &after, &none_down);
+        prop_assert_eq!(layout.deciders(), first.deciders(), "new members must not vote yet");
+        // The nodes in `late` stay down until the others have made all possible progress.
+        let layout = run_steps(layout, &late, &copies, STEPS_MAX);
+        let layout = run_steps(layout, &none_down, &copies, STEPS_MAX);
+
+        assert_members(&layout, &after)?;
+    }
+
+    #[test]
+    fn leaving_voters_stay_until_a_new_member_is_up(before in names(1), new_node in 10_u8..=12) {
+        let first = Layout::first(
+            ClusterId::from_bytes([7; 16]),
+            PartitionCount::new(PARTITIONS).unwrap(),
+            members(&before),
+        );
+        let (first, after, none_down) = (first.unwrap(), BTreeSet::from([new_node]), BTreeSet::new());
+        let factors = BTreeSet::from([3]);
+
+        let layout = run_steps(committed(&first, &after, &none_down), &after, &factors, STEPS_MAX);
+
+        prop_assert_eq!(layout.deciders().nodes, first.deciders().nodes);
+        assert_members(&run_steps(layout, &none_down, &factors, STEPS_MAX), &after)?;
+    }
+
+    #[test]
+    fn joining_node_that_dies_can_be_abandoned(
+        before in names(1),
+        new_node in 10_u8..=12,
+        steps in 0_usize..12,
+    ) {
+        let first = Layout::first(
+            ClusterId::from_bytes([7; 16]),
+            PartitionCount::new(PARTITIONS).unwrap(),
+            members(&before),
+        );
+        let (mut more, dead) = (before.clone(), BTreeSet::from([new_node]));
+        // Use one replication factor. With several, another node would have to replace the dead
+        // one.
+        let factors = BTreeSet::from([3]);
+        more.insert(new_node);
+
+        let layout = committed(&first.unwrap(), &more, &BTreeSet::new());
+        // The new node gets assignments, and dies after these steps.
+        let layout = run_steps(layout, &BTreeSet::new(), &factors, steps);
+        let layout = run_steps(layout, &dead, &factors, STEPS_MAX);
+        let layout = committed(&layout, &before, &dead);
+        let layout = run_steps(layout, &dead, &factors, STEPS_MAX);
+
+        assert_members(&layout, &before)?;
+    }
+}

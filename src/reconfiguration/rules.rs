@@ -1,0 +1,68 @@
+//! Safety rules that the model checker and the nodes share.
+//!
+//! Each rule is a pure function. The model checker calls it through [`Holding`](super::Holding).
+//! A node calls it with inputs from its layout and its stored state. The
+//! [parent module](super) lists the differences between the two callers.
+
+use std::collections::BTreeSet;
+
+use crate::ring::Epoch;
+use crate::types::NodeId;
+
+use super::assignments::ReplicaAssignments;
+
+/// Evidence that the replicas of a partition hold the same rows up to the purge watermark.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PurgeAgreement {
+    /// The epoch that all of these replicas served, from raising their fences until the last
+    /// exchange.
+    pub epoch: Epoch,
+    /// The replicas that took part. Each of them counted toward quorums at the time.
+    pub owners: BTreeSet<NodeId>,
+}
+
+/// Returns whether a replica counts toward quorums (invariant 2).
+///
+/// `assigned_in` is the epoch in which its current assignment began. `caught_up_for` is the epoch
+/// of the last assignment for which the replica caught up.
+pub(crate) fn replica_counts(assigned_in: Epoch, caught_up_for: Option<Epoch>) -> bool {
+    caught_up_for == Some(assigned_in)
+}
+
+/// Returns whether a replica holds every value that was decided before this epoch (invariant 3).
+///
+/// `merged` are the replicas whose rows and promises it has merged in this epoch. `local` is the
+/// replica itself if its own data counted in the previous epoch.
+pub(crate) fn has_merged_enough(
+    assignments: &ReplicaAssignments,
+    merged: &BTreeSet<NodeId>,
+    local: Option<NodeId>,
+) -> bool {
+    assignments.is_enough(&merged.iter().copied().chain(local).collect())
+}
+
+/// Returns whether `node` may delete data for which it is not a replica (invariant 7).
+///
+/// `counting` are the replicas that count toward quorums. `merged_by` are the replicas that have
+/// merged the data in this epoch.
+pub(crate) fn may_drop_replica(
+    assignments: &ReplicaAssignments,
+    node: NodeId,
+    counting: &BTreeSet<NodeId>,
+    merged_by: &BTreeSet<NodeId>,
+) -> bool {
+    let replicas = assignments.electorate();
+    assignments.seat(node).is_none()
+        && replicas.is_everybody(counting)
+        && replicas.is_majority(merged_by)
+}
+
+/// Returns whether the tombstones that `agreement` covers may be purged (invariant 8).
+pub(crate) fn may_purge_tombstones(
+    assignments: &ReplicaAssignments,
+    agreement: &PurgeAgreement,
+) -> bool {
+    agreement.epoch == assignments.epoch
+        && assignments.leaving.is_empty()
+        && assignments.electorate().is_everybody(&agreement.owners)
+}

@@ -1,0 +1,488 @@
+//! The rebalance planner, which moves a cluster toward its target layout one layout version at a
+//! time.
+//!
+//! Each step changes at most one replica per partition. The step must satisfy the rules of
+//! [`ReplicaAssignments`] for every replication factor in use, because an existing replica at replication factor
+//! 5 may be a joining replica at replication factor 3.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::consensus::majority;
+use crate::ring::{
+    Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member,
+    Partition, Reassignment, VoterSet,
+};
+use crate::types::{DiskId, NodeId};
+
+use super::assignments::{ProposedReplica, ReplicaAssignment, ReplicaAssignments, ReplicaProgress};
+
+/// One step reassigns at most one in this many partitions, because in-flight requests to a
+/// reassigned partition must restart.
+const REASSIGNMENT_DIVISOR: usize = 16;
+
+/// The desired number of metadata voters, if the cluster has enough members.
+const TARGET_VOTER_COUNT: usize = 7;
+
+/// A node's rebalance progress, as of the layout version in the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveProgress {
+    /// Partitions that the node will gain and has already copied, apart from the most recent
+    /// writes.
+    #[serde(rename = "l")]
+    pub learned: BTreeSet<Partition>,
+    /// Partitions under reassignment in which the node's replica is not waiting to join.
+    #[serde(rename = "c")]
+    pub counting: BTreeSet<Partition>,
+    /// Partitions under reassignment for which the node holds all earlier decisions.
+    #[serde(rename = "s")]
+    pub settled: BTreeSet<Partition>,
+    /// Partitions that the node has left and completely handed off.
+    #[serde(rename = "e")]
+    pub emptied: BTreeSet<Partition>,
+    /// Whether the node is a metadata voter that has caught up.
+    #[serde(rename = "d")]
+    pub decides: bool,
+    /// Whether the node has no hints or non-owned rows left. This matters only for nodes that are
+    /// leaving.
+    #[serde(rename = "i")]
+    pub is_idle: bool,
+}
+
+/// The inputs of one rebalance step.
+#[derive(Clone, Copy, Debug)]
+pub struct StepInput<'a> {
+    /// The progress reported by each member. A member without an entry is treated as down.
+    pub told: &'a BTreeMap<NodeId, MoveProgress>,
+    /// The replication factors in use.
+    pub copies: &'a BTreeSet<usize>,
+    /// The random nonce of the next layout version.
+    pub word: u32,
+}
+
+impl ReplicaAssignments {
+    /// Returns the assignments of a partition at replication factor `n`.
+    #[must_use]
+    pub fn of(layout: &Layout, partition: Partition, n: usize) -> Self {
+        let list = layout.preference_list(partition);
+        Self::from_replicas(list.owners(n), layout.shift(partition), n)
+    }
+
+    /// Returns the assignments of the metadata voters.
+    #[must_use]
+    pub fn of_deciders(voters: &VoterSet) -> Self {
+        Self::from_replicas(
+            &voters.nodes,
+            Some(&voters.shift),
+            voters.nodes.len().max(LIST_LENGTH_MAX),
+        )
+    }
+
+    fn from_replicas(replicas: &[NodeId], reassignment: Option<&Reassignment>, n: usize) -> Self {
+        let Some(reassignment) = reassignment else { return Self::first(replicas) };
+        let slot = |node: NodeId, since| ReplicaAssignment { node, disk: None, since };
+        let before = reassignment.before.iter().take(n);
+        Self {
+            epoch: reassignment.epoch,
+            owners: replicas.iter().map(|node| slot(*node, reassignment.since(*node))).collect(),
+            before: before.map(|assignment| slot(assignment.node, assignment.since)).collect(),
+            leaving: reassignment.leaving.clone(),
+        }
+    }
+}
+
+/// Computes the next layout on the way to the target of `layout`, or returns `None` if no step is
+/// possible now.
+#[must_use]
+pub fn advance(layout: &Layout, input: &StepInput<'_>) -> Option<LayoutDraft> {
+    advance_with_min_length(layout, input, 0)
+}
+
+/// Like [`advance`], but never shortens a preference list below `length_min` nodes.
+#[must_use]
+pub fn advance_with_min_length(
+    layout: &Layout,
+    input: &StepInput<'_>,
+    length_min: usize,
+) -> Option<LayoutDraft> {
+    let mut builder = NextLayoutBuilder { length_min, ..NextLayoutBuilder::from(layout, input) };
+    for partition in layout.partitions().iter() {
+        builder.advance_partition(partition);
+    }
+    builder.advance_voters();
+    builder.finish_if_complete();
+    builder.has_changed.then_some(builder.next)
+}
+
+/// Returns the preference list that is one step closer to `target`, or `None` if the lists are equal.
+/// A step changes either one replica or only the fallback nodes.
+fn step_toward(
+    list: &[NodeId],
+    target: &[NodeId],
+    max_replication_factor: usize,
+) -> Option<Vec<NodeId>> {
+    let mut next = list.to_vec();
+    let wrong = (0..target.len().min(max_replication_factor))
+        .find(|&slot| list.get(slot) != Some(&target[slot]));
+    if let Some(slot) = wrong {
+        let wanted = target[slot];
+        if let Some(at) = list.iter().position(|node| *node == wanted) {
+            next.swap(slot, at);
+        } else if slot == next.len() {
+            next.push(wanted);
+        } else {
+            // The replaced node stays on as a fallback node until the list reaches its target.
+            let former = std::mem::replace(&mut next[slot], wanted);
+            next.push(former);
+            next.truncate(LIST_LENGTH_MAX);
+        }
+        return Some(next);
+    }
+    if target.len() < list.len().min(max_replication_factor) {
+        next.truncate(list.len().min(max_replication_factor) - 1);
+        return Some(next);
+    }
+    (list != target).then(|| target.to_vec())
+}
+
+/// Returns the list without the replica `removed`. A replica of the target layout takes its
+/// position, if one is still missing.
+fn remove_replica(
+    list: &[NodeId],
+    removed: NodeId,
+    target: &[NodeId],
+    max_replication_factor: usize,
+) -> Vec<NodeId> {
+    let (replicas, fallbacks) = list.split_at(list.len().min(max_replication_factor));
+    let successor =
+        target.iter().take(max_replication_factor).find(|node| !replicas.contains(node)).copied();
+    let place = |node: &NodeId| if *node == removed { successor } else { Some(*node) };
+    let is_wanted = |node: &&NodeId| Some(**node) != successor && target.contains(node);
+    replicas.iter().filter_map(place).chain(fallbacks.iter().filter(is_wanted).copied()).collect()
+}
+
+/// A builder for the next layout.
+struct NextLayoutBuilder<'a> {
+    layout: &'a Layout,
+    input: &'a StepInput<'a>,
+    epoch: Epoch,
+    max_replication_factor: usize,
+    /// The length below which no preference list is shortened.
+    length_min: usize,
+    /// Abandoned members that are still down.
+    lost: BTreeSet<NodeId>,
+    next: LayoutDraft,
+    has_changed: bool,
+    reassigned: usize,
+}
+
+/// A proposed replica set for one replication factor.
+struct ReplicaProposal {
+    places: Vec<ProposedReplica>,
+    /// The node that gains rows in this step, if any.
+    joining: Option<NodeId>,
+}
+
+impl<'a> NextLayoutBuilder<'a> {
+    fn from(layout: &'a Layout, input: &'a StepInput<'a>) -> Self {
+        let version = LayoutVersion(layout.version().0.saturating_add(1));
+        let mut next = layout.successor();
+        next.course.word = input.word;
+        let lost = layout.course().lost.iter().filter(|node| !input.told.contains_key(node));
+        Self {
+            layout,
+            input,
+            epoch: Epoch::of(version, input.word),
+            max_replication_factor: input.copies.last().copied().unwrap_or(1),
+            length_min: 0,
+            lost: lost.copied().collect(),
+            next,
+            has_changed: false,
+            reassigned: 0,
+        }
+    }
+
+    fn reassignments_per_step(&self) -> usize {
+        self.next.lists.len().div_ceil(REASSIGNMENT_DIVISOR)
+    }
+
+    fn nodes_where(&self, predicate: impl Fn(&MoveProgress) -> bool) -> BTreeSet<NodeId> {
+        let report = self.input.told.iter().filter(|(_, report)| predicate(report));
+        report.map(|(node, _)| *node).collect()
+    }
+
+    fn progress(&self, partition: Partition) -> ReplicaProgress {
+        ReplicaProgress {
+            counting: self.nodes_where(|report| report.counting.contains(&partition)),
+            settled: self.nodes_where(|report| report.settled.contains(&partition)),
+        }
+    }
+
+    /// Advances one partition by at most one step.
+    fn advance_partition(&mut self, partition: Partition) {
+        let is_stable = self.layout.shift(partition).is_none_or(Reassignment::is_over);
+        if !is_stable {
+            self.record_progress(partition);
+        }
+        let Some(target) = self.layout.course().goal.as_deref() else { return };
+        let list = self.layout.preference_list(partition);
+        let wanted = target.preference_list(partition);
+        if list.all() == wanted.all() {
+            return;
+        }
+        // Remove the replicas that hold no usable data first: abandoned nodes and unfinished joins.
+        let replicas = list.all().iter().take(self.max_replication_factor).copied();
+        let lost = replicas.filter(|node| self.lost.contains(node));
+        let removed =
+            self.pending_joins(partition).chain(lost).find(|node| !wanted.all().contains(node));
+        let after_removal = removed.map(|node| {
+            remove_replica(list.all(), node, wanted.all(), self.max_replication_factor)
+        });
+        let after_step = step_toward(list.all(), wanted.all(), self.max_replication_factor);
+        let owned = |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
+        let length_min = self.length_min.min(list.all().len());
+        for next in
+            after_removal.into_iter().chain(after_step).filter(|next| next.len() >= length_min)
+        {
+            if owned(&next) == owned(list.all()) {
+                // Only fallback nodes change, so no new epoch is needed.
+                return self.set_list(partition, next);
+            }
+            if self.reassigned < self.reassignments_per_step() && self.may_change(partition, &next)
+            {
+                return self.change(partition, next);
+            }
+        }
+    }
+
+    /// Returns the joining replicas that do not count yet.
+    fn pending_joins(&self, partition: Partition) -> impl Iterator<Item = NodeId> {
+        let counting = self.progress(partition).counting;
+        let assignments =
+            ReplicaAssignments::of(self.layout, partition, self.max_replication_factor);
+        let joining_nodes: Vec<NodeId> = assignments.newcomers().map(|slot| slot.node).collect();
+        joining_nodes.into_iter().filter(move |node| !counting.contains(node))
+    }
+
+    /// Records the finished parts of a partition's current reassignment.
+    fn record_progress(&mut self, partition: Partition) {
+        let is_over = self.is_over(partition);
+        let emptied = self.nodes_where(|told| told.emptied.contains(&partition));
+        let lost = &self.lost;
+        let Some(reassignment) = self.next.course.shifts.get_mut(&partition) else { return };
+        let before = reassignment.clone();
+        reassignment.leaving.retain(|node| !emptied.contains(node) && !lost.contains(node));
+        if is_over {
+            reassignment.before.clear();
+        }
+        self.has_changed |= *reassignment != before;
+    }
+
+    fn is_over(&self, partition: Partition) -> bool {
+        let progress = self.progress(partition);
+        let is_over =
+            |n: &usize| ReplicaAssignments::of(self.layout, partition, *n).is_over(&progress);
+        self.input.copies.iter().all(is_over)
+    }
+
+    /// Translates the preference list `next` into a proposal for replication factor `n`.
+    fn propose(&self, partition: Partition, next: &[NodeId], n: usize) -> ReplicaProposal {
+        let list = self.layout.preference_list(partition);
+        let place_in = |list: &[NodeId], node| list.iter().position(|other| *other == node);
+        let has_gained = |node: &NodeId| {
+            let owned = self.input.copies.iter().filter(|copies| {
+                let is_owner = |list| place_in(list, *node).is_some_and(|place| place < **copies);
+                is_owner(next) && !is_owner(list.all())
+            });
+            owned.count() > 0
+        };
+        let place = |node: &NodeId| match has_gained(node) {
+            true => ProposedReplica::Given { node: *node, disk: DiskId::from_bytes([0; 16]) },
+            false => ProposedReplica::Kept(*node),
+        };
+        ReplicaProposal {
+            places: next.iter().take(n).map(place).collect(),
+            joining: next.iter().copied().find(has_gained),
+        }
+    }
+
+    /// Returns whether the rules allow the change to `next` now, for every replication factor.
+    fn may_change(&self, partition: Partition, next: &[NodeId]) -> bool {
+        let progress = self.progress(partition);
+        let has_learned = |node: &NodeId| {
+            self.input.told.get(node).is_some_and(|report| report.learned.contains(&partition))
+        };
+        self.input.copies.iter().all(|&n| {
+            let ReplicaProposal { places, joining } = self.propose(partition, next, n);
+            let assignments = ReplicaAssignments::of(self.layout, partition, n);
+            let is_same = places.len() == assignments.owners.len()
+                && places
+                    .iter()
+                    .zip(&assignments.owners)
+                    .all(|(place, slot)| *place == ProposedReplica::Kept(slot.node));
+            joining.iter().all(has_learned)
+                && (is_same || assignments.next(&places, &progress, self.epoch).is_ok())
+        })
+    }
+
+    fn change(&mut self, partition: Partition, next: Vec<NodeId>) {
+        let list = self.layout.preference_list(partition);
+        let (list, max_replication_factor) = (list.all(), self.max_replication_factor);
+        let joining = self.propose(partition, &next, max_replication_factor).joining;
+        let former = self.next.course.shifts.get(&partition).cloned().unwrap_or_default();
+        let since =
+            |node: NodeId| if joining == Some(node) { self.epoch } else { former.since(node) };
+        let assignment = |node: &NodeId| LayoutAssignment { node: *node, since: since(*node) };
+        let before = list.iter().take(max_replication_factor);
+        let before =
+            before.map(|node| LayoutAssignment { node: *node, since: former.since(*node) });
+        let has_lost = |node: &NodeId| {
+            self.input.copies.iter().any(|&n| {
+                let owns = |list: &[NodeId]| list.iter().take(n).any(|owner| owner == node);
+                owns(list) && !owns(&next)
+            })
+        };
+        let lost = &self.lost;
+        let mut leaving = former.leaving.clone();
+        leaving.extend(list.iter().copied().filter(|node| has_lost(node) && !lost.contains(node)));
+        leaving.retain(|node| Some(*node) != joining);
+        let reassignment = Reassignment {
+            epoch: self.epoch,
+            tenures: next
+                .iter()
+                .take(max_replication_factor)
+                .map(assignment)
+                .filter(|assignment| assignment.since != Epoch::FIRST)
+                .collect(),
+            before: before.collect(),
+            leaving,
+        };
+        self.next.course.shifts.insert(partition, reassignment);
+        self.set_list(partition, next);
+        self.reassigned += 1;
+    }
+
+    fn set_list(&mut self, partition: Partition, next: Vec<NodeId>) {
+        if let Some(list) = self.next.lists.get_mut(partition.as_u32() as usize) {
+            *list = next;
+            self.has_changed = true;
+        }
+    }
+
+    /// Advances the metadata voter set by at most one step, replacing voters that are leaving the
+    /// cluster.
+    fn advance_voters(&mut self) {
+        let voters = self.layout.deciders();
+        let assignments = ReplicaAssignments::of_deciders(&voters);
+        let caught_up = self.nodes_where(|report| report.decides);
+        let progress = ReplicaProgress { counting: caught_up.clone(), settled: caught_up };
+        let mut next = voters.clone();
+        if !next.shift.before.is_empty() && assignments.is_over(&progress) {
+            next.shift.before.clear();
+        }
+        if let Some(nodes) = self.next_voters(&voters.nodes) {
+            let place = |node: &NodeId| match voters.nodes.contains(node) {
+                true => ProposedReplica::Kept(*node),
+                false => ProposedReplica::Given { node: *node, disk: DiskId::from_bytes([0; 16]) },
+            };
+            let places: Vec<ProposedReplica> = nodes.iter().map(place).collect();
+            if let Ok(changed) = assignments.next(&places, &progress, self.epoch) {
+                let assignment = |slot: &ReplicaAssignment| LayoutAssignment {
+                    node: slot.node,
+                    since: slot.since,
+                };
+                let later = |assignment: &LayoutAssignment| assignment.since != Epoch::FIRST;
+                next.nodes = nodes;
+                next.shift = Reassignment {
+                    epoch: self.epoch,
+                    tenures: changed.owners.iter().map(assignment).filter(later).collect(),
+                    before: changed.before.iter().map(assignment).collect(),
+                    leaving: BTreeSet::new(),
+                };
+            }
+        }
+        if next != voters {
+            self.next.course.deciders = Some(next);
+            self.has_changed = true;
+        }
+    }
+
+    /// Returns the next voter set, or `None` if it should not change now. At most one voter leaves
+    /// per step. The set grows to an odd size where possible, because an even size tolerates no
+    /// additional failure.
+    fn next_voters(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
+        let target = self.layout.course().goal.as_deref()?;
+        let members = target.members().iter().map(|member| member.node);
+        let mut new = members.clone().filter(|node| {
+            // Do not add a member that is down, because the change would have to wait for it.
+            !current.contains(node) && self.input.told.contains_key(node)
+        });
+        let mut next = current.to_vec();
+        let stays = |node: &NodeId| target.member(*node).is_some();
+        let is_up = |node: &NodeId| self.input.told.contains_key(node);
+        // Abandoned voters leave first, starting with one that was still joining. If a running
+        // voter left before them, the remaining voters might lack a majority, and no further step
+        // could be decided.
+        let is_joining = |node: &NodeId| {
+            let assignments = ReplicaAssignments::of_deciders(&self.layout.deciders());
+            assignments.newcomers().any(|slot| slot.node == *node)
+        };
+        let order = |(_, node): &(usize, &NodeId)| {
+            let is_lost = self.lost.contains(node);
+            (!(is_lost && is_joining(node)), !is_lost)
+        };
+        let leaving = current.iter().enumerate().filter(|(_, node)| !stays(node));
+        if let Some((at, _)) = leaving.min_by_key(order) {
+            match new.next() {
+                Some(other) => next[at] = other,
+                None if current.iter().any(stays) => drop(next.remove(at)),
+                // No voter of the target layout would remain to decide the next step.
+                None => return None,
+            }
+            let running = next.iter().filter(|node| is_up(node)).count();
+            return (running >= majority(next.len())).then_some(next);
+        }
+        let wanted = members.count().min(TARGET_VOTER_COUNT);
+        let wanted = if wanted.is_multiple_of(2) { wanted - 1 } else { wanted };
+        let more = if current.len().is_multiple_of(2) { 1 } else { 2 };
+        if current.len() >= wanted {
+            return None;
+        }
+        next.extend(new.take(more));
+        (next.len() == current.len() + more).then_some(next)
+    }
+
+    /// Completes the plan once all partitions and voters match the target layout, and all leaving
+    /// members are drained.
+    fn finish_if_complete(&mut self) {
+        let Some(target) = self.layout.course().goal.as_deref() else { return };
+        if self.has_changed || self.next_voters(&self.layout.deciders().nodes).is_some() {
+            return;
+        }
+        let is_at_target = |partition| {
+            let list = self.layout.preference_list(partition);
+            list.all() == target.preference_list(partition).all()
+                && self.layout.shift(partition).is_none_or(Reassignment::is_over)
+        };
+        let stays = |member: &Member| target.member(member.node).is_some();
+        let deciders = self.layout.deciders();
+        let lost = &self.lost;
+        let is_drained = |member: &Member| {
+            let report = self.input.told.get(&member.node);
+            lost.contains(&member.node) || report.is_some_and(|report| report.is_idle)
+        };
+        let mut leaving_members = self.layout.members().iter().filter(|member| !stays(member));
+        if self.layout.partitions().iter().all(is_at_target)
+            && deciders.shift.before.is_empty()
+            && deciders.nodes.iter().all(|node| target.member(*node).is_some())
+            && leaving_members.all(is_drained)
+        {
+            self.next.members = target.members().to_vec();
+            self.next.course.goal = None;
+            self.next.course.lost = BTreeSet::new();
+            self.next.course.origin = Vec::new();
+            self.has_changed = true;
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Typed compare-and-set on a single row. The caller supplies a function that returns either the
+//! new row or the reason to leave the row unchanged.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::causality::HybridTime;
+use crate::codec::{decode_format, encode_format};
+use crate::replication::{
+    Coordinator, Record, ReplicationError, RowContents, RowKey, ServiceLevel,
+};
+
+use super::operation::{
+    OperationKind, PaxosOperation, PaxosReceipt, Resolution, RowChange, RowDecision,
+};
+
+/// The target of a compare-and-set.
+pub struct RowToChange<'a, R> {
+    /// The key of the row.
+    pub row: &'a RowKey,
+    /// The replication factor (see [`PaxosOperation::n`]).
+    pub n: usize,
+    /// The bucket epoch (see [`PaxosOperation::era`]).
+    pub era: u32,
+    /// The start time of the client request (see [`PaxosOperation::begun`]).
+    pub begun: HybridTime,
+    /// The record that represents an absent row (see [`PaxosOperation::tombstone`]).
+    pub tombstone: R,
+    /// Whether the new record retains the record that it replaces (see [`RowChange::keeps_base`]).
+    pub keeps_base: bool,
+}
+
+/// The new contents of a row.
+#[derive(Clone, Debug)]
+pub struct NewRow<R> {
+    /// The record.
+    pub record: R,
+    /// The inline bytes stored with the record.
+    pub inline: Bytes,
+}
+
+/// The result of a compare-and-set.
+#[derive(Debug)]
+pub enum ChangeOutcome<E> {
+    /// The record is on stable storage on a majority of the replicas.
+    Written {
+        /// The record, with the version that the Paxos round assigned.
+        record: Bytes,
+        /// The consistency level achieved, and whether service was degraded.
+        served: ServiceLevel,
+    },
+    /// The change was rejected, and nothing was written.
+    Refused {
+        /// The reason returned by the caller's function.
+        why: E,
+        /// The current row, which was left unchanged.
+        standing: RowContents,
+    },
+}
+
+/// The reason that a row was left unchanged.
+enum Rejection<E> {
+    /// The caller's function rejected the change.
+    ByCaller(E),
+    /// The current record could not be decoded, or the new record could not be encoded.
+    Unreadable(ReplicationError),
+}
+
+/// An adapter from a typed function to [`RowChange`]. The proposer may apply the change to several
+/// successive values, but it reports a mismatch only for the last value. The adapter therefore
+/// remembers only the last rejection.
+struct TypedChange<R, E, F> {
+    make: F,
+    keeps_base: bool,
+    rejection: Mutex<Option<Rejection<E>>>,
+    _row: PhantomData<fn() -> R>,
+}
+
+impl<R, E, F> TypedChange<R, E, F>
+where
+    R: Record,
+    F: Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E>,
+{
+    fn new(make: F) -> Self {
+        Self { make, keeps_base: false, rejection: Mutex::new(None), _row: PhantomData }
+    }
+
+    fn compute_row(&self, current: &RowContents) -> Result<(Bytes, Bytes), Rejection<E>> {
+        let row = current.record.as_ref().map(|record| decode_format::<R>(record)).transpose();
+        let row = row.map_err(|error| Rejection::Unreadable(error.into()))?;
+        let NewRow { record, inline } =
+            (self.make)(row.as_ref(), &current.inline).map_err(Rejection::ByCaller)?;
+        encode_record(&record).map(|record| (record, inline)).map_err(Rejection::Unreadable)
+    }
+}
+
+impl<R, E, F> RowChange for TypedChange<R, E, F>
+where
+    R: Record,
+    E: Send,
+    F: Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync,
+{
+    fn apply(&self, current: &RowContents) -> RowDecision {
+        let (decision, rejection) = match self.compute_row(current) {
+            Ok((record, inline)) => (RowDecision::Write(record, inline), None),
+            Err(rejection) => (RowDecision::Mismatch, Some(rejection)),
+        };
+        *self.rejection.lock() = rejection;
+        decision
+    }
+
+    fn keeps_base(&self) -> bool {
+        self.keeps_base
+    }
+}
+
+impl Coordinator {
+    /// Replaces a row with the result of `make`, which receives the current record and its inline
+    /// bytes. The change is linearizable with all other operations on the row. `make` may be called
+    /// once per Paxos round, so its result must depend only on its arguments.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Coordinator::resolve`], or [`ReplicationError::Damaged`] if the
+    /// current record cannot be decoded.
+    pub async fn change_row<R: Record, E: Send + 'static>(
+        &self,
+        subject: RowToChange<'_, R>,
+        make: impl Fn(Option<&R>, &Bytes) -> Result<NewRow<R>, E> + Send + Sync + 'static,
+    ) -> Result<ChangeOutcome<E>, ReplicationError> {
+        let RowToChange { row, n, era, begun, tombstone, keeps_base } = subject;
+        let change = Arc::new(TypedChange { keeps_base, ..TypedChange::new(make) });
+        let wanted = OperationKind::Change(Arc::clone(&change) as Arc<dyn RowChange>);
+        let question =
+            PaxosOperation { n, era, begun, wanted, tombstone: encode_record(&tombstone)? };
+        let PaxosReceipt { resolution, served } = Box::pin(self.resolve(row, question)).await?;
+        let standing = match resolution {
+            Resolution::Written(record) => return Ok(ChangeOutcome::Written { record, served }),
+            Resolution::Mismatch(standing) | Resolution::Read(standing) => standing,
+        };
+        let rejection = change.rejection.lock().take();
+        match rejection {
+            Some(Rejection::ByCaller(why)) => Ok(ChangeOutcome::Refused { why, standing }),
+            Some(Rejection::Unreadable(error)) => Err(error),
+            None => {
+                let reason = format!("cannot write a record to table {:?}", row.table);
+                Err(ReplicationError::Damaged(format!(
+                    "{reason}: the encoded record cannot be decoded"
+                )))
+            }
+        }
+    }
+}
+
+fn encode_record<R: Record>(record: &R) -> Result<Bytes, ReplicationError> {
+    let encode_record = encode_format(record).map_err(|error| error.to_string());
+    encode_record.map(Bytes::from).map_err(ReplicationError::Damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use serde::{Deserialize, Serialize};
+
+    use super::{NewRow, Rejection, TypedChange, encode_record};
+    use crate::codec::Format;
+    use crate::replication::{Record, RowChange, RowContents, RowDecision, TableId, Version};
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Sample {
+        version: Version,
+    }
+
+    impl Format for Sample {
+        const NAME: &'static str = "sample";
+        const NUMBER: u16 = 1;
+    }
+
+    impl Record for Sample {
+        const TABLE: TableId = TableId::Objects;
+
+        fn version(&self) -> &Version {
+            &self.version
+        }
+
+        fn set_version(&mut self, version: Version) {
+            self.version = version;
+        }
+
+        fn merge(self, _other: Self) -> Self {
+            self
+        }
+
+        fn is_tombstone(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn only_the_last_rejection_is_remembered() {
+        let make = |row: Option<&Sample>, _: &Bytes| match row {
+            Some(row) => Ok(NewRow { record: row.clone(), inline: Bytes::new() }),
+            None => Err("the row is absent"),
+        };
+        let change = TypedChange::new(make);
+        let record = encode_record(&Sample { version: Version::unminted() }).unwrap();
+        let present = RowContents { record: Some(record), inline: Bytes::new() };
+        let corrupt = RowContents { record: Some(Bytes::from_static(b"?")), inline: Bytes::new() };
+
+        assert_eq!(change.apply(&corrupt), RowDecision::Mismatch);
+        assert!(matches!(*change.rejection.lock(), Some(Rejection::Unreadable(_))));
+        assert_eq!(change.apply(&RowContents::default()), RowDecision::Mismatch);
+        assert!(matches!(*change.rejection.lock(), Some(Rejection::ByCaller("the row is absent"))));
+        assert!(matches!(change.apply(&present), RowDecision::Write(..)));
+        assert!(change.rejection.lock().is_none());
+    }
+}

@@ -1,0 +1,43 @@
+//! Inspection of the record that each replica of a row holds.
+
+use bytes::Bytes;
+
+use crate::replication::quorum::level::Level;
+use crate::replication::quorum::plan::ReplicaPlan;
+use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::message::ReadDetail;
+use crate::replication::replica::table::RowKey;
+use crate::types::NodeId;
+
+use super::QuorumCoordinator;
+use super::read::ReadResponse;
+
+impl QuorumCoordinator {
+    /// Returns the record that each replica holds for `row`, in preference order. This is intended
+    /// for operators.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    pub async fn holdings(
+        &self,
+        row: &RowKey,
+        n: usize,
+    ) -> Result<Vec<(NodeId, Result<Option<Bytes>, String>)>, ReplicationError> {
+        let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All)?;
+        let requests = plan
+            .owners
+            .iter()
+            .map(|&replica| self.read_replica(replica, &plan, row, ReadDetail::Record));
+        let response = futures_util::future::join_all(requests).await;
+        Ok(response
+            .into_iter()
+            .map(|(replica, response)| match response {
+                ReadResponse::Full(held) => (replica, Ok(held.record)),
+                ReadResponse::Digest(_) => (replica, Err("the replica sent only a digest".into())),
+                ReadResponse::Corrupt(cause) | ReadResponse::Failed(cause) => {
+                    (replica, Err(cause.to_string()))
+                }
+            })
+            .collect())
+    }
+}

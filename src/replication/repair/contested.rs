@@ -1,0 +1,59 @@
+//! Resolution of contested rows. When a promise or a fence blocks the value that other replicas
+//! hold, a new Paxos round rewrites the row.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::env::mutation::{Mutation, is_planted};
+use crate::env::{NextStep, Step, Worker};
+use crate::replication::paxos::{CONFLICTS_RESOLVED, Coordinator};
+use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::mode::ReplicationMode;
+use crate::replication::replica::repair_queue::ContestedRow;
+use crate::replication::replica::table::RowKey;
+
+/// The delay before a failed resolution is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+impl Coordinator {
+    /// Returns the worker that resolves the rows that anti-entropy could not repair.
+    pub(super) fn contested_row_worker(&self) -> Worker {
+        let step: Step<Self> = |coordinator| coordinator.resolve_contested_rows().map(Some).boxed();
+        Worker::new("settling", self.replica.contested_rows.when_enqueued(), self.clone(), step)
+            .counting("rows", || CONFLICTS_RESOLVED.get())
+    }
+
+    async fn resolve_contested_rows(&self) -> NextStep {
+        let contested = &self.replica.contested_rows;
+        let mut result = Ok(());
+        for (row, details) in contested.all() {
+            match self.resolve_contested_row(&row, details).await {
+                Ok(()) => contested.remove(&row),
+                Err(error) => {
+                    tracing::debug!(%error, "deferred the resolution of a contested row");
+                    result = Err(error);
+                }
+            }
+        }
+        contested.next(RETRY_DELAY).telling(&result)
+    }
+
+    async fn resolve_contested_row(
+        &self,
+        row: &RowKey,
+        details: ContestedRow,
+    ) -> Result<(), ReplicationError> {
+        if is_planted(Mutation::NeverSettled) {
+            return Ok(());
+        }
+        // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.
+        let mode = self.replica.replication_mode(row.table, &row.routing);
+        if matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {
+            self.rewrite_latest(row, usize::from(details.n), details.tombstone).await?;
+        }
+        // The next exchange delivers the rewritten value to the remaining replicas.
+        self.diverged.mark(details.partition);
+        Ok(())
+    }
+}

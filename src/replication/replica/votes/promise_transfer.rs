@@ -1,0 +1,159 @@
+//! Transfer of Paxos promises to a joining replica. Without them, the joining replica could accept
+//! ballots that the outgoing replicas had promised to reject.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::decode_format;
+use crate::consensus::Ballot;
+use crate::reconfiguration::Vote;
+use crate::replication::replica::catch_up::METADATA_PARTITION;
+use crate::replication::replica::error::ReplicationError;
+use crate::replication::replica::local::Replica;
+use crate::replication::replica::repair_queue::ContestedRow;
+use crate::replication::replica::row_format::{RowFlags, record_in};
+use crate::replication::replica::table::{RowKey, TableId};
+use crate::ring::Partition;
+use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
+
+use super::acceptor::{AcceptorRow, put_votes, votes_key};
+
+/// The maximum number of acceptor rows per message.
+const PAGE_ROWS: usize = 1_024;
+
+/// A replica's promise for a row, where the promised ballot is above the accepted ballot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TransferredPromise {
+    #[serde(rename = "t")]
+    pub(crate) table: TableId,
+    /// The routing key and sort key in their stored form.
+    #[serde(rename = "k")]
+    pub(crate) key: Bytes,
+    #[serde(rename = "p")]
+    pub(crate) promised: Ballot,
+    #[serde(rename = "a")]
+    pub(crate) accepted: Option<Ballot>,
+}
+
+/// A page of promises, and the key at which to continue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PromisePage {
+    #[serde(rename = "v")]
+    pub(crate) votes: Vec<TransferredPromise>,
+    #[serde(rename = "n")]
+    pub(crate) next: Option<Bytes>,
+}
+
+/// A promise read from [`Family::Votes`].
+struct Promise {
+    table: TableId,
+    key: Bytes,
+    promised: Ballot,
+}
+
+impl Promise {
+    fn parse(key: &[u8], value: &[u8], scope: Partition) -> Option<Self> {
+        let (number, rest) = key.get(4..)?.split_first()?;
+        let table = TableId::from_number(*number)?;
+        let promised = decode_format::<AcceptorRow>(value).ok()?.promised;
+        let is_in_scope = table.is_full_copy() == (scope == METADATA_PARTITION);
+        is_in_scope.then(|| Self { table, key: Bytes::copy_from_slice(rest), promised })
+    }
+}
+
+/// Returns the partition that stores the rows of `scope`. Fully replicated tables are stored in
+/// partition 0.
+const fn storage_partition(scope: Partition) -> Partition {
+    if scope.as_u32() == METADATA_PARTITION.as_u32() { Partition(0) } else { scope }
+}
+
+impl Replica {
+    /// Returns a page of this node's promises for a partition or for the fully replicated tables,
+    /// starting at the key `from`.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails or a record is corrupt.
+    pub(in crate::replication) async fn promises(
+        &self,
+        scope: Partition,
+        from: Bytes,
+    ) -> Result<PromisePage, ReplicationError> {
+        let prefix = storage_partition(scope).to_be_bytes();
+        let start = if from.is_empty() { prefix.to_vec() } else { from.to_vec() };
+        let page = self.rows.scan_with(move |meta| {
+            let (mut found, mut next, mut visited) = (Vec::new(), None, 0);
+            let range = KeyRange { start, end: crate::store::next_prefix(&prefix) };
+            meta.scan(Family::Votes, &range, &mut |key, value| {
+                if visited == PAGE_ROWS {
+                    next = Some(Bytes::copy_from_slice(key));
+                    return Visit::Stop;
+                }
+                visited += 1;
+                found.extend(Promise::parse(key, value, scope));
+                Visit::Next
+            })?;
+            Ok((found, next))
+        });
+        let (found, next) = page.await?;
+        let mut votes = Vec::new();
+        for Promise { table, key, promised } in found {
+            let stored = [&prefix[..], &key[..]].concat().into();
+            let local = self.rows.fetch(table.family(), &stored).await?;
+            let accepted = local.map(|local| {
+                self.schema(table)?.facts(record_in(&local)).map_err(ReplicationError::from)
+            });
+            let accepted = accepted.transpose()?.map(|facts| facts.ballot);
+            if Some(promised) > accepted {
+                votes.push(TransferredPromise { table, key, promised, accepted });
+            }
+        }
+        Ok(PromisePage { votes, next })
+    }
+
+    /// Adopts another replica's promise. Returns false if the two acceptor states cannot be
+    /// combined into one vote. The caught-up replicas must then rewrite the row first.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails or a record is corrupt.
+    pub(in crate::replication) async fn adopt_promise(
+        &self,
+        scope: Partition,
+        promise: &TransferredPromise,
+    ) -> Result<bool, ReplicationError> {
+        let partition = storage_partition(scope);
+        let Some(row) = RowKey::parse(promise.table, &promise.key) else { return Ok(true) };
+        let (key, schema) = (row.stored(partition), self.schema(promise.table)?);
+        let votes = votes_key(promise.table, &key);
+        self.rows.fetch(Family::Votes, &votes).await?;
+        let adopted = self.rows.update(promise.table.family(), key.clone(), |value| {
+            let mut batch = Batch::new();
+            let stored = self.rows.newest(Family::Votes, &votes)?;
+            let stored = stored.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
+            let local = value.map(record_in);
+            let accepted =
+                local.map(|local| schema.facts(local)).transpose()?.map(|local| local.ballot);
+            let promised = stored.as_ref().map_or(Ballot::NONE, |votes| votes.promised);
+            let own = Vote { accepted, promised: promised.max(accepted.unwrap_or(Ballot::NONE)) };
+            let theirs = Vote { accepted: promise.accepted, promised: promise.promised };
+            if !own.agrees(theirs) {
+                if let (Some(value), Some(local)) = (value, local) {
+                    let tombstone = schema.emptied(local)?;
+                    let n = RowFlags::of(value).n;
+                    self.contested_rows.enqueue(&row, ContestedRow { partition, n, tombstone });
+                }
+                return Ok(RowUpdate { batch, outcome: false });
+            }
+            if promise.promised > own.promised {
+                let (trail, known) =
+                    stored.map(|votes| (votes.trail, votes.last_decided)).unwrap_or_default();
+                put_votes(
+                    &mut batch,
+                    &votes,
+                    &AcceptorRow { promised: promise.promised, trail, last_decided: known },
+                )?;
+            }
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
+        });
+        adopted.await?
+    }
+}

@@ -1,0 +1,179 @@
+//! The catch-up worker, which merges the previous replicas into this node's newly assigned replicas
+//! until they count toward quorums.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+
+use crate::env::{NextStep, Step, Worker, probe};
+use crate::reconfiguration::{ReplicaAssignments, has_merged_enough};
+use crate::replication::{METADATA_PARTITION, ReplicationError};
+use crate::ring::{Epoch, Layout, Partition, Reassignment};
+
+use super::service::Topology;
+
+/// The delay before retrying a partition whose merge was incomplete.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The polling interval while all replicas are caught up.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The number of partitions that catch up concurrently.
+const CONCURRENT_CATCH_UPS: usize = 8;
+
+impl Topology {
+    pub(super) fn catch_up_worker(&self) -> Worker {
+        let step: Step<Self> = |topology| topology.run_catch_up().map(Some).boxed();
+        Worker::new("seats", NextStep::now(), self.clone(), step)
+    }
+
+    async fn run_catch_up(&self) -> NextStep {
+        let next = NextStep::called(&self.layout_changed[0]);
+        let _copying = self.copying.read().await;
+        let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE_INTERVAL) };
+        let result = self.catch_up_all(&layout).await;
+        if let Err(error) = &result {
+            tracing::warn!(%error, "failed to catch up newly assigned replicas; will retry");
+        }
+        let is_done = matches!(result, Ok(true));
+        next.within(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }).telling(&result)
+    }
+
+    /// Catches up all of this node's assignments in `layout`. Returns whether all of them are
+    /// complete.
+    async fn catch_up_all(&self, layout: &Arc<Layout>) -> Result<bool, ReplicationError> {
+        let standings = Arc::clone(self.coordinator.replica().standings());
+        if standings.rebuilt.is_under_way() {
+            standings.tenures.note_return(layout.version()).await?;
+        }
+        if self.membership.has_arrived_late() {
+            // This node joined after the other members raised their fences, so it must raise its
+            // own.
+            standings.floors.begin_anew().await?;
+            self.membership.forget_arrival();
+        }
+        self.commit_earlier_writes(layout).await?;
+        let mut is_done = self.catch_up_as_voter(layout).await?;
+        let me = self.me();
+        let shifts = layout.course().shifts.iter();
+        let reassigned = shifts.filter(|(_, shift)| !shift.before.is_empty());
+        let reassigned: Vec<(Partition, Epoch)> =
+            reassigned.map(|(partition, shift)| (*partition, shift.epoch)).collect();
+        let replication_factors = self.replication_factors();
+        let assigned: Vec<(Partition, Epoch)> = reassigned
+            .into_iter()
+            .filter(|(partition, _)| {
+                let is_replica =
+                    |n: &usize| ReplicaAssignments::of(layout, *partition, *n).seat(me).is_some();
+                replication_factors.iter().any(is_replica)
+            })
+            .collect();
+        for batch in assigned.chunks(CONCURRENT_CATCH_UPS) {
+            let catch_ups = batch.iter().map(|reassigned| {
+                self.catch_up_partition(layout, *reassigned, &replication_factors)
+            });
+            for result in join_all(catch_ups).await {
+                is_done &= result?;
+            }
+        }
+        Ok(is_done)
+    }
+
+    /// Waits until writes accepted under earlier layouts are committed, so that joining replicas
+    /// can fetch them.
+    async fn commit_earlier_writes(&self, layout: &Layout) -> Result<(), ReplicationError> {
+        let standings = self.coordinator.replica().standings();
+        if standings.tenures.has_settled(layout.version()) {
+            return Ok(());
+        }
+        self.coordinator.replica().rows().barrier().await?;
+        // Create the rows for extents that were sealed under the previous assignments.
+        self.blobs.registrar().register_pending().await?;
+        standings.tenures.note_settled(layout.version());
+        Ok(())
+    }
+
+    /// Catches up the local replica of one partition. Returns whether it is caught up.
+    async fn catch_up_partition(
+        &self,
+        layout: &Layout,
+        (partition, epoch): (Partition, Epoch),
+        replication_factors: &BTreeSet<usize>,
+    ) -> Result<bool, ReplicationError> {
+        let standings = Arc::clone(self.coordinator.replica().standings());
+        let tenures = &standings.tenures;
+        let since = tenures.joining(partition);
+        let needs_settling = || {
+            replication_factors
+                .iter()
+                .any(|n| ReplicaAssignments::of(layout, partition, *n).needs_settling())
+        };
+        let is_settled = self.state.lock().settled.get(&partition) == Some(&epoch);
+        if since.is_none() && (is_settled || !needs_settling()) {
+            return Ok(true);
+        }
+        if since.is_some() {
+            standings.floors.forget_purged(partition).await?;
+        }
+        if !self.repair.merge_owners(layout, partition, replication_factors).await? {
+            return Ok(false);
+        }
+        if let Some(since) = since {
+            let is_lost =
+                |n| self.were_all_abandoned(layout, &ReplicaAssignments::of(layout, partition, n));
+            self.registry.record_lost_partition(layout, partition, is_lost).await?;
+            probe::crash_point("previous replicas merged, catch-up not recorded");
+            tenures.note(partition, since).await?;
+            probe::crash_point("catch-up recorded but not reported");
+            probe::sometimes("a joining replica caught up");
+        }
+        self.state.lock().settled.insert(partition, epoch);
+        // The rebalance driver may now take the next step.
+        Ok(true)
+    }
+
+    /// Returns whether this node replaces replicas that were all abandoned, which means that their
+    /// rows are lost.
+    fn were_all_abandoned(&self, layout: &Layout, assignments: &ReplicaAssignments) -> bool {
+        let is_abandoned = |node| layout.course().lost.contains(&node) && !self.is_up(node);
+        assignments.seat(self.me()).is_some()
+            && !assignments.before.is_empty()
+            && assignments.before.iter().all(|seat| is_abandoned(seat.node))
+    }
+
+    /// Catches up this node as a metadata voter if it is joining the voter set. Returns false if
+    /// the catch-up is still incomplete.
+    async fn catch_up_as_voter(&self, layout: &Layout) -> Result<bool, ReplicationError> {
+        let tenures = &self.coordinator.replica().standings().tenures;
+        let Some(since) = tenures.joining(METADATA_PARTITION) else { return Ok(true) };
+        let voters = layout.deciders();
+        let (assignments, mut merged) = (ReplicaAssignments::of_deciders(&voters), BTreeSet::new());
+        for source in voters.shift.before.iter().map(|tenure| tenure.node) {
+            if source == self.me() || has_merged_enough(&assignments, &merged, None) {
+                continue;
+            }
+            if self.registry.agrees_with(source).await.unwrap_or(false)
+                && self.repair.take_promises(METADATA_PARTITION, source).await.unwrap_or(false)
+            {
+                merged.insert(source);
+            }
+        }
+        if !has_merged_enough(&assignments, &merged, None) {
+            return Ok(false);
+        }
+        tenures.note(METADATA_PARTITION, since).await?;
+        tracing::info!("this node became a metadata voter");
+        Ok(true)
+    }
+}
+
+/// Returns whether a rebalance or any reassignment is in progress.
+pub(super) fn is_rebalancing(layout: &Layout) -> bool {
+    let rebalance = layout.course();
+    rebalance.goal.is_some()
+        || !rebalance.shifts.values().all(Reassignment::is_over)
+        || !layout.deciders().shift.is_over()
+}

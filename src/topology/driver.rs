@@ -1,0 +1,83 @@
+//! The rebalance driver. One member at a time computes and proposes the steps toward the target
+//! layout.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::env::{NextStep, Step, Worker};
+use crate::reconfiguration::{MoveProgress, StepInput, advance_with_min_length};
+use crate::ring::Layout;
+use crate::types::NodeId;
+
+use super::catch_up::is_rebalancing;
+use super::proposal::TopologyError;
+use super::service::Topology;
+
+/// The polling interval of the driving member during a rebalance.
+const STEP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The polling interval of all other members during a rebalance.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
+
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Topology {
+    pub(super) fn driver_worker(&self) -> Worker {
+        let step: Step<Self> = |topology| topology.run_driver().map(Some).boxed();
+        Worker::new("moves", NextStep::now(), self.clone(), step)
+    }
+
+    async fn run_driver(&self) -> NextStep {
+        let next = NextStep::called(&self.layout_changed[3]);
+        let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE_INTERVAL) };
+        self.record_layout_version(&layout);
+        if !is_rebalancing(&layout) {
+            let recovered = self.recover_undistributed_layout(&layout).await;
+            return next.within(IDLE_INTERVAL).telling(&recovered);
+        }
+        if self.driving_member(&layout) != Some(self.me()) {
+            return next.within(STANDBY_INTERVAL);
+        }
+        let result = self.step(&layout).await;
+        match &result {
+            Ok(true) | Err(TopologyError::Overtaken) => NextStep::after(STEP_INTERVAL / 4),
+            Ok(false) => NextStep::after(STEP_INTERVAL),
+            Err(error) => {
+                tracing::debug!(%error, "failed to decide the next layout; will retry");
+                NextStep::after(STANDBY_INTERVAL).telling(&result)
+            }
+        }
+    }
+
+    /// Returns the member that drives the rebalance: the first metadata voter that is up and has a
+    /// writable disk.
+    fn driving_member(&self, layout: &Layout) -> Option<NodeId> {
+        let mut voters = layout.deciders().nodes.into_iter();
+        voters.find(|node| self.is_up(*node) && self.takes_writes(*node))
+    }
+
+    /// Proposes the next step. Returns false if no step is possible now.
+    async fn step(&self, layout: &Layout) -> Result<bool, TopologyError> {
+        let responses = self.query_members(layout).await;
+        let length_min = self.list_length_min(layout, &responses);
+        let reports =
+            responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
+        let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
+        let (copies, nonce) = (self.replication_factors(), self.layout_nonce());
+        let input = StepInput { told: &reports, copies: &copies, word: nonce };
+        let Some(next) = advance_with_min_length(layout, &input, length_min) else {
+            return Ok(false);
+        };
+        self.propose_layout(layout, next).await?;
+        Ok(true)
+    }
+
+    /// Generates the random nonce that distinguishes layouts with the same version number. It is
+    /// never zero, because zero marks a first layout.
+    pub(super) fn layout_nonce(&self) -> u32 {
+        let random = self.coordinator.site().entropy.next_u64();
+        u32::try_from(random >> 32).unwrap_or(u32::MAX).max(1)
+    }
+}

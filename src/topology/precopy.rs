@@ -1,0 +1,171 @@
+//! The pre-copy worker, which copies the partitions that this node will gain while the current
+//! replicas still serve them. When the node is assigned, it lacks only the most recent writes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+
+use crate::env::{NextStep, Step, Worker};
+use crate::replication::{ReplicaSet, ReplicationError};
+use crate::ring::{Layout, Partition};
+use crate::types::NodeId;
+
+use super::service::Topology;
+
+/// The number of partitions that are copied concurrently.
+pub(super) const CONCURRENT_COPIES: usize = 4;
+
+/// The time after which a completed copy is refreshed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The maximum number of rows that a pass may pull for the copy to count as complete. The node
+/// merges the remaining rows once it is assigned.
+const LAG_ROWS_MAX: u64 = 1_000;
+
+/// The maximum number of extents whose bytes may still be missing after the first pass. These are
+/// recent writes, or extents with no available source. A leaving replica keeps them until they have
+/// arrived.
+const MISSING_EXTENTS_MAX: usize = 4;
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The result of one copy pass over a partition.
+enum PrecopyResult {
+    Complete,
+    /// Rows or bytes are still missing, for the given reason.
+    Incomplete(String),
+}
+
+impl Topology {
+    pub(super) fn precopy_worker(&self) -> Worker {
+        let step: Step<Self> = |topology| topology.run_precopy().map(Some).boxed();
+        Worker::new("copies to come", NextStep::now(), self.clone(), step)
+    }
+
+    async fn run_precopy(&self) -> NextStep {
+        let next = NextStep::called(&self.layout_changed[1]);
+        let _copying = self.copying.read().await;
+        let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE_INTERVAL) };
+        let wanted: BTreeMap<Partition, Option<NodeId>> =
+            self.partitions_to_precopy(&layout).collect();
+        self.state.lock().precopied.retain(|partition, _| wanted.contains_key(partition));
+        self.state.lock().copied_once.retain(|partition| wanted.contains_key(partition));
+        if wanted.is_empty() || self.repair.progress().paused {
+            return next.within(IDLE_INTERVAL);
+        }
+        if self.registry.unready().is_some() {
+            // Wait for the registry, because a replica rejects writes to unknown buckets.
+            return next.within(RETRY_DELAY);
+        }
+        let now = self.coordinator.site().clock.monotonic();
+        let is_due = |partition: &Partition| {
+            let since = self.state.lock().precopied.get(partition).copied();
+            since.is_none_or(|since| now.since(since) >= REFRESH_INTERVAL)
+        };
+        let due = wanted.into_iter().filter(|(partition, _)| is_due(partition));
+        let due: Vec<(Partition, Option<NodeId>)> = due.collect();
+        for batch in due.chunks(CONCURRENT_COPIES) {
+            let passes =
+                batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
+            let result = join_all(passes).await;
+            for ((partition, _), result) in batch.iter().zip(result) {
+                self.record_precopy(*partition, result);
+            }
+            if self.coordinator.layout().is_ok_and(|now| !Arc::ptr_eq(&now, &layout)) {
+                // The layout changed, so some of these partitions may now be assigned.
+                return NextStep::now();
+            }
+        }
+        next.within(RETRY_DELAY)
+    }
+
+    fn record_precopy(
+        &self,
+        partition: Partition,
+        result: Result<PrecopyResult, ReplicationError>,
+    ) {
+        let now = self.coordinator.site().clock.monotonic();
+        let mut state = self.state.lock();
+        let reason = match result {
+            Ok(PrecopyResult::Complete) => {
+                state.precopied.insert(partition, now);
+                state.wait_reasons.remove(&partition);
+                return;
+            }
+            Ok(PrecopyResult::Incomplete(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        state.wait_reasons.insert(partition, reason);
+    }
+
+    /// Returns the partitions in which this node will gain rows, each with a live replica to copy
+    /// from. The source is `None` if the plan has abandoned all replicas of those rows.
+    pub(super) fn partitions_to_precopy<'a>(
+        &'a self,
+        layout: &'a Layout,
+    ) -> impl Iterator<Item = (Partition, Option<NodeId>)> + 'a {
+        let (me, copies) = (self.me(), self.replication_factors());
+        let target = layout.course().goal.as_deref();
+        target
+            .into_iter()
+            .flat_map(|target| target.partitions().iter().map(move |it| (target, it)))
+            .filter_map(move |(target, partition)| {
+                let (current, future) =
+                    (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));
+                let gains = |n: &&usize| future.is_owner(me, **n) && !current.is_owner(me, **n);
+                // Rows whose replicas were all abandoned have no source.
+                let lost = &layout.course().lost;
+                let is_available = |node: &&NodeId| !lost.contains(node) || self.is_up(**node);
+                let left =
+                    |n: &usize| current.owners(*n).iter().filter(is_available).copied().collect();
+                let mut left = copies.iter().filter(gains).map(left).peekable();
+                left.peek()?;
+                let Some(mut sources) = left.find(|sources: &Vec<NodeId>| !sources.is_empty())
+                else {
+                    return Some((partition, None));
+                };
+                sources.retain(|node| self.is_up(*node));
+                // Vary the source by partition to spread the load over the replicas.
+                let place = partition.as_u32() as usize % sources.len().max(1);
+                Some((partition, Some(*sources.get(place)?)))
+            })
+    }
+
+    async fn precopy_partition(
+        &self,
+        partition: Partition,
+        from: Option<NodeId>,
+    ) -> Result<PrecopyResult, ReplicationError> {
+        // The operator has accepted the loss. Waiting for a source would block the plan and these keys forever.
+        let Some(from) = from else { return Ok(PrecopyResult::Complete) };
+        let waiting_for_bytes =
+            || Ok(PrecopyResult::Incomplete("waiting for extent data to be fetched".to_owned()));
+        if self.blobs.fetcher().has_untried_fetches(partition).await? {
+            return waiting_for_bytes();
+        }
+        let standings = Arc::clone(self.coordinator.replica().standings());
+        standings.floors.forget_purged(partition).await?;
+        let Some(exchange) = self.repair.meet(partition, from).await? else {
+            return Ok(PrecopyResult::Incomplete("some rows could not be copied yet".to_owned()));
+        };
+        // Allow no missing extents on the first pass, because a few extents per partition may be
+        // the entire data set.
+        let is_first = self.state.lock().copied_once.insert(partition);
+        if self
+            .blobs
+            .fetcher()
+            .recoverable_backlog_exceeds(partition, if is_first { 0 } else { MISSING_EXTENTS_MAX })
+            .await?
+        {
+            return waiting_for_bytes();
+        }
+        if exchange.pulled > LAG_ROWS_MAX {
+            return Ok(PrecopyResult::Incomplete("catching up with recent writes".to_owned()));
+        }
+        Ok(PrecopyResult::Complete)
+    }
+}
